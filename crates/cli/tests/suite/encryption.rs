@@ -166,7 +166,7 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
     let secret = key.current();
     for (flag, part) in [
         ("--log-level=info".to_owned(), "no key was given"),
-        (other.flag(), "and the given key is"),
+        (other.flag(), "but the given key is"),
         ("--encryption-key-file=/nowhere".into(), "cannot be read"),
         (format!("--encryption-key-command=echo {secret}; exit 1"), "has failed"),
         (format!("--encryption-key-command=echo {}", &secret[1..]), "neither 32 bytes"),
@@ -279,7 +279,7 @@ fn an_agent_encrypts_what_was_registered() {
 
     let before = checksums(&agent.path("data"));
     agent.add_flags(&[KeyFile::new("encrypted-agent-other").flag()]);
-    assert!(agent.refusal().contains("and the given key is"));
+    assert!(agent.refusal().contains("but the given key is"));
     assert_eq!(checksums(&agent.path("data")), before);
     agent.add_flags(&[key.flag()]);
     key.prepend();

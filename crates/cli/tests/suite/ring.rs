@@ -41,14 +41,20 @@ fn ring_svg_shows_placement_before_and_after_a_change() {
 fn invalid_ring_arguments_fail_with_an_explanation() {
     for (words, part) in [
         (&["sim", "ring"][..], "required"),
-        (&["sim", "ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),
+        (&["sim", "ring", "n1", "n2"], "not enough members for 3 replicas"),
         (&["sim", "ring", "n1", "n1", "--replicas", "1"], "\"n1\" is listed twice"),
         (&["sim", "ring", "n1:0"], "n1@east:2"),
         (&["sim", "ring", "n1", "--replicas", "0"], "at least one"),
-        (&["sim", "ring", "n1", "--replicas", "1", "--shards", "0"], "a keyspace has 1 to 4096"),
-        (&["sim", "ring", "n1", "--replicas", "1", "--shards", "4097"], "a keyspace has 1 to 4096"),
+        (
+            &["sim", "ring", "n1", "--replicas", "1", "--shards", "0"],
+            "a keyspace must have 1 to 4096",
+        ),
+        (
+            &["sim", "ring", "n1", "--replicas", "1", "--shards", "4097"],
+            "a keyspace must have 1 to 4096",
+        ),
         (&["sim", "ring", "n1", "n2", "n3", "--leave", "n4"], "no such node"),
-        (&["sim", "ring", "n1", "n2", "n3", "--leave", "n3"], "but only 2 can hold them"),
+        (&["sim", "ring", "n1", "n2", "n3", "--leave", "n3"], "(only 2 available)"),
     ] {
         let output = run(words);
         assert!(output.code != Some(0) && output.err.contains(part), "{words:?}: {output:?}");

@@ -1,12 +1,15 @@
-//! Defines invariant assertions and coverage marks.
+//! Invariant assertions and coverage marks.
 //!
-//! `invariant!` stays enabled in release builds, because a crash does less harm than a wrong result. `sometimes!`
-//! counts visits to a rare code path, so that tests can prove that they reached it.
+//! `invariant!` stays enabled in release builds, because a crash does less harm than a wrong
+//! result. `sometimes!` counts how often a rare code path runs, so that tests can prove that they
+//! reached it.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
-/// Panics if our own computation broke rule `$name` of docs/internals/invariants.md. Never use it on input from a peer, a
-/// client or a disk.
+/// Asserts the invariant `$name` from `docs/internals/invariants.md`, in all builds.
+///
+/// Use this only for state that the process computes itself. Data from a peer, a client or a disk
+/// is input, and must be validated instead.
 #[macro_export]
 macro_rules! invariant {
     ($name:ident, $holds:expr) => {
@@ -17,7 +20,8 @@ macro_rules! invariant {
     };
 }
 
-/// Counts a visit to a code path that test runs must reach: `sometimes!(TornTail)`.
+/// Records that a code path was reached, as in `sometimes!(TornTail)`. Tests check that every such
+/// path is reached at least once.
 #[macro_export]
 macro_rules! sometimes {
     ($mark:ident) => {
@@ -27,7 +31,7 @@ macro_rules! sometimes {
 
 macro_rules! marks {
     ($($(#[$doc:meta])* $name:ident,)+) => {
-        /// The code paths that a swarm of simulated runs must reach.
+        /// The code paths that the simulator must reach across a swarm of runs.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[repr(usize)]
         pub enum Mark {
@@ -35,7 +39,7 @@ macro_rules! marks {
         }
 
         impl Mark {
-            /// Every mark, in order.
+            /// All marks, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
         }
     };
@@ -44,115 +48,119 @@ macro_rules! marks {
 marks! {
     /// A candidate won an election.
     ElectionWon,
-    /// A pre-vote was refused because a leader is alive.
+    /// A pre-vote was rejected because the voter had a live leader.
     PreVoteRefused,
-    /// A leader stepped down because it heard no quorum.
+    /// A leader stepped down because it lost contact with a quorum.
     QuorumLost,
-    /// A follower cut entries that conflicted with its leader's.
+    /// A follower truncated entries that conflicted with the leader's log.
     LogTruncated,
-    /// An append was rejected and the leader went back by a hint.
+    /// A follower rejected an append, and the leader used its hint to retry from an earlier index.
     AppendRejected,
-    /// A follower needs entries that its leader's log does not hold any more.
+    /// A follower needed entries that the leader had already evicted.
     FollowerBehind,
-    /// An in-memory log dropped entries that a checkpoint covers.
+    /// Entries covered by a checkpoint were evicted from the in-memory log.
     LogTrimmed,
-    /// A follower that was receiving a checkpoint pinned too much of the log.
+    /// A leader stopped retaining entries for a follower that was receiving a checkpoint, because
+    /// they exceeded the size limit.
     PinAbandoned,
-    /// A checkpoint was restored over a log that matches its position.
+    /// A checkpoint was restored, and the log entries after it were kept.
     RestoreKeptLog,
-    /// A checkpoint replaced a log that ends before its position or conflicts there.
+    /// A checkpoint was restored, and the log was discarded because it was too short or conflicted
+    /// with the checkpoint.
     RestoreVoidedLog,
-    /// The election coordinator let a replica campaign.
+    /// The election coordinator told a replica to campaign.
     CampaignGranted,
     /// An idle group quiesced.
     Quiesced,
-    /// A quiesced replica woke.
+    /// A quiesced replica woke up.
     Woken,
-    /// A leader announced that it stepped down.
+    /// A leader announced that it had stepped down.
     StepDownAnnounced,
-    /// No other replica was electable, so one caught up its log before campaigning.
+    /// A replica fetched missing entries before campaigning, because no other replica could be
+    /// elected.
     LogPulled,
-    /// The entries needed to catch up were only in the other replica's checkpoint.
+    /// A candidate tried to fetch entries that its peer had already evicted.
     CatchingUpBehind,
     /// A prospective leader fetched a history that was better than its own.
     HistoryPulled,
-    /// A quorum accepted the history of a new leader.
+    /// A quorum accepted a new leader's history.
     HistoryAccepted,
-    /// A leader asked a follower to campaign, to transfer leadership.
+    /// A leader told a follower to campaign as part of a leadership transfer.
     TransferRequested,
-    /// A leader aborted a leadership transfer and accepts proposals again.
+    /// A leader abandoned a leadership transfer and resumed accepting proposals.
     TransferAbandoned,
-    /// A leader was answered by a replica that is non-voting now.
+    /// A leader received a response from a follower that had become non-voting.
     NonVotingHeard,
-    /// The leader committed an entry that its own disk did not have yet.
+    /// A leader committed an entry before syncing it to its own disk.
     CommitWithoutOwnDisk,
-    /// A read waited for the first commit of its leader's term.
+    /// A read waited for a new leader to commit its first entry.
     ReadWaitedForBarrier,
-    /// A message waited for its write to become durable.
+    /// A message was held back until the write that it depends on was durable.
     MessageGated,
-    /// Recovery cut a torn tail.
+    /// Recovery truncated a torn write at the end of the log.
     TornTail,
     /// Recovery found stale bytes after the end of the log.
     StaleTail,
-    /// The log went on in a new segment.
+    /// The log rolled over to a new segment.
     SegmentOpened,
-    /// The log start advanced past segments that are no longer needed.
+    /// The start of the log advanced past segments that were no longer needed.
     SegmentRetired,
-    /// A retired file was reused as the next segment.
+    /// A retired segment file was reused for the next segment.
     SegmentReused,
     /// Uncommitted entries were copied to the end of the log.
     UncommittedMoved,
-    /// A rotation of the data key has ended.
+    /// A data key rotation completed.
     KeyRotated,
     /// The disk had no space for a log segment.
     SegmentNoSpace,
-    /// A checkpoint waited for the log on its own disk, which was behind.
+    /// A checkpoint waited for the local log to be synced up to its index.
     CheckpointWaited,
-    /// A checkpoint kept a chunk of large values from the one that it replaces.
+    /// A checkpoint reused a chunk of large values from the previous checkpoint.
     ValuesKept,
-    /// A checkpoint moved the values of a chunk.
+    /// A checkpoint moved large values out of an existing chunk.
     ValuesMoved,
-    /// An entry waited for large values to be read.
+    /// Applying an entry waited for large values to be read from disk.
     EntryAwaitedValues,
-    /// A response waited for them.
+    /// A response waited for large values to be read from disk.
     ResponseAwaitedValues,
-    /// Watch events waited for them.
+    /// Watch events waited for large values to be read from disk.
     EventsAwaitedValues,
-    /// A copy of a chunk of values was written from the other one.
+    /// One copy of a chunk of large values was rewritten from the other copy.
     ValueCopyWritten,
-    /// The new shards of a rebuild were verified, and the old ones retired.
+    /// A rebuild verified its new shards and retired the old ones.
     RebuildSwitched,
-    /// A peer supplied a value that could not be read.
+    /// A value that could not be read locally was fetched from a peer.
     ValueRepairedByPeer,
     /// The disk had no space for a checkpoint.
     CheckpointNoSpace,
-    /// The disk had no space for a fetched checkpoint.
+    /// The disk had no space for a checkpoint from another node.
     FetchNoSpace,
-    /// The reserve was removed for work that frees space.
+    /// The disk reserve was released for work that frees space.
     ReserveReleased,
-    /// A replica gave up its older checkpoint to make room for a smaller one.
+    /// A replica deleted its older checkpoint to free space for a smaller one.
     FallbackGivenUp,
-    /// A follower dropped entries, to keep the space that it needs to free its disk.
+    /// A follower dropped incoming entries to preserve the space that it needs to recover from a
+    /// full disk.
     EntriesRefused,
-    /// A node discarded a replica, to make room for a smaller copy of it.
+    /// A node discarded a replica to free space for a smaller copy of it.
     ReplicaDiscarded,
-    /// A node refused a copy that would not fit on its disk.
+    /// A node rejected a shard copy that would not fit on its disk.
     CopyRefused,
-    /// A full disk has free space again.
+    /// A full disk had free space again.
     DiskSpaceFreed,
     /// An idle lane wrote its durable watermark.
     WatermarkWritten,
     /// A follower forwarded a write to its leader.
     Forwarded,
-    /// A forwarded write that was not proposed was tried again.
+    /// A forwarded write was retried because it had not been proposed.
     WriteRetried,
     /// A request waited because no leader was known.
     RequestAwaitedLeader,
-    /// A request ended with an unknown outcome because leadership moved.
+    /// A request ended with an unknown outcome because the leader changed.
     OutcomeUnknown,
-    /// A watch that was behind read history to catch up.
+    /// A lagging watch read from the history to catch up.
     WatchCaughtUp,
-    /// A watch wanted history that was compacted.
+    /// A watch requested revisions that had been compacted.
     WatchCompacted,
     /// A watch received a progress notification.
     ProgressNotified,
@@ -162,123 +170,126 @@ marks! {
     LeaseRenewed,
     /// A renewal arrived after the lease's expiry was proposed.
     LeaseEnding,
-    /// A key is attached to a lease of another shard.
+    /// A key was attached to a lease that is stored in another shard.
     RemoteLeaseAttached,
     /// A lease ended, and its keys in another shard were deleted.
     RemoteLeaseEnded,
     /// A member was removed after its shards had moved.
     RemovedAfterDrain,
-    /// A group replaced one voter by another in one step.
+    /// A group replaced one voter with another in a single membership change.
     VoterReplaced,
-    /// The cluster removed a dead member by itself.
+    /// The cluster removed a dead member automatically.
     DeadMemberRemoved,
-    /// A watch got changes from a replica on another node.
+    /// A watch received changes from a replica on another node.
     WatchRelayed,
     /// A shard's leader had older cluster metadata than its predecessor.
     StaleMetadataIgnored,
     /// History was compacted.
     HistoryCompacted,
-    /// History was compacted because it used too much space.
+    /// History was compacted automatically because it used too much space.
     HistoryCompactedForSpace,
-    /// A compaction was swept in more than one turn.
+    /// The sweep after a compaction was spread over several turns.
     SweepSliced,
     /// An alarm was raised.
     AlarmRaised,
     /// A duplicate command got its cached response and was not applied again.
     SequenceRepeated,
-    /// A numbered command was not proposed again because the leader's log held it.
+    /// An idempotent write was not proposed again, because it was already in the leader's log.
     WriteInLog,
     /// Leadership was transferred on request.
     LeadershipMoved,
-    /// A node learned that it had another disk before.
+    /// A node discovered that the cluster knew it with a different disk.
     DiskLost,
-    /// A checkpoint was made.
+    /// A checkpoint was written.
     CheckpointMade,
-    /// A node that was behind was offered a checkpoint.
+    /// A lagging node was offered a checkpoint.
     CheckpointOffered,
     /// A checkpoint from another node was installed.
     CheckpointInstalled,
-    /// A node started from the older checkpoint because the newest was damaged.
+    /// A node started from its older checkpoint because the latest one was damaged.
     CheckpointFellBack,
-    /// A node set its damaged log aside.
+    /// A node quarantined its damaged log.
     LogQuarantined,
-    /// A node that had lost part of its log was repaired.
+    /// A node that had lost part of its log was repaired from its peers.
     RepairedFromPeers,
-    /// A chunk was asked for a second time.
+    /// A checkpoint chunk was requested again.
     ChunkRequestedAgain,
-    /// A chunk that was fetched was damaged when the state was built from it.
+    /// A fetched chunk turned out to be damaged when the state was built from it.
     FetchedChunkDamaged,
-    /// A leader's disk lagged so far that the leader tried to give up leadership.
+    /// A leader tried to transfer leadership because its disk had fallen too far behind.
     DiskBehind,
-    /// Another node served a request because the local replica of `default` was installing a checkpoint.
+    /// A request was served by another node because the local replica of `default` was installing a
+    /// checkpoint.
     DefaultElsewhere,
-    /// A remote request that must not be done twice came twice.
+    /// A node received a duplicate of a remote request that must not be executed twice.
     RemoteRequestTwice,
-    /// A read of a weak consistency level waited for its replica.
+    /// A read at a weak consistency level waited for its replica to catch up.
     WeakReadWaited,
-    /// A read gave up one consistency level for the next of its list.
+    /// A read fell back to the next consistency level in its list.
     LevelGivenUp,
-    /// A crash occurred between installing a checkpoint and recording it in the log.
+    /// A node crashed after installing a checkpoint but before recording it in the log.
     LogVoidAtBoot,
-    /// A slot in which no acceptor of a quorum had accepted a value was filled with a no-op.
+    /// A new Multi-Paxos leader filled a slot with a no-op because no acceptor in its quorum had an
+    /// entry there.
     HoleFilled,
-    /// A new leader proposed again what was accepted under a lower ballot.
+    /// A new Multi-Paxos leader re-proposed an entry that was accepted under a lower ballot.
     EntryInherited,
-    /// A new leader omitted an earlier leader's entry that an intervening leader had not seen.
+    /// A new Multi-Paxos leader discarded a stale entry that an intervening leader had not seen.
     LateEntryLeftOut,
-    /// An acceptor accepted once more what it had, under a higher ballot.
+    /// An acceptor re-accepted an entry that it already had, under a higher ballot.
     AcceptedAgain,
-    /// A new leader learned from another that something is chosen.
+    /// A new Multi-Paxos leader learned from a promise that more entries were chosen.
     ChosenInherited,
-    /// A promise came in more than one part.
+    /// A promise was split across several messages.
     PromiseInParts,
-    /// An acceptor accepted a slot while it lacked the previous one.
+    /// An acceptor accepted a slot while an earlier slot was still empty.
     AcceptedBeyondGap,
-    /// A slot was chosen although one of its acceptors lacked an earlier slot.
+    /// A slot was chosen by a quorum in which an acceptor was missing an earlier slot.
     ChosenAcrossGap,
-    /// A batch of pipelined writes was refused, and they ran one by one.
+    /// A batch of pipelined writes was rejected, so the writes were run individually.
     BatchSplit,
-    /// A read of an ordered connection was repeated, because changes had overtaken it.
+    /// A read on an ordered connection was repeated because later changes had overtaken it.
     OvertakenReadRepeated,
-    /// A costly read ran on a snapshot.
+    /// An expensive read ran on a snapshot.
     ReadOnSnapshot,
-    /// A costly read waited for a job, and got a later state.
+    /// An expensive read waited for a free job slot, and was served from a later state.
     CostlyReadWaited,
-    /// A job encoded the response to the read of another node.
+    /// A background job encoded the response to a read that another node had forwarded.
     RoutedReadOnSnapshot,
-    /// A change waited for the read of an ordered connection.
+    /// A watch event waited for a read on an ordered connection to finish.
     EventAwaitedRead,
-    /// An output of an ordered connection waited until its session was confirmed.
+    /// Output on an ordered connection was held back until the session was confirmed.
     OutputHeld,
-    /// Another connection took up a ZooKeeper session.
+    /// A ZooKeeper session moved to another connection.
     SessionMoved,
     /// A ZooKeeper session ended while it had ephemeral znodes.
     EphemeralsDeleted,
-    /// An operation of a `multi` failed, and the transaction was undone.
+    /// An operation in a `multi` failed, and the transaction was rolled back.
     MultiUndone,
     /// A Consul session ended while it held a lock.
     LockLostWithSession,
-/// The servers have not heard an agent for so long that its sessions ended.
+/// An agent was unresponsive for so long that the servers ended its sessions.
 AgentFailed,
-    /// An agent reported a boot ID that differs from the recorded one.
+    /// An agent reported a different boot ID from the one on record.
     HostRebooted,
-/// An agent stayed in the catalog because the servers heard less than half of all.
+/// An unresponsive agent was kept in the catalog because more than half of all agents were
+/// unresponsive.
 MostAgentsUnheard,
-    /// A lock was refused during its lock delay.
+    /// An attempt to acquire a lock was rejected because of the lock delay.
     LockDelayed,
 }
 
 static HITS: [AtomicU64; Mark::ALL.len()] = [const { AtomicU64::new(0) }; Mark::ALL.len()];
 
 impl Mark {
-    /// Counts one visit.
+    /// Records that this code path was reached.
     pub fn hit(self) {
         if let Some(count) = HITS.get(self as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Visits in this process so far.
+    /// Returns how many times this code path has been reached in this process.
     #[must_use]
     pub fn count(self) -> u64 {
         HITS.get(self as usize).map_or(0, |count| count.load(Ordering::Relaxed))
@@ -297,8 +308,8 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "invariant I1 broken: two leaders in 4")]
+    #[should_panic(expected = "invariant I1 broken: term 4 has two leaders")]
     fn a_broken_invariant_panics_with_its_name() {
-        invariant!(I1, 1 + 1 == 3, "two leaders in {}", 4);
+        invariant!(I1, 1 + 1 == 3, "term {} has two leaders", 4);
     }
 }

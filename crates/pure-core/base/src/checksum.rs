@@ -1,31 +1,38 @@
-//! Provides four checksums: CRC-32C detects corruption, a 64-bit hash identifies preceding data, BLAKE3 gives
-//! collision-resistant content ids, and SHA-256 ends a backup, because external tools verify it.
+//! Checksums and hashes.
+//!
+//! Four algorithms are used, each for a different purpose:
+//!
+//! - CRC-32C detects damaged data.
+//! - XXH3 is a fast 64-bit hash for fingerprinting data.
+//! - BLAKE3 provides collision-resistant content IDs.
+//! - SHA-256 is appended to backups, because external tools verify it.
 
 use crate::ChunkId;
 pub use sha2::{Digest, Sha256};
 
-/// The length of a SHA-256 digest.
+/// The length of a SHA-256 digest, in bytes.
 pub const SHA256_BYTES: usize = 32;
 
-/// CRC-32C (Castagnoli, RFC 3720 appendix B.4) of `bytes`.
+/// Returns the CRC-32C of `bytes` (Castagnoli, RFC 3720 appendix B.4).
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     ::crc32c::crc32c(bytes)
 }
 
-/// CRC-32C of `more` appended to what `crc` already covers.
+/// Extends the CRC-32C `crc` to also cover `more`.
 #[must_use]
 pub fn crc32c_append(crc: u32, more: &[u8]) -> u32 {
     ::crc32c::crc32c_append(crc, more)
 }
 
-/// XXH3-64 of `bytes`, seed 0: stable over builds and machines, so it may be stored.
+/// Returns the XXH3-64 hash of `bytes` with seed 0. The result is the same across builds and
+/// platforms, so it is safe to store.
 #[must_use]
 pub fn hash64(bytes: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(bytes)
 }
 
-/// The content id of `bytes`: unkeyed BLAKE3, 32 bytes.
+/// Returns the content ID of `bytes`, which is their unkeyed 32-byte BLAKE3 hash.
 #[must_use]
 pub fn content_id(bytes: &[u8]) -> ChunkId {
     ChunkId(*blake3::hash(bytes).as_bytes())
@@ -36,7 +43,8 @@ mod tests {
     use super::*;
     use alloc::format;
 
-    /// Stored data depends on these: RFC 3720's vector, XXH3's and BLAKE3's for no input.
+    /// Stored data depends on these values. They are the test vectors from RFC 3720, and the XXH3
+    /// and BLAKE3 hashes of empty input.
     #[test]
     fn checksums_match_the_published_test_vectors() {
         assert_eq!(crc32c(&[0; 32]), 0x8a91_36aa);

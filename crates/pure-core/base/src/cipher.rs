@@ -1,8 +1,12 @@
-//! Authenticated encryption of files (docs/decisions/0084-encryption-at-rest.md). The primitives are a [`Cipher`], which the
-//! caller provides as it provides the disk.
+//! Authenticated encryption for files (see `docs/decisions/0084-encryption-at-rest.md`).
 //!
-//! No nonce is derived from a position in a file: a torn write or a copied directory would repeat it. Each sealed text has
-//! a key of its own, derived from a random salt.
+//! This module defines the format. The caller supplies the cryptographic primitives by implementing
+//! [`Cipher`]. To *seal* data is to encrypt and authenticate it, and to *open* it is to verify and
+//! decrypt it.
+//!
+//! Every sealed text is encrypted with its own key, which is derived from a random salt. Deriving
+//! nonces from file offsets would be unsafe, because a torn write or a copied data directory would
+//! reuse them.
 
 use crate::checksum::crc32c;
 use alloc::boxed::Box;
@@ -11,35 +15,40 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-/// Bytes of a key.
+/// The length of a key, in bytes.
 pub const KEY_BYTES: usize = 32;
-/// Bytes of a nonce.
+/// The length of a nonce, in bytes.
 pub const NONCE_BYTES: usize = 12;
-/// Bytes of an authentication tag.
+/// The length of an authentication tag, in bytes.
 pub const TAG_BYTES: usize = 16;
-/// Bytes of the salt with which a sealed text begins.
+/// The length of the salt at the start of a sealed text, in bytes.
 pub const SALT_BYTES: usize = 32;
-/// A sealed text is encrypted in blocks of this size, so that a part of it can be read alone.
+/// The size of an encryption block. Data is encrypted in blocks so that part of it can be read
+/// without decrypting the rest.
 const BLOCK_BYTES: usize = 16 << 10;
-/// The start of a file that is sealed under a master key. Its last byte is the format.
+/// The magic number at the start of a file that is sealed with a master key. The last byte is the
+/// format version.
 const MAGIC: &[u8] = b"TRIMSEAL\x01";
 
-/// The cryptographic primitives.
+/// The cryptographic primitives that encryption is built on.
 pub trait Cipher: Send + Sync + fmt::Debug {
-    /// Fills `bytes` with values that nobody can predict, and that no other process or start repeats.
+    /// Fills `bytes` with cryptographically secure random data. The data must not repeat across
+    /// processes or restarts.
     fn random(&self, bytes: &mut [u8]);
-    /// A pseudorandom function of a key and a message.
+    /// Derives a new key from `key` and `message`, using a pseudorandom function.
     fn derive(&self, key: &[u8; KEY_BYTES], message: &[u8]) -> [u8; KEY_BYTES];
-    /// Prepares a key for use.
+    /// Creates an authenticated cipher for `key`.
     fn aead(&self, key: &[u8; KEY_BYTES]) -> Box<dyn Aead>;
 }
 
-/// Authenticated encryption with associated data under one key (RFC 5116). A nonce must not be used twice.
+/// Authenticated encryption with associated data under a single key (RFC 5116). A nonce must never
+/// be reused.
 pub trait Aead: Send + Sync {
-    /// Encrypts `text` in place, and returns its tag.
+    /// Encrypts `text` in place and returns its authentication tag.
     fn seal(&self, nonce: [u8; NONCE_BYTES], associated: &[u8], text: &mut [u8])
     -> [u8; TAG_BYTES];
-    /// Decrypts `text` in place. Returns whether it is authentic; if not, `text` must be discarded.
+    /// Decrypts `text` in place. Returns false if authentication fails, in which case `text` must
+    /// be discarded.
     fn open(
         &self,
         nonce: [u8; NONCE_BYTES],
@@ -49,12 +58,12 @@ pub trait Aead: Send + Sync {
     ) -> bool;
 }
 
-/// The fingerprint of a key, which reveals nothing about it.
+/// A fingerprint that identifies a key without revealing anything about it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct KeyId(pub u64);
 
 impl KeyId {
-    /// Stands for no encryption.
+    /// The ID that marks data as unencrypted.
     pub const PLAIN: Self = Self(0);
 }
 
@@ -64,7 +73,7 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// A secret key with its cipher. Only its id is ever printed.
+/// A secret key and the cipher to use it with. Its debug output shows only the key ID.
 #[derive(Clone)]
 pub struct Key {
     cipher: Arc<dyn Cipher>,
@@ -86,13 +95,14 @@ impl PartialEq for Key {
 
 impl Eq for Key {}
 
-/// The size of so many bytes after [`Key::seal`].
+/// Returns the size of the output of [`Key::seal`] for `plain` bytes of plaintext.
 #[must_use]
 pub const fn sealed_bytes(plain: usize) -> usize {
     SALT_BYTES + plain + (plain / BLOCK_BYTES + 1) * TAG_BYTES
 }
 
-/// The bytes of a sealed text that [`Key::open_part`] needs for these bytes of the plain one. They may end beyond the text.
+/// Returns the range of a sealed text that [`Key::open_part`] needs in order to decrypt the
+/// plaintext range `plain`. The range may extend past the end of the sealed text.
 #[must_use]
 pub const fn sealed_part(plain: &Range<usize>) -> Range<usize> {
     let first = plain.start / BLOCK_BYTES;
@@ -100,14 +110,15 @@ pub const fn sealed_part(plain: &Range<usize>) -> Range<usize> {
     SALT_BYTES + first * (BLOCK_BYTES + TAG_BYTES)..SALT_BYTES + end * (BLOCK_BYTES + TAG_BYTES)
 }
 
-/// Each block has its own nonce. The last one is shorter than the others, so a text cannot be cut unnoticed.
+/// Returns the nonce for a block, which is its block number. Truncation is detected because only
+/// the last block of a text is shorter than a full block.
 fn block_nonce(number: usize) -> [u8; NONCE_BYTES] {
     let [nonce @ .., _, _, _, _] = (number as u128).to_le_bytes();
     nonce
 }
 
 impl Key {
-    /// The key with these bytes.
+    /// Creates a key from its raw bytes.
     #[must_use]
     pub fn new(cipher: Arc<dyn Cipher>, bytes: [u8; KEY_BYTES]) -> Self {
         let id =
@@ -115,19 +126,19 @@ impl Key {
         Self { cipher, bytes, id: KeyId(id.max(1)) }
     }
 
-    /// Another key of the same cipher.
+    /// Creates another key that uses the same cipher.
     #[must_use]
     pub fn with_bytes(&self, bytes: [u8; KEY_BYTES]) -> Self {
         Self::new(Arc::clone(&self.cipher), bytes)
     }
 
-    /// Its fingerprint, which is never [`KeyId::PLAIN`].
+    /// Returns the key's fingerprint, which is never [`KeyId::PLAIN`].
     #[must_use]
     pub const fn id(&self) -> KeyId {
         self.id
     }
 
-    /// The secret itself, to be sealed under another key.
+    /// Returns the raw key, so that it can be sealed with another key.
     #[must_use]
     pub const fn expose(&self) -> &[u8; KEY_BYTES] {
         &self.bytes
@@ -141,20 +152,21 @@ impl Key {
         bytes
     }
 
-    /// A value that only the holder of this key can compute. Those of different purposes are unrelated.
+    /// Derives a secret value from this key. Values derived for different purposes are independent
+    /// of each other.
     #[must_use]
     pub fn derive(&self, purpose: &str, context: &[u8]) -> [u8; KEY_BYTES] {
         self.cipher.derive(&self.bytes, &[purpose.as_bytes(), &[0], context].concat())
     }
 
-    /// The key that [`Self::derive`] gives, ready for use.
+    /// Returns an authenticated cipher that uses the key from [`Self::derive`].
     #[must_use]
     pub fn aead(&self, purpose: &str, context: &[u8]) -> Box<dyn Aead> {
         self.cipher.aead(&self.derive(purpose, context))
     }
 
-    /// Appends the encryption of `plain` to `out`: a salt, and then each block with its tag. It can be opened only with the
-    /// same `associated` bytes.
+    /// Encrypts `plain` and appends the result to `out`. The result consists of a salt, followed by
+    /// each block and its tag. Opening it requires the same `associated` data.
     pub fn seal(&self, associated: &[u8], plain: &[u8], out: &mut Vec<u8>) {
         let salt: [u8; SALT_BYTES] = self.random();
         let aead = self.aead("file", &salt);
@@ -174,7 +186,7 @@ impl Key {
         }
     }
 
-    /// Decrypts what [`Self::seal`] has written. `None` if anything differs. Never panics.
+    /// Decrypts the output of [`Self::seal`]. Returns `None` if authentication fails. Never panics.
     #[must_use]
     pub fn open(&self, associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (salt, blocks) = sealed.split_at_checked(SALT_BYTES)?;
@@ -183,7 +195,8 @@ impl Key {
         self.open_blocks(associated, salt, whole.chain([last]).enumerate(), blocks.len())
     }
 
-    /// Decrypts the bytes `part` of a plain text, from its salt and the [`sealed_part`]. `None` if anything differs.
+    /// Decrypts the plaintext range `part`, given the text's salt and the range of the sealed text
+    /// from [`sealed_part`]. Returns `None` if authentication fails.
     #[must_use]
     pub fn open_part(
         &self,
@@ -201,7 +214,7 @@ impl Key {
         Some(plain)
     }
 
-    /// Decrypts numbered blocks that have `bytes` in all.
+    /// Decrypts a sequence of numbered blocks whose total size is `bytes`.
     fn open_blocks<'a>(
         &self,
         associated: &[u8],
@@ -222,21 +235,21 @@ impl Key {
     }
 }
 
-/// The keys that an operator supplies.
+/// The master keys supplied by the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MasterKeys {
-    /// It seals.
+    /// The key with which new data is sealed.
     pub current: Key,
-    /// They only open what was sealed before a rotation.
+    /// The keys from before a rotation, which are only used to open existing data.
     pub former: Vec<Key>,
 }
 
-/// A small file that was sealed under a master key.
+/// A small file that has been decrypted with a master key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Unsealed {
-    /// Its content.
+    /// The decrypted contents.
     pub plain: Vec<u8>,
-    /// The key that has opened it.
+    /// The master key that the file was sealed with.
     pub key: Key,
 }
 
@@ -246,20 +259,20 @@ impl fmt::Debug for Unsealed {
     }
 }
 
-/// Why a sealed file cannot be opened.
+/// The reason why a sealed file could not be opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnsealError {
-    /// Its checksum does not match.
+    /// The file's checksum does not match.
     Damaged,
-    /// It is intact, and its tag is wrong.
+    /// The checksum matches but authentication failed, which indicates tampering.
     Forged,
-    /// No key was given.
+    /// No master key was supplied. Contains the ID of the required key.
     NoKey(KeyId),
-    /// None of the given keys is the right one.
+    /// None of the supplied keys matches the file's key.
     WrongKey {
-        /// The key of the file.
+        /// The ID of the key that the file was sealed with.
         needed: KeyId,
-        /// The first of those that were given.
+        /// The ID of the first key that was supplied.
         given: KeyId,
     },
 }
@@ -267,17 +280,20 @@ pub enum UnsealError {
 impl fmt::Display for UnsealError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged => f.write_str("it is damaged"),
-            Self::Forged => f.write_str("it was changed by somebody without the key"),
+            Self::Damaged => f.write_str("the file is damaged (checksum mismatch)"),
+            Self::Forged => {
+                f.write_str("the file failed authentication and may have been tampered with")
+            }
             Self::NoKey(needed) => write!(
                 f,
-                "it is encrypted under the key {needed}, and no key was given\n  \
+                "it is encrypted under the key {needed}, but no key was given\n  \
                  try: --encryption-key-file or --encryption-key-command"
             ),
             Self::WrongKey { needed, given } => write!(
                 f,
-                "it is encrypted under the key {needed}, and the given key is {given}\n  \
-                 try: the right key; to change it, give the new one in the first line and the old one in the second"
+                "it is encrypted under the key {needed}, but the given key is {given}\n  \
+                 try: supply the matching key; to rotate keys, put the new key on the first \
+                 line and the old key on the second"
             ),
         }
     }
@@ -285,13 +301,16 @@ impl fmt::Display for UnsealError {
 
 impl core::error::Error for UnsealError {}
 
-/// Whether this begins like the result of [`seal_file`].
+/// Returns true if `file` starts with the magic number that [`seal_file`] writes.
 #[must_use]
 pub fn is_sealed(file: &[u8]) -> bool {
     file.starts_with(MAGIC)
 }
 
-/// Seals a small file: magic number, key id, sealed text, CRC-32C. The checksum and the id tell damage from a wrong key.
+/// Encrypts a small file with a master key.
+///
+/// The output consists of a magic number, the key ID, the sealed text and a CRC-32C. The checksum
+/// and the key ID make it possible to distinguish a damaged file from a wrong key.
 #[must_use]
 pub fn seal_file(master: &Key, name: &str, plain: &[u8]) -> Vec<u8> {
     let mut out = [MAGIC, &master.id.0.to_le_bytes()].concat();
@@ -300,7 +319,8 @@ pub fn seal_file(master: &Key, name: &str, plain: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Opens the result of [`seal_file`] for the same name. Never panics.
+/// Decrypts the output of [`seal_file`], which must have been sealed with the same `name`. Never
+/// panics.
 pub fn unseal_file(
     keys: Option<&MasterKeys>,
     name: &str,

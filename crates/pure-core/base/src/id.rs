@@ -1,9 +1,12 @@
-//! Defines one type per kind of identifier or position, so that swapped arguments do not compile.
+//! Identifiers and positions. Each kind has its own type, so that mixing them up is a compile
+//! error.
 
 use core::fmt;
 use core::net::IpAddr;
 
-/// Identifies a caller by its IPv4 address, or by its /64 of IPv6, because one machine can usually choose any address in it.
+/// Returns a number that identifies the source of a request. This is the whole address for IPv4,
+/// but only the /64 prefix for IPv6, because a single machine can usually use any address in its
+/// /64.
 #[must_use]
 pub const fn source_of(address: IpAddr) -> u64 {
     match address.to_canonical() {
@@ -22,16 +25,16 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// Lower than every assigned number.
+            /// Zero, which is lower than every assigned value.
             pub const ZERO: Self = Self(0);
 
-            /// The number that follows this one.
+            /// Returns the next value.
             #[must_use]
             pub const fn next(self) -> Self {
                 Self(self.0 + 1)
             }
 
-            /// The number before this one; `ZERO` stays `ZERO`.
+            /// Returns the previous value, saturating at `ZERO`.
             #[must_use]
             pub const fn prev(self) -> Self {
                 Self(self.0.saturating_sub(1))
@@ -54,85 +57,91 @@ macro_rules! number {
 }
 
 number!(
-    /// A node of the cluster: one process with one data directory. Never 0 on the wire.
+    /// Identifies a node, which is one process with one data directory. It is never 0 on the wire.
     NodeId, |it, f| show_id("n", it, f)
 );
 number!(
-    /// A replica group: the replicas of one shard. 0 is the metadata group, 1 the keyspace `default`.
+    /// Identifies a consensus group, which consists of the replicas of one shard. Group 0 is the
+    /// metadata group, and group 1 stores the `default` keyspace.
     GroupId, "g"
 );
 number!(
-    /// A position in a group's log, dense, starting at 1, never reset.
+    /// The position of an entry in a group's log. Indexes start at 1, have no gaps, and are never
+    /// reset.
     Index, "i"
 );
 number!(
-    /// A log sequence number: the position of a write in a lane's log. Each write gets the next one. Durability is
-    /// tracked as one increasing LSN, never as an index.
+    /// A log sequence number, which is the position of a write in a lane's disk log. A lane is a
+    /// set of groups that share one disk log. Durability is tracked by LSN and not by index,
+    /// because an index can be overwritten.
     Lsn, "s"
 );
 number!(
-    /// A stretch of a group's log under one protocol and one set of members.
+    /// Numbers the eras of a group's log. An era is a section of the log with one protocol and one
+    /// set of members.
     Era, "e"
 );
 number!(
-    /// The incarnation of a replica's disk. A wiped disk gets a new one.
+    /// Identifies one lifetime of a replica's disk. A disk that is wiped gets a new incarnation.
     Incarnation, "x"
 );
 number!(
-    /// The cluster that a file or a connection belongs to.
+    /// Identifies the cluster that a file or connection belongs to.
     ClusterId, |it, f| show_id("c", it, f)
 );
 number!(
-    /// The random number that tells apart clusters that were founded with the same flags, and so have the same
-    /// [`ClusterId`]. Never 0.
+    /// A random number that distinguishes clusters that were bootstrapped with the same flags, and
+    /// therefore have the same [`ClusterId`]. It is never 0.
     ClusterIdentity, |it, f| write!(f, "{it:016x}")
 );
 number!(
-    /// A named key space with its own revisions.
+    /// Identifies a keyspace, which is a named set of keys with its own revisions.
     KeyspaceId, "ks"
 );
 number!(
-    /// A position in a keyspace's history as clients see it; 1 is the empty store.
+    /// A client-visible position in a keyspace's history. Revision 1 is the empty store.
     Revision, "r"
 );
 number!(
-    /// Identifies a request from outside the node; assigned by the caller, never reused.
+    /// Identifies a request that a node has received. The caller assigns it, and never reuses it.
     RequestId, "a"
 );
 number!(
-    /// An open watch of this node; given by the caller, never reused.
+    /// Identifies an open watch on this node. The caller assigns it, and never reuses it.
     WatchKey, "w"
 );
 
-/// Member and cluster ids span all 64 bits. They are formatted as in etcd and `member list`, so that one search finds
-/// a member everywhere. Small ids are assigned by hand in simulations and shown as `n1`.
+/// Formats a member or cluster ID. Real IDs use all 64 bits and are shown in hexadecimal, as in
+/// etcd and `member list`, so that a single search finds a member everywhere. The small IDs that
+/// simulations assign by hand are shown with a prefix, as in `n1`.
 fn show_id(prefix: &str, id: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     if id <= u64::from(u16::MAX) { write!(f, "{prefix}{id}") } else { write!(f, "{id:x}") }
 }
 
 impl GroupId {
-    /// The group that replicates cluster metadata: nodes, keyspaces, shard map, users.
+    /// The group that replicates the cluster metadata: members, keyspaces, the shard map and users.
     pub const METADATA: Self = Self(0);
-    /// The group that replicates the keyspace `default`.
+    /// The group that replicates the `default` keyspace.
     pub const DEFAULT: Self = Self(1);
 }
 
-/// Raft's term, Paxos's ballot or Zab's epoch, together with the node that owns it.
+/// A Raft term, Paxos ballot number or Zab epoch, together with the node that owns it.
 ///
-/// Ordered by round, then by node, so campaigns of different nodes in one round differ.
+/// Ballots are ordered by round and then by node, so two nodes that campaign in the same round have
+/// different ballots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ballot {
-    /// Increases with every campaign.
+    /// The term, ballot number or epoch, which increases with every campaign.
     pub round: u64,
-    /// The campaigning node.
+    /// The node that owns the ballot.
     pub node: NodeId,
 }
 
 impl Ballot {
-    /// The ballot before the first campaign.
+    /// The initial ballot, before any campaign.
     pub const ZERO: Self = Self { round: 0, node: NodeId(0) };
 
-    /// The ballot of `node` in `round`.
+    /// Creates the ballot that `node` owns in `round`.
     #[must_use]
     pub const fn new(round: u64, node: NodeId) -> Self {
         Self { round, node }
@@ -151,13 +160,14 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// The content hash of a chunk: see [`crate::checksum::content_id`]. Shown as 64 hexadecimal digits.
+/// The content hash of a chunk (see [`crate::checksum::content_id`]). It is displayed as 64
+/// hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChunkId(pub [u8; 32]);
 
 impl fmt::Display for ChunkId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Eight bytes at a time: many files are named after chunks.
+        // Format eight bytes at a time for speed, because chunk IDs are used in many file names.
         let (parts, _) = self.0.as_chunks();
         parts.iter().try_for_each(|part| write!(f, "{:016x}", u64::from_be_bytes(*part)))
     }
@@ -170,7 +180,8 @@ impl fmt::Debug for ChunkId {
 }
 
 impl ClusterIdentity {
-    /// The inverse of its `Display`.
+    /// Parses the hexadecimal form that `Display` produces. Returns `None` if the text is malformed
+    /// or zero.
     #[must_use]
     pub fn parse(text: &[u8]) -> Option<Self> {
         let number = u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()?;

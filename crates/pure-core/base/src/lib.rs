@@ -1,7 +1,10 @@
-//! Provides what all crates share: identifiers, time, consistency levels, randomness, encoding, limits and assertions.
+//! Foundations that all Trimaran crates share: identifiers, time, consistency levels, randomness,
+//! encoding, limits and assertions.
 //!
-//! Nothing here depends on a protocol, a key or a disk. Like the other pure crates it is `no_std`, so it cannot use a
-//! clock, a socket, a thread or a randomly seeded map.
+//! This crate knows nothing about consensus protocols, data models or storage. Like the other
+//! *pure* crates, it is `no_std`, so it cannot access a clock, a socket, a thread or a randomly
+//! seeded hash map. This keeps the code that builds on it deterministic, which the simulator
+//! depends on.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

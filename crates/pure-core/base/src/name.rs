@@ -1,16 +1,17 @@
-//! Derives keyspace ids from names.
+//! Derives keyspace IDs from keyspace names.
 
 use crate::checksum::hash64;
 use crate::id::KeyspaceId;
 
 impl KeyspaceId {
-    /// Stands for the metadata group where a keyspace is expected.
+    /// A placeholder that represents the metadata group where a keyspace ID is required.
     pub const METADATA: Self = Self(0);
 
-    /// The keyspace that every cluster has.
+    /// The `default` keyspace, which exists in every cluster.
     pub const DEFAULT: Self = Self(1);
 
-    /// The id of the keyspace with this name. It is a hash, so no lookup is needed. No hashed id equals a group id.
+    /// Returns the ID of the keyspace with this name. The ID is a hash of the name, so no lookup is
+    /// needed. Its top bit is set, so it never collides with a group ID.
     #[must_use]
     pub fn named(name: &str) -> Self {
         match name {
@@ -24,7 +25,7 @@ impl KeyspaceId {
 mod tests {
     use super::*;
 
-    /// Clients compute it too.
+    /// Clients compute these IDs too, so they must never change.
     #[test]
     fn the_ids_of_known_keyspace_names_are_unchanged() {
         assert_eq!(KeyspaceId::named("default"), KeyspaceId(1));

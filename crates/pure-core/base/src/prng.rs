@@ -1,31 +1,37 @@
-//! Provides seeded, deterministic randomness, the only kind available to the pure crates.
+//! Seeded, deterministic random numbers. The pure crates have no other source of randomness.
 
 use core::time::Duration;
 
-/// xoshiro256++ (Blackman and Vigna, "Scrambled linear pseudorandom number
-/// generators", 2021), its state filled from the seed by splitmix64.
-/// For timing and fault choices, never for secrets.
+/// A pseudorandom number generator for timeouts and fault injection. It must never be used for
+/// secrets.
+///
+/// The algorithm is xoshiro256++ (Blackman and Vigna, "Scrambled linear pseudorandom number
+/// generators", 2021), seeded with splitmix64.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Prng {
     state: [u64; 4],
 }
 
 impl Prng {
-    /// Creates a generator. A seed yields the same sequence on every machine.
+    /// Creates a generator. The same seed produces the same sequence on every platform.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut mix = seed;
         Self { state: core::array::from_fn(|_| splitmix(&mut mix)) }
     }
 
-    /// Derives a separate generator, so that independent components do not affect each other's draws.
+    /// Derives an independent generator, so that components do not affect each other's random
+    /// sequences.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())
     }
 
-    /// The next 64 bits.
-    #[expect(clippy::should_implement_trait, reason = "an endless stream is no iterator")]
+    /// Returns the next 64 random bits.
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "the sequence never ends, so there is no `None` to return"
+    )]
     pub fn next(&mut self) -> u64 {
         let [a, b, c, d] = self.state;
         let result = a.wrapping_add(d).rotate_left(23).wrapping_add(a);
@@ -35,28 +41,28 @@ impl Prng {
         result
     }
 
-    /// A number below `bound`; 0 if `bound` is 0. The bias of the multiply is
-    /// below 2^-32 for every bound that is used here.
+    /// Returns a random number below `bound`, or 0 if `bound` is 0. The bias is less than 2^-32 for
+    /// all bounds that are used in this project.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number in `low..=high`.
+    /// Returns a random number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// True in `part` of `whole` cases.
+    /// Returns true with a probability of `part / whole`.
     pub fn chance(&mut self, part: u64, whole: u64) -> bool {
         self.below(whole) < part
     }
 
-    /// A duration in `low..=high`, to the nanosecond.
+    /// Returns a random duration in `low..=high`, with nanosecond resolution.
     pub fn span(&mut self, low: Duration, high: Duration) -> Duration {
         Duration::from_nanos(self.between(nanos(low), nanos(high)))
     }
 
-    /// One of `items`, or `None` if there are none.
+    /// Returns a random element of `items`, or `None` if it is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(usize::try_from(self.below(items.len() as u64)).unwrap_or(0))
     }
@@ -88,7 +94,7 @@ mod tests {
         assert_ne!(draw(7), draw(8));
     }
 
-    /// The published first outputs for the state 1, 2, 3, 4.
+    /// Compares against the published outputs for the initial state 1, 2, 3, 4.
     #[test]
     fn output_matches_the_reference_implementation() {
         let mut prng = Prng { state: [1, 2, 3, 4] };

@@ -1,10 +1,11 @@
-//! Represents time as a value that callers pass in. The pure crates never read a clock.
+//! Time as a plain value. The pure crates never read a clock, so callers pass the current time in.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};
 use core::time::Duration;
 
-/// Nanoseconds on a monotonic clock. The origin is machine boot in production and zero in simulation.
+/// A point in time on a monotonic clock, in nanoseconds. The clock starts at system boot in
+/// production, and at zero in the simulator.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Time(pub u64);
 
@@ -12,13 +13,13 @@ impl Time {
     /// The clock's origin.
     pub const ZERO: Self = Self(0);
 
-    /// The time since `earlier`; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The same in whole milliseconds.
+    /// Like [`Self::since`], but in whole milliseconds.
     #[must_use]
     pub const fn millis_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0) / 1_000_000
@@ -57,7 +58,7 @@ impl fmt::Debug for Time {
     }
 }
 
-/// The earlier of two deadlines, where `None` is never.
+/// Returns the earlier of two deadlines. `None` means that there is no deadline.
 #[must_use]
 pub fn earliest(a: Option<Time>, b: Option<Time>) -> Option<Time> {
     match (a, b) {
@@ -66,7 +67,8 @@ pub fn earliest(a: Option<Time>, b: Option<Time>) -> Option<Time> {
     }
 }
 
-/// Reads a duration as Go's `time.ParseDuration` does, such as `1m30s`, `0.5s` or `0`. It cannot be negative.
+/// Parses a duration in the syntax of Go's `time.ParseDuration`, such as `1m30s`, `0.5s` or `0`.
+/// Returns `None` if the text is malformed or the duration is negative or too large.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let is_number = |sign: char| sign.is_ascii_digit() || sign == '.';
@@ -90,7 +92,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 fn nanoseconds(number: &str, unit: &str) -> Option<u128> {
     let unit = match unit {
         "ns" => 1,
-        // The micro sign, and the Greek letter.
+        // Accept both the micro sign and the Greek letter mu.
         "us" | "\u{b5}s" | "\u{3bc}s" => 1_000,
         "ms" => 1_000_000,
         "s" => 1_000_000_000,
@@ -110,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_in_go() {
+    fn durations_are_parsed_as_in_go() {
         for (text, ns) in [
             ("0", 0),
             ("-0s", 0),

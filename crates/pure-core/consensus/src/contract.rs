@@ -1,8 +1,41 @@
-//! The interface that all protocols share: one input type, one outbox, one deadline.
+//! The interface between a replica and its caller, which is the same for all three protocols.
 //!
-//! Ordering is explicit in the data. The k-th write of a lane gets the k-th [`Lsn`]. Each message carries the LSN it
-//! depends on and cannot be released earlier. Durability is reported as one increasing LSN. A rewritten index gets a
-//! new LSN, so an old confirmation is never mistaken for a new one.
+//! # The event loop
+//!
+//! The caller opens a replica from its configuration ([`Setup`]) and the state recovered from disk
+//! ([`Stable`]). It then drives the replica in *turns*. A turn is one iteration of the caller's
+//! event loop:
+//!
+//! 1. Step the replica with each pending [`Input`], and finish with [`Input::Flush`].
+//! 2. Append [`Outbox::writes`] to the disk log in order. When a sync completes, report it with
+//!    [`Input::Durable`].
+//! 3. Send each of the [`Outbox::parcels`] as soon as [`Parcel::release`] allows it.
+//! 4. Apply the entries up to [`Outbox::commit`], and deliver [`Outbox::responses`].
+//! 5. Set a timer for the replica's deadline, and step it with [`Input::Timeout`] when the timer
+//!    fires.
+//!
+//! The groups that run on one thread and share one disk log form a *lane*. A single sync covers the
+//! writes of all groups in the lane.
+//!
+//! # Persist before sending
+//!
+//! A replica must not send a vote or an acknowledgement until it is on disk, or a crash could make
+//! the replica break its word. This interface enforces the rule with types. Every write gets the
+//! lane's next log sequence number ([`Lsn`]). Every outgoing message is wrapped in a [`Parcel`]
+//! with the LSN that it depends on, and cannot be unwrapped until that LSN is durable.
+//!
+//! For example, this is how a Raft follower handles a new entry:
+//!
+//! ```text
+//!   input                 outbox                                  caller
+//!   Append(entry 7)       write: entry 7, LSN 42                  starts the write
+//!                         parcel: AppendResponse(7), after 42     holds the parcel
+//!   Durable(42)                                                   releases and sends it
+//! ```
+//!
+//! Durability is tracked by LSN rather than by log index because an index can be overwritten. The
+//! new entry gets a new LSN, so a late sync of the old entry is never mistaken for a sync of the
+//! new one.
 
 use crate::entry::{Entry, EntryKind, Place};
 use crate::members::{Change, ChangeError, Members};
@@ -13,83 +46,96 @@ use base::{Ballot, Index, Lsn, NodeId, RequestId};
 use bytes::Bytes;
 use core::fmt;
 
-/// An event that drives a replica. No input fails: an invalid message is dropped, counted and reported with a reason.
+/// An event that drives a replica.
+///
+/// Processing an input never fails. If a message is invalid, the replica drops it and records the
+/// reason in [`Outbox::dropped`].
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The deadline may have passed.
+    /// The timer for the replica's deadline fired. An early or spurious timeout is harmless.
     Timeout,
-    /// The node's heartbeat timer fired. A leader sends heartbeats to its followers.
+    /// The node's heartbeat timer fired. If this replica is the leader, it sends heartbeats to its
+    /// followers.
     Tick,
-    /// A message of another replica of the group.
+    /// A message from another replica in the group.
     ProtocolMessage {
         /// The sender.
         from: NodeId,
-        /// The payload.
+        /// The message.
         message: ProtocolMessage,
     },
-    /// Appends an entry to the log. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`].
+    /// Proposes a new log entry. The replica responds in the same step, with either
+    /// [`InputResponse::Accepted`] or [`InputResponse::Error`].
     Propose {
-        /// Matches the response to this request.
+        /// The request ID, which is echoed in the response.
         id: RequestId,
         /// The entry type.
         kind: EntryKind,
-        /// The payload.
+        /// The entry's payload.
         body: Bytes,
     },
-    /// Requests the read index for a linearizable read that starts now. Answered, now or later, with
-    /// [`InputResponse::ReadAt`] or [`InputResponse::Error`]. Ids are never reused.
+    /// Requests a read index for a linearizable read that starts now. The replica responds in this
+    /// step or a later one, with either [`InputResponse::ReadAt`] or [`InputResponse::Error`].
     Read {
-        /// Matches the response to this request.
+        /// The request ID, which is echoed in the response. It must never be reused.
         id: RequestId,
     },
-    /// All writes up to this LSN are on stable storage.
+    /// All writes up to and including this LSN are on stable storage.
     Durable(Lsn),
-    /// The state of the link to a peer. Only a hint: a wrong value can cost an election, but never safety.
+    /// The connection to a peer went up or down. This is only a hint: a wrong value can cause an
+    /// unnecessary election, but cannot violate safety.
     Link {
         /// The peer.
         peer: NodeId,
-        /// False: its sockets are closed or refused, or it is suspected to have failed.
+        /// False if the connection was closed or refused, or if the peer is suspected to have
+        /// failed.
         up: bool,
     },
-    /// Unacknowledged messages to a peer may be lost, because their connection was replaced or full. Messages sent
-    /// from now on arrive once and in order.
+    /// Unacknowledged messages to a peer may have been lost, because the connection was replaced or
+    /// its buffer was full. Messages sent from now on are delivered once and in order.
     Lost {
         /// The peer.
         peer: NodeId,
-        /// Whether the loss affects bulk messages ([`ProtocolMessage::is_bulk`]) or all others.
+        /// True if bulk messages (see [`ProtocolMessage::is_bulk`]) may have been lost. False if
+        /// the loss affects the other messages.
         bulk: bool,
     },
-    /// Starts an election now. Only a hint.
+    /// Suggests that the replica start an election now. The replica may ignore this.
     Campaign,
-    /// Like `Campaign`, but sent by the `coordinator` when no other replica can campaign. A replica that is rejected
-    /// for missing entries may fetch them before it retries. A candidate receives this only when it can no longer
+    /// Like `Campaign`, but sent by the [election coordinator](crate::coordinator) when it is this
+    /// replica's turn. If the voters reject the replica because it is missing entries, it may fetch
+    /// those entries and try again. The coordinator never sends this to a candidate that can still
     /// win.
     Claim,
-    /// Whether this node has two-way contact with a majority. Only a hint: without such contact, the replica does not
-    /// campaign on its own timer.
+    /// Reports whether this node has two-way contact with a majority of the voters. Without such
+    /// contact, the replica does not campaign when its election timer fires. This is only a hint.
     Reach {
-        /// Initially true.
+        /// True if a majority is reachable. The replica assumes this until it is told otherwise.
         quorum: bool,
     },
-    /// Whether another replica is being elected (see `coordinator`). A hint: meanwhile this replica begins no
-    /// election, unless a leader hands over to it.
+    /// Reports whether the [election coordinator](crate::coordinator) sees another replica's
+    /// election in progress. While this is true, the replica does not start an election unless
+    /// leadership is transferred to it. This is only a hint.
     Defer(bool),
-    /// Transfers leadership to `to`, or to the most up-to-date follower. Proposals are rejected with
-    /// `NotLeader(None)` until the transfer completes or an election timeout passes; then `lead` is reported again.
+    /// Starts a leadership transfer. The leader rejects proposals with `NotLeader(None)` while the
+    /// transfer is in progress. If the transfer times out, the leader resumes accepting proposals
+    /// and sets [`Outbox::lead`] again.
     Transfer {
-        /// The transfer target.
+        /// The transferee, or `None` to pick the most up-to-date follower.
         to: Option<NodeId>,
     },
-    /// The newest local checkpoint covers the state up to this index, so entries that are no longer needed may be
-    /// evicted from memory. A tail is kept for slow followers.
+    /// A new local checkpoint is complete, so the entries that it covers may be evicted from
+    /// memory. The replica keeps the most recent of them for slow followers (see [`Retention`]).
     Trim {
-        /// The index of the checkpoint.
+        /// The last index that the checkpoint covers.
         upto: Index,
     },
-    /// The state machine was restored from a local checkpoint at `place`; everything up to there is committed. Later
-    /// entries are kept if the log contains `place`; otherwise the log is discarded. Check `Protocol::takes` before
-    /// replacing the state: this input is dropped if that check fails. `commit` does not report the restored entries
-    /// again.
+    /// The state machine was restored from a local checkpoint, so everything up to `place` is
+    /// committed. If the log contains `place`, the entries after it are kept. Otherwise the log is
+    /// discarded. The restored entries are not reported in [`Outbox::commit`].
+    ///
+    /// The caller must check `Protocol::takes` before it replaces the state machine, because the
+    /// replica drops this input if that check fails.
     Restore {
         /// The log position of the checkpoint.
         place: Place,
@@ -98,78 +144,84 @@ pub enum Input {
         /// The membership at that position.
         members: Members,
     },
-    /// Changes the membership. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`].
-    /// This leader or the next one completes the remaining steps.
+    /// Proposes a membership change. The replica responds in the same step, with either
+    /// [`InputResponse::Accepted`] or [`InputResponse::Error`]. If the change takes more than one
+    /// entry, this leader or its successor appends the remaining one automatically.
     Change {
-        /// Matches the response to this request.
+        /// The request ID, which is echoed in the response.
         id: RequestId,
         /// The requested change.
         change: Change,
     },
-    /// This replica has turned out to lack promises that it made. It is non-voting from now on (see
-    /// [`Setup::non_voting`]), and ends its leadership or campaign.
+    /// The node has discovered that this replica lost promises that it made. The replica becomes
+    /// non-voting (see [`Setup::non_voting`]), and steps down if it is a leader or a candidate.
     LoseVote,
-    /// This non-voting replica lost its promises and is about to become a voter again. It persists a vote for the
-    /// current term, so that it cannot contradict a lost one.
+    /// This non-voting replica is about to become a voter again. It first persists a vote for the
+    /// current term, so that it cannot contradict a vote that it lost.
     PersistVote,
-    /// The disk loss (see [`Setup::non_voting`]) is known to have broken no promise. The replica is an ordinary voter
-    /// from now on.
+    /// Makes a non-voting replica (see [`Setup::non_voting`]) an ordinary voter again. The caller
+    /// must have established that the data loss can no longer cause the replica to break a promise.
     RegainVote,
-    /// Ends the turn and sends the messages that its inputs caused. All proposals of a turn are batched into one
-    /// message per follower.
+    /// Ends the turn. The replica sends the entries and read requests that have accumulated, so
+    /// that all proposals of one turn are batched into one message per follower.
     Flush,
 }
 
-/// A record that must survive a crash.
+/// A record that the caller must append to the disk log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Write {
-    /// One entry of the log.
+    /// Appends an entry to the log (Raft and Zab).
     Entry {
         /// The entry.
         entry: Entry,
-        /// Truncates earlier entries at this index and above. The truncation and the new entry are one record, so a
-        /// crash cannot separate them.
+        /// If true, existing entries at this index and above are truncated first. The truncation
+        /// and the new entry share one record, so they are atomic across a crash.
         cut: bool,
-        /// The commit index. It refers to the entries written to this log or covered by a checkpoint.
+        /// The commit index at the time of the write. It refers only to entries that were written
+        /// to this log or are covered by a checkpoint.
         committed: Index,
     },
-    /// An entry of a log whose slots are filled in any order. It replaces only the entry at its own index.
+    /// Stores an entry in one slot of a log that can be filled in any order (Multi-Paxos). It
+    /// replaces any earlier entry in that slot and leaves the other slots unchanged.
     Slot {
-        /// The entry, with the ballot under which it was proposed first.
+        /// The entry. Its `ballot` is the one under which it was first proposed.
         entry: Entry,
-        /// The ballot under which it was accepted.
+        /// The ballot under which this replica accepted the entry.
         accepted: Ballot,
-        /// As in [`Write::Entry`].
+        /// The commit index, as in [`Write::Entry`].
         committed: Index,
     },
-    /// Accepts an already written range of slots again, under another ballot. The range has no holes.
+    /// Re-accepts a contiguous range of slots under a new ballot, without rewriting their entries
+    /// (Multi-Paxos).
     Again {
-        /// The first slot.
+        /// The first slot in the range.
         first: Index,
-        /// The last slot.
+        /// The last slot in the range, inclusive.
         last: Index,
-        /// The new accepted ballot.
+        /// The ballot under which the slots are now accepted.
         accepted: Ballot,
-        /// As in [`Write::Entry`].
+        /// The commit index, as in [`Write::Entry`].
         committed: Index,
     },
-    /// The replica's promise, in a protocol-specific encoding. The newest record wins.
+    /// Stores the replica's promise, replacing any earlier one.
     Vote {
-        /// The promised ballot, for log inspection.
+        /// The promised ballot, for tools that inspect the log.
         ballot: Ballot,
-        /// The promise.
+        /// The promise, in a protocol-specific encoding.
         body: Bytes,
     },
     /// Truncates the log without appending an entry.
     Cut {
-        /// The first index removed.
+        /// The first index to remove.
         from: Index,
     },
-    /// A local checkpoint replaces the log up to `place`, which becomes the log's base.
+    /// Records that a local checkpoint has replaced the log up to `place`, which becomes the new
+    /// base of the log.
     Restore {
         /// The log position of the checkpoint.
         place: Place,
-        /// Whether entries after `place` are kept. If not, all previously written entries are discarded.
+        /// If true, the entries after `place` are kept. Otherwise all previously written entries
+        /// are discarded.
         keep: bool,
     },
 }
@@ -178,15 +230,17 @@ impl fmt::Display for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Entry { entry, cut: false, .. } => write!(f, "entry {entry}"),
-            Self::Entry { entry, cut: true, .. } => write!(f, "entry {entry}, cutting"),
-            Self::Cut { from } => write!(f, "cut from {from}"),
+            Self::Entry { entry, cut: true, .. } => write!(f, "entry {entry}, truncating"),
+            Self::Cut { from } => write!(f, "truncate from {from}"),
             Self::Slot { entry, accepted, committed } => {
                 write!(f, "slot {entry} under {accepted}, chosen {committed}")
             }
             Self::Again { first, last, accepted, committed } => {
-                write!(f, "{first} to {last} again under {accepted}, chosen {committed}")
+                write!(f, "re-accept {first} to {last} under {accepted}, chosen {committed}")
             }
-            Self::Restore { place, keep: true } => write!(f, "restore {place}, keeping"),
+            Self::Restore { place, keep: true } => {
+                write!(f, "restore {place}, keeping later entries")
+            }
             Self::Restore { place, keep: false } => write!(f, "restore {place}"),
             Self::Vote { ballot, .. } if ballot.node.0 == 0 => write!(f, "round {}", ballot.round),
             Self::Vote { ballot, .. } => write!(f, "vote {ballot}"),
@@ -194,47 +248,49 @@ impl fmt::Display for Write {
     }
 }
 
-/// A message and the write it must not overtake.
+/// An outgoing message that must be held back until a particular write is durable.
 #[derive(Clone, Debug)]
 pub struct Parcel {
-    /// The replica it goes to.
+    /// The recipient.
     pub to: NodeId,
     message: ProtocolMessage,
     after: Lsn,
 }
 
 impl Parcel {
-    /// Returns the message if the write it depends on is durable, and the parcel otherwise. This is the only way to
-    /// get at the message.
+    /// Returns the recipient and the message if the write that the message depends on is durable.
+    /// Otherwise returns the parcel unchanged. There is no other way to access the message, so it
+    /// cannot be sent too early.
     pub fn release(self, durable: Lsn) -> Result<(NodeId, ProtocolMessage), Self> {
         if self.after <= durable { Ok((self.to, self.message)) } else { Err(self) }
     }
 
-    /// The write it waits for.
+    /// Returns the LSN that must be durable before the message can be sent.
     #[must_use]
     pub const fn after(&self) -> Lsn {
         self.after
     }
 }
 
-/// The reason a request was rejected. Nothing was changed.
+/// The reason why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// This replica is not the leader, or is transferring leadership. Carries a leader hint.
+    /// This replica is not the leader, or is transferring leadership. Contains the current leader,
+    /// if known.
     NotLeader(Option<NodeId>),
-    /// Too many requests are in flight; try again later.
+    /// Too many requests are in flight. The caller should retry later.
     Busy,
     /// The membership change was rejected.
     Members(ChangeError),
 }
 
-/// The response to an [`Input`] that has an id.
+/// The response to an [`Input`] that carries a request ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InputResponse {
-    /// The leader appended the proposal. It is committed if and only if the entry committed at `index` has this
-    /// ballot.
+    /// The leader appended the proposal to its log, but has not committed it yet. The proposal
+    /// succeeds if and only if the entry that is eventually committed at `index` has this ballot.
     Accepted {
-        /// The request id.
+        /// The request ID.
         id: RequestId,
         /// The index of the entry.
         index: Index,
@@ -243,58 +299,65 @@ pub enum InputResponse {
     },
     /// The request was rejected.
     Error {
-        /// The request id.
+        /// The request ID.
         id: RequestId,
-        /// The reason.
+        /// The reason for the rejection.
         why: Refusal,
     },
-    /// The read may be served by any state that has applied `index`.
+    /// The read can be served as soon as the state machine has applied `index`.
     ReadAt {
-        /// The request id.
+        /// The request ID.
         id: RequestId,
         /// The read index.
         index: Index,
     },
 }
 
-/// The current leader, as far as this replica knows.
+/// A replica's view of the current ballot and leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lead {
     /// The current ballot.
     pub ballot: Ballot,
-    /// Its leader, if known.
+    /// The leader of that ballot, or `None` if it is unknown.
     pub leader: Option<NodeId>,
 }
 
-/// The effects that a replica requests. The caller owns and reuses the outbox, and drains it after one or more steps:
-/// at the latest before a step that may evict committed entries (`Tick`, `Trim`, `Restore`).
+/// Collects the output of a replica: the writes, messages and notifications that the caller must
+/// act on.
+///
+/// The caller owns the outbox and reuses it. Output may accumulate over several steps, but the
+/// caller must drain the outbox before any step that can evict committed entries (`Tick`, `Trim`
+/// and `Restore`).
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// The LSN of the newest write. The caller sets it to the lane's LSN before a step; a step only increases it.
+    /// The LSN of the most recent write. The caller sets this to the lane's current LSN before a
+    /// step, and the replica increments it for each write.
     pub lsn: Lsn,
-    /// Peers whose connection can take no more entries now: they wait in the log. Set by
-    /// the caller before [`Input::Flush`].
+    /// The peers whose connections have no capacity for more entries. The leader holds back their
+    /// entries until a later turn. The caller sets this before [`Input::Flush`].
     pub full: Vec<NodeId>,
-    /// Writes in order; the last one has the LSN `self.lsn`.
+    /// The records to write, in order. The last one has the LSN `self.lsn`.
     pub writes: Vec<Write>,
-    /// Messages, in the order they were written.
+    /// The messages to send, in order.
     pub parcels: Vec<Parcel>,
-    /// The new commit index. The caller applies the entries up to it.
+    /// The new commit index, if it advanced. The caller should apply the entries up to this index.
     pub commit: Option<Index>,
-    /// Responses to requests.
+    /// The responses to proposals, reads and membership changes.
     pub responses: Vec<InputResponse>,
-    /// Set when the leader changes, and when a leader accepts proposals again after a failed transfer.
+    /// Set when the ballot or the leader changes, and when a leader resumes accepting proposals
+    /// after a failed transfer.
     pub lead: Option<Lead>,
-    /// Followers that need a checkpoint because this log no longer holds the entries they lack, each with its match
-    /// index. Reported on detection and at every tick while the follower responds. Also lists candidates that
-    /// requested such entries from this replica.
+    /// The peers that need a checkpoint because the entries they are missing have been evicted from
+    /// this log, each with its match index. A follower is reported when this is first detected, and
+    /// then on every tick for as long as it is responsive. A candidate is reported when it requests
+    /// evicted entries from this replica.
     pub behind: Vec<(NodeId, Index)>,
-    /// The reason this step's message or request was dropped, for diagnostics. It changed nothing.
+    /// The reason why the last step dropped its input, if it did. This is for diagnostics only.
     pub dropped: Option<&'static str>,
 }
 
 impl Outbox {
-    /// Whether the connection to this peer can take entries now.
+    /// Returns true if the connection to `peer` has capacity for more entries.
     #[must_use]
     pub fn has_capacity(&self, peer: NodeId) -> bool {
         !self.full.contains(&peer)
@@ -308,7 +371,8 @@ impl Outbox {
         self.lsn
     }
 
-    /// Records that the entry at `index` is accepted again. Consecutive slots are merged into one write.
+    /// Records that the entry at `index` is re-accepted under the ballot `accepted`, and returns
+    /// the LSN of the write. Consecutive slots are merged into a single write.
     pub fn write_again(&mut self, index: Index, accepted: Ballot, committed: Index) -> Lsn {
         if let Some(Write::Again { last, accepted: under, .. }) = self.writes.last_mut()
             && (last.next(), *under) == (index, accepted)
@@ -319,12 +383,12 @@ impl Outbox {
         self.write(Write::Again { first: index, last: index, accepted, committed })
     }
 
-    /// Adds a message that must not leave before `after` is durable.
+    /// Queues a message that must not be sent until the write `after` is durable.
     pub fn send(&mut self, to: NodeId, message: ProtocolMessage, after: Lsn) {
         self.parcels.push(Parcel { to, message, after });
     }
 
-    /// Records why this step's message or request was dropped.
+    /// Records why the current step dropped its input.
     pub const fn drop_message(&mut self, why: &'static str) {
         self.dropped = Some(why);
     }
@@ -333,48 +397,57 @@ impl Outbox {
 /// The persistent state that a replica recovers at startup.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stable {
-    /// The newest promise, in a protocol-specific encoding.
+    /// The most recent promise in a protocol-specific encoding, or `None` if none was written.
     pub vote: Option<Bytes>,
-    /// The position of the checkpoint that the state machine starts from; everything up to it is committed and
-    /// applied. Defaults to the position before the first entry.
+    /// The position of the checkpoint from which the state machine was restored. Everything up to
+    /// it is committed and applied. Without a checkpoint, this is the position before the first
+    /// entry.
     pub base: Place,
-    /// The log time of the entry at that position.
+    /// The log time of the entry at `base`.
     pub base_log_time: u64,
-    /// The stored log may not lead to `base`, as after a crash between a checkpoint and its [`Write::Restore`]. The first
-    /// step writes that record before any other. In a log without gaps it discards all entries, so `entries` is empty.
+    /// True if the stored log may be inconsistent with `base`, which happens if the node crashed
+    /// after installing a checkpoint but before writing its [`Write::Restore`] record. The first
+    /// step then writes that record before any other. Under Raft and Zab the record discards all
+    /// entries, so `entries` must be empty.
     pub restore_unwritten: bool,
-    /// The entries after `base`, in ascending order. Contiguous unless the protocol allows gaps (see
-    /// [`crate::message::kind::ProtocolKind::has_gaps`]).
+    /// The entries after `base`, in ascending order. They are contiguous unless the protocol allows
+    /// gaps (see [`crate::message::kind::ProtocolKind::has_gaps`]).
     pub entries: Vec<Entry>,
-    /// The last accepted ballot of each entry. Empty unless the protocol accepts entries more than once.
+    /// The ballot under which each entry was last accepted. Only Multi-Paxos uses this, and it is
+    /// empty for the other protocols.
     pub accepted: Vec<Ballot>,
-    /// The recovered commit index, valid for these entries. The first step reports it if it is above the checkpoint.
+    /// The recovered commit index, which must be valid for `entries`. The first step reports it if
+    /// it is above `base`.
     pub committed: Index,
-    /// The last LSN that was read back, and is therefore durable.
+    /// The LSN of the last record that was read from disk. All writes up to it are durable.
     pub durable: Lsn,
 }
 
-/// The timeouts of a group, identical on all its replicas.
+/// The timeouts of a group. All of its replicas must use the same values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Timing {
     /// The heartbeat interval.
     pub heartbeat: core::time::Duration,
-    /// The minimum time without leader contact before a follower campaigns on its own timer. The maximum is twice
-    /// that. A leader must not rely on it: [`Input::Link`] can end the wait at any time.
+    /// The election timeout. A follower that has lost contact with its leader waits for a random
+    /// time between this and twice this before it campaigns on its own timer. A leader must not
+    /// treat this as a lease, because [`Input::Link`] can cut the wait short at any time.
     pub election: core::time::Duration,
 }
 
-/// Limits on the entries kept in memory below the newest checkpoint. Byte limits include the per-entry overhead.
+/// Limits on how many log entries are kept in memory. The byte limits include the per-entry
+/// overhead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Retention {
-    /// The number of entries kept for slow followers.
+    /// The maximum number of entries to keep below the latest checkpoint, so that a slow follower
+    /// can catch up without a checkpoint.
     pub entries: usize,
-    /// The maximum size of those entries.
+    /// The maximum total size of those entries, in bytes.
     pub bytes: usize,
-    /// Additional bytes kept while a follower receives a checkpoint.
+    /// How many additional bytes of entries may be kept while a follower is receiving a checkpoint.
     pub pinned_bytes: usize,
-    /// The size limit for entries that no checkpoint covers yet. Older entries are evicted if they are committed and no
-    /// follower is known to lack them. A follower that does lack them needs a newer checkpoint.
+    /// The size limit, in bytes, for entries that are not yet covered by a checkpoint. Above the
+    /// limit, the oldest committed entries are evicted unless a follower is known to be missing
+    /// them. A follower that later turns out to need them must wait for a newer checkpoint.
     pub held_bytes: usize,
 }
 
@@ -392,44 +465,50 @@ impl Default for Retention {
 /// The configuration of a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
-    /// This replica's node.
+    /// The ID of the local node.
     pub me: NodeId,
-    /// The membership at the log's base: that of the checkpoint, or the initial one. Later changes are in the log.
+    /// The membership at the base of the log, which is either the checkpoint's membership or the
+    /// initial one. Later changes are read from the log.
     pub members: Members,
-    /// The timeouts.
+    /// The heartbeat interval and election timeout.
     pub timing: Timing,
-    /// How much of the log stays in memory.
+    /// The limits on the in-memory log.
     pub retention: Retention,
-    /// Seeds all random choices.
+    /// The seed for all random choices, such as election timeouts.
     pub seed: u64,
-    /// Whether this replica lost its promises with its disk. It follows, applies, and counts towards quorum sizes,
-    /// but it never votes or campaigns, and its responses are used only for flow control.
+    /// True if this replica has lost promises because its disk was damaged or wiped. A non-voting
+    /// replica follows the leader and applies entries, and still counts when the quorum size is
+    /// computed. However, it never votes or campaigns, and the leader uses its acknowledgements
+    /// only for flow control.
     pub non_voting: bool,
 }
 
-/// A replica's state as exposed to operators and tests.
+/// A summary of a replica's state, for operators and tests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Status {
     /// The current ballot.
     pub ballot: Ballot,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Whether this replica leads.
+    /// True if this replica is the leader.
     pub leads: bool,
-    /// Whether it leads and an entry of its own ballot is committed.
+    /// True if this replica is the leader and has committed everything that it inherited, so that
+    /// it can serve linearizable reads.
     pub serves: bool,
-    /// Whether its promises are lost (see [`Setup::non_voting`]).
+    /// True if this replica has lost its promises (see [`Setup::non_voting`]).
     pub non_voting: bool,
-    /// The target of the leadership transfer in progress.
+    /// The transferee, if a leadership transfer is in progress.
     pub transfer: Option<NodeId>,
-    /// The first index that its log holds in memory, or would hold.
+    /// The first index in the in-memory log. If the log is empty, this is `last + 1`.
     pub first: Index,
-    /// The last index of its log.
+    /// The last index in the log.
     pub last: Index,
     /// The commit index.
     pub commit: Index,
-    /// The index up to which the log is durable and matches the current leader's. On a leader, its durable index.
+    /// The index up to which the log is durable and known to match the current leader's log. On the
+    /// leader, this is its own durable index.
     pub confirmed: Index,
-    /// Whether it has yet to durably accept the current epoch's history (NEWLEADER). Only Zab has this phase.
+    /// True if the replica has not yet durably accepted the history of the current epoch
+    /// (NEWLEADER). Always false for Raft and Multi-Paxos.
     pub synchronizing: bool,
 }

@@ -1,4 +1,4 @@
-//! Dispatches calls to the protocol that a replica was opened with.
+//! The entry point of this crate: a replica that runs any of the three protocols.
 
 pub use crate::message::kind::ProtocolKind;
 
@@ -20,8 +20,11 @@ use base::time::earliest;
 use base::{Ballot, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 
-/// One replica of one group. Pure: the same stable state, setup and inputs
-/// give the same outputs.
+/// A single replica of a consensus group.
+///
+/// Create a replica with [`Protocol::open`] and drive it with [`Protocol::step`], as described in
+/// [`crate::contract`]. A replica is deterministic: given the same configuration, persistent state
+/// and inputs, it always produces the same outputs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "one variant for each protocol")]
 pub enum Protocol {
@@ -30,7 +33,7 @@ pub enum Protocol {
     Zab(Zab),
 }
 
-/// Evaluates an expression for the replica, whichever protocol it has.
+/// Evaluates an expression on the inner replica, whichever protocol it runs.
 macro_rules! dispatch {
     ($protocol:expr, $replica:ident => $body:expr) => {
         match $protocol {
@@ -42,7 +45,7 @@ macro_rules! dispatch {
 }
 
 impl Protocol {
-    /// Opens a replica from its persistent state. An empty [`Stable`] means a first start.
+    /// Opens a replica from its persistent state. Pass an empty [`Stable`] on the first start.
     pub fn open(kind: ProtocolKind, setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         match kind {
             ProtocolKind::Raft => Raft::open(setup, stable).map(Self::Raft),
@@ -51,8 +54,9 @@ impl Protocol {
         }
     }
 
-    /// The ballot and promise for bootstrapping a group from a state that its members did not commit. Without the
-    /// promise, a replica with that state would appear to have lost its promises.
+    /// Returns the ballot and the encoded promise with which to bootstrap a group from existing
+    /// data, such as a backup. A replica that had data but no promise would appear to have lost its
+    /// promises.
     #[must_use]
     pub fn bootstrap(kind: ProtocolKind) -> (Ballot, Bytes) {
         match kind {
@@ -62,8 +66,8 @@ impl Protocol {
         }
     }
 
-    /// Removes from a promise everything that refers to its log. A replica that replaces an older one must keep the
-    /// rest.
+    /// Strips the parts of an encoded promise that refer to the log. A replica that replaces an
+    /// earlier one starts with a new log, but must still honor the rest of the promise.
     pub fn without_log(kind: ProtocolKind, promise: &Bytes) -> Result<Bytes, CodecError> {
         match kind {
             ProtocolKind::Raft => Ok(promise.clone()),
@@ -72,18 +76,23 @@ impl Protocol {
         }
     }
 
-    /// Processes one input. Never fails: an invalid message is dropped and the reason recorded.
+    /// Processes one input and adds the resulting effects to `out`. This never fails: an invalid
+    /// message is dropped, and the reason is recorded in the outbox.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
         dispatch!(self, it => it.step(now, input, out));
     }
 
-    /// Normalizes state that affects only timing, so that a model checker can compare states. Sets timestamps and
-    /// deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one, which it returns.
+    /// Normalizes all state that affects only timing, so that the model checker can recognize
+    /// equivalent states.
+    ///
+    /// Sets timestamps and deadlines to `now`, reseeds the random number generator from `seed`, and
+    /// renumbers LSNs relative to the durable LSN. Returns the durable LSN from before the
+    /// renumbering.
     pub fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
         dispatch!(self, it => it.timeless(now, seed))
     }
 
-    /// Which protocol it is.
+    /// Returns the protocol that this replica runs.
     #[must_use]
     pub const fn kind(&self) -> ProtocolKind {
         match self {
@@ -93,34 +102,40 @@ impl Protocol {
         }
     }
 
-    /// When to step with [`Input::Timeout`], if nothing comes first.
+    /// Returns the time at which the caller must step the replica with [`Input::Timeout`], if any.
+    /// Every step can change the deadline.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         dispatch!(self, it => earliest(it.deadline(), it.read_due()))
     }
 
-    /// The state exposed to operators and tests.
+    /// Returns a summary of the replica's state.
     #[must_use]
     pub fn status(&self) -> Status {
         dispatch!(self, it => it.status())
     }
 
-    /// Whether a checkpoint at `place` would advance this replica without conflict. If not, it must not be restored,
-    /// and [`Input::Restore`] drops it. The result stays true until the log is committed up to `place`.
+    /// Returns true if a checkpoint at `place` would advance this replica without conflicting with
+    /// its log. If this returns false, the caller must not restore the checkpoint, and
+    /// [`Input::Restore`] would be dropped. A true result remains valid until the log is committed
+    /// up to `place`.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         dispatch!(self, it => it.takes(place))
     }
 
-    /// The index up to which committed entries are in the durable log. A checkpoint must not go further: the log
-    /// could not replace it if it were corrupted, and might not even hold the matching promise.
+    /// Returns the index up to which the log is durable on this node.
+    ///
+    /// The caller must not take a checkpoint beyond this index. If such a checkpoint were damaged,
+    /// the log could not rebuild it, and the log might not even contain the matching promise.
     #[must_use]
     pub fn durable(&self) -> Index {
         dispatch!(self, it => it.core().log.durable())
     }
 
-    /// Sets this replica's incarnation, before the first step or as soon as it is known. Log entries about earlier
-    /// incarnations of its node do not apply to it.
+    /// Sets this replica's incarnation, which distinguishes it from earlier replicas on the same
+    /// node. Membership entries that refer to an earlier incarnation do not apply to this replica.
+    /// Call this before the first step, or as soon as the incarnation is known.
     pub fn set_incarnation(&mut self, incarnation: u64) {
         let viewer = Viewer { node: dispatch!(&self, it => it.core().me), incarnation };
         if let Self::Paxos(paxos) = self {
@@ -129,26 +144,30 @@ impl Protocol {
         dispatch!(self, it => it.core_mut().log.view_as(viewer));
     }
 
-    /// Sets the body of the entry that opens a leadership of this replica. A random one tells two leaderships apart
-    /// even if a disk went back and they have the same ballot. Under Zab the caller proposes that entry.
+    /// Sets the body of the first entry that this replica appends when it becomes the leader.
+    ///
+    /// A random body distinguishes two leaderships even if they have the same ballot, which can
+    /// happen after a disk is rolled back. Under Zab, the caller must propose this entry itself.
     pub fn set_opening_body(&mut self, body: Bytes) {
         dispatch!(self, it => it.core_mut().opening_body = body);
     }
 
-    /// Keeps the entries that a member needs whose log ends at `after`, although they could be evicted. They are the *backlog*,
-    /// and the caller must bound it. With `None`, the next tick evicts them.
+    /// Keeps the entries after the index `after` in memory for a lagging member, even if they could
+    /// otherwise be evicted. These entries are called the *backlog*, and the caller is responsible
+    /// for limiting its size. Passing `None` allows the next tick to evict them.
     pub fn keep_backlog(&mut self, after: Option<Index>) {
         dispatch!(self, it => it.core_mut().trim.backlog_after = after);
     }
 
-    /// The memory of the backlog.
+    /// Returns the memory used by the backlog, in bytes.
     #[must_use]
     pub fn backlog_bytes(&self) -> usize {
         dispatch!(self, it => it.core().log.backlog_bytes())
     }
 
-    /// If this replica leads: the position up to which `peer` has acknowledged the log as durable in this leadership.
-    /// It is comparable with the peer's [`Self::last`]; its ballot is zero if unknown.
+    /// Returns the position up to which `peer` has acknowledged this leader's log as durable, or
+    /// `None` if this replica is not the leader. The result can be compared with [`Self::last`] on
+    /// the peer. Its ballot is zero if it is unknown.
     #[must_use]
     pub fn acknowledged(&self, peer: NodeId) -> Option<Place> {
         match self {
@@ -160,49 +179,54 @@ impl Protocol {
         }
     }
 
-    /// The membership history in the log.
+    /// Returns the membership history recorded in the log.
     #[must_use]
     pub fn roster(&self) -> &Roster {
         dispatch!(self, it => it.core().log.roster())
     }
 
-    /// Whether this replica leads and would take that change of members now.
+    /// Checks whether this replica is the leader and would accept `change` now, without proposing
+    /// it.
     pub fn would(&self, now: Time, change: Change) -> Result<(), ChangeError> {
         dispatch!(self, it => it.would(now, change))
     }
 
-    /// The members that lack what this replica had five seconds ago, as far as it leads and knows.
+    /// Returns the members whose replication lag exceeds five seconds. The result is empty unless
+    /// this replica is the leader.
     #[must_use]
     pub fn behind(&self, now: Time) -> Vec<NodeId> {
         dispatch!(self, it => it.behind(now))
     }
 
-    /// The followers that have said that they count for no quorum, as far as this replica leads.
+    /// Returns the followers that have reported that they are non-voting. The result is empty
+    /// unless this replica is the leader.
     #[must_use]
     pub fn non_voting_peers(&self) -> Vec<NodeId> {
         dispatch!(self, it => it.non_voting_peers())
     }
 
-    /// Whether this replica has begun a ballot of its own, and can still win it with the nodes that it `reaches`.
+    /// Returns true if this replica is campaigning under its own ballot and can still win, given
+    /// the nodes for which `reaches` returns true.
     #[must_use]
     pub fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
         dispatch!(self, it => it.is_candidate(reaches))
     }
 
-    /// Whether this replica's last promise carries so many entries that the candidate may need longer than an
-    /// election timeout to receive it. Only promises of Multi-Paxos carry entries.
+    /// Returns true if this replica's last promise carries so many entries that the candidate may
+    /// need more than an election timeout to receive it. Only Multi-Paxos promises carry entries.
     #[must_use]
     pub fn is_promise_large(&self) -> bool {
         dispatch!(self, it => it.core().backoff.is_promise_large)
     }
 
-    /// The time of the last contact with the current leader, if there is one.
+    /// Returns the time when this replica last heard from its leader, or `None` if it is not
+    /// following one.
     #[must_use]
     pub fn heard(&self) -> Option<Time> {
         dispatch!(self, it => it.heard())
     }
 
-    /// Where the log ends.
+    /// Returns the position of the end of the log, for comparison with other replicas in the group.
     #[must_use]
     pub fn last(&self) -> Place {
         match self {
@@ -212,8 +236,8 @@ impl Protocol {
         }
     }
 
-    /// The records that store the entries above the commit index once more. Writing them changes nothing, and makes the
-    /// earlier records of those entries needless.
+    /// Returns records that rewrite all entries above the commit index. Writing them does not
+    /// change the log, but allows the caller to delete the earlier records of those entries.
     #[must_use]
     pub fn uncommitted(&self) -> Vec<Write> {
         let committed = self.status().commit;
@@ -224,7 +248,8 @@ impl Protocol {
         entries.map(|it| Write::Entry { entry: it.clone(), cut: false, committed }).collect()
     }
 
-    /// The entry at `index`, if it is in memory. The caller applies it once it is committed.
+    /// Returns the entry at `index`, if it is in memory. The caller must not apply the entry until
+    /// it is committed.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         match self {

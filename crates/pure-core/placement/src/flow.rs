@@ -1,5 +1,7 @@
-//! Computes a minimum-cost maximum flow with the primal-dual algorithm: each phase finds the shortest paths by cost
-//! and sends a maximum flow along them (Ahuja, Magnanti and Orlin, "Network flows", 9.8).
+//! A minimum-cost maximum flow solver.
+//!
+//! It uses the primal-dual algorithm: each phase finds the cheapest paths to the sink, and then
+//! sends a maximum flow along them (Ahuja, Magnanti and Orlin, "Network flows", 9.8).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -7,9 +9,10 @@ use alloc::vec::Vec;
 /// A residual graph with capacities and costs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FlowNetwork {
-    /// The outgoing edges of each vertex. They are tried in insertion order.
+    /// The indexes of each vertex's outgoing edges. They are tried in insertion order, so earlier
+    /// edges win ties.
     from: Vec<Vec<usize>>,
-    /// Each edge is followed by its reverse edge.
+    /// All edges. Each forward edge is immediately followed by its reverse edge.
     edges: Vec<Edge>,
 }
 
@@ -89,7 +92,7 @@ impl FlowNetwork {
             .filter(|edge| edge.capacity > 0)
     }
 
-    /// The cost of the cheapest path to each vertex (Bellman-Ford with a queue).
+    /// Returns the cost of the cheapest path to each vertex, using Bellman-Ford with a queue.
     fn costs(&self, from: usize) -> Vec<i32> {
         let mut costs = alloc::vec![UNREACHABLE; self.from.len()];
         let mut queued = alloc::vec![false; self.from.len()];
@@ -118,7 +121,8 @@ impl FlowNetwork {
         costs
     }
 
-    /// The breadth-first level of each vertex, using only edges on cheapest paths.
+    /// Returns the breadth-first level of each vertex, using only the edges that lie on cheapest
+    /// paths.
     fn levels(&self, from: usize, costs: &[i32]) -> Vec<usize> {
         let mut levels = alloc::vec![usize::MAX; self.from.len()];
         let mut queue = VecDeque::from([from]);
@@ -140,7 +144,8 @@ impl FlowNetwork {
         levels
     }
 
-    /// Augments the flow along one path of the level graph. `tried` skips edges that led to a dead end.
+    /// Augments the flow along one path in the level graph, and returns the amount sent. `tried`
+    /// counts each vertex's edges that have already led to a dead end, so that they are skipped.
     fn augment(
         &mut self,
         at: usize,
@@ -192,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flow_fills_the_cheapest_paths_before_costlier_ones() {
+    fn flow_fills_the_cheapest_paths_first() {
         let mut net = FlowNetwork::default();
         let [s, a, b, t] = [(); 4].map(|()| net.add_vertex());
         let cheap = net.add_edge(s, a, 2, 0);
@@ -204,7 +209,8 @@ mod tests {
         assert_eq!((net.flow_on(cheap), net.flow_on(across)), (2, 1));
     }
 
-    /// The second needs the vertex that the first took: the first gives way.
+    /// `b` can only use `x`, which `a` takes first, so the flow from `a` must be rerouted through
+    /// `y`.
     #[test]
     fn earlier_flow_is_rerouted_to_reach_the_maximum() {
         let mut net = FlowNetwork::default();

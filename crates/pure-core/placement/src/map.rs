@@ -1,41 +1,47 @@
-//! The shard map: finds the nodes that hold a key in constant time.
+//! The shard map, which finds the nodes that store a key in constant time.
+//!
+//! A lookup hashes the key to a slot, and then reads the slot's shard and the shard's nodes from
+//! two tables. The hash function and the number of slots are part of the storage format: changing
+//! either would make existing keys unreachable.
 
 use crate::place::Placed;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use core::fmt;
 
-/// The number of slots in a keyspace. It is a power of two, so that masking a hash selects a slot.
+/// The number of slots in a keyspace. It is a power of two, so that a slot can be selected by
+/// masking a hash.
 pub const SLOTS: usize = 1 << 14;
 
-/// How many shards a keyspace may have.
+/// The maximum number of shards in a keyspace.
 pub const SHARDS_MAX: usize = 1 << 12;
 
-/// The slot of a key. Stable across versions and platforms.
+/// Returns the slot for a key. The result is the same on all platforms and in all versions.
 #[must_use]
 pub fn slot(key: &[u8]) -> usize {
-    // Any bits of the hash are as good as the others.
+    // All bits of the hash are equally well mixed, so the low ones will do.
     hash64(key) as usize & (SLOTS - 1)
 }
 
 /// Maps slots to shards and shards to nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardMap {
-    /// Increases with every change. The higher version wins.
+    /// The version of the map, which increases with every change. A higher version supersedes a
+    /// lower one.
     pub version: u64,
-    /// The shard number of each of the `SLOTS` slots.
+    /// The shard number for each slot.
     slots: Vec<u16>,
-    /// In order of their numbers.
+    /// The placement of each shard, indexed by shard number.
     shards: Vec<Placed>,
 }
 
-/// The shard count is out of range.
+/// The error for a shard count that is out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShardsError(pub usize);
 
 impl fmt::Display for ShardsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} shards: a keyspace has 1 to {SHARDS_MAX}", self.0)
+        write!(f, "invalid shard count {}: a keyspace must have 1 to {SHARDS_MAX} shards", self.0)
     }
 }
 
@@ -52,19 +58,19 @@ impl ShardMap {
         Ok(Self { version: 1, slots: (0..SLOTS).map(shard).collect(), shards })
     }
 
-    /// The number of a key's shard.
+    /// Returns the number of the shard that stores `key`.
     #[must_use]
     pub fn shard(&self, key: &[u8]) -> usize {
         self.slots.get(slot(key)).copied().unwrap_or_default().into()
     }
 
-    /// The shards in order of their numbers.
+    /// Returns the placement of each shard, indexed by shard number.
     #[must_use]
     pub fn shards(&self) -> &[Placed] {
         &self.shards
     }
 
-    /// How many slots each shard has, in order.
+    /// Returns the number of slots in each shard, indexed by shard number.
     #[must_use]
     pub fn sizes(&self) -> Vec<usize> {
         let mut sizes = alloc::vec![0; self.shards.len()];
@@ -76,10 +82,19 @@ impl ShardMap {
         sizes
     }
 
-    /// The next version of the map, with the same slots and new placements.
+    /// Returns the next version of the map, with the same slot assignment and new placements.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the number of shards changes (I146).
     #[must_use]
     pub fn moved(&self, shards: Vec<Placed>) -> Self {
-        base::invariant!(I146, shards.len() == self.shards.len(), "{} shards", shards.len());
+        base::invariant!(
+            I146,
+            shards.len() == self.shards.len(),
+            "shard count changed to {}",
+            shards.len()
+        );
         Self { version: self.version + 1, slots: self.slots.clone(), shards }
     }
 }
@@ -115,7 +130,7 @@ mod tests {
         assert_eq!(moved.shard(b"greeting"), map.shard(b"greeting"));
     }
 
-    /// What is stored depends on this: a key that changed its slot would be lost.
+    /// Stored data depends on these values. A key whose slot changed would become unreachable.
     #[test]
     fn the_slots_of_known_keys_are_unchanged() {
         assert_eq!(

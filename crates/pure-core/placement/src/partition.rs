@@ -1,10 +1,15 @@
-//! Selects the part of a key that is hashed: the whole key, or a prefix so that related keys share a shard.
+//! Selects the part of a key that determines its shard.
+//!
+//! Hashing the whole key spreads keys most evenly, but scatters related keys across shards. Hashing
+//! only a prefix puts all keys with that prefix in one shard, where a single transaction or range
+//! read can cover them.
 //!
 //! ```text
-//!   depth 0           orders/7/line/1    all of it
-//!   '/', depth 1      orders/7/line/1    orders/
-//!   '/', depth 2      orders/7/line/1    orders/7/
-//!   '/', depth 1      /orders/7/line     /orders/
+//!   delimiter   depth   key                hashed part
+//!   (any)       0       orders/7/line/1    orders/7/line/1
+//!   '/'         1       orders/7/line/1    orders/
+//!   '/'         2       orders/7/line/1    orders/7/
+//!   '/'         1       /orders/7/line     /orders/
 //! ```
 
 use crate::map::{SLOTS, slot};
@@ -14,22 +19,24 @@ use crate::map::{SLOTS, slot};
 pub struct Partition {
     /// The byte that ends a key component.
     pub delimiter: u8,
-    /// The number of components that are hashed, including their delimiters. The whole key is hashed if it has fewer
-    /// components or if this is 0.
+    /// The number of leading components to hash, including their delimiters. The whole key is
+    /// hashed if this is 0 or the key has fewer components.
     pub depth: u8,
-    /// Whether a delimiter at the start of a key is not counted. Most etcd keys start with `/`, so counting it puts all of
-    /// them in one shard. Keyspaces that were partitioned before cluster version 3 count it, because their keys are placed already.
+    /// If true, a delimiter at the very start of a key does not end a component. Most etcd keys
+    /// start with `/`, so counting it would put all of them in one shard. This is false for
+    /// keyspaces that were partitioned before cluster version 3, because their keys have already
+    /// been placed.
     pub skips_leading_delimiter: bool,
 }
 
 impl Partition {
-    /// The hashed part of `key`.
+    /// Returns the part of `key` that is hashed.
     #[must_use]
     pub fn part<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         self.end(key).and_then(|end| key.get(..end)).unwrap_or(key)
     }
 
-    /// The length of the hashed prefix; `None` if the key has no complete prefix.
+    /// Returns the length of the hashed prefix, or `None` if the whole key is hashed.
     fn end(&self, key: &[u8]) -> Option<usize> {
         let last = usize::from(self.depth).checked_sub(1)?;
         let first = usize::from(self.skips_leading_delimiter);
@@ -38,11 +45,13 @@ impl Partition {
         ends.nth(last).map(|(at, _)| at + 1)
     }
 
-    /// The hashed prefix that all keys in `start..end` share, if there is one.
+    /// Returns the hashed prefix that all keys in the range `start..end` share, or `None` if the
+    /// range may span several shards.
     #[must_use]
     pub fn common<'k>(&self, start: &'k [u8], end: &[u8]) -> Option<&'k [u8]> {
         let part = start.get(..self.end(start)?)?;
-        // All keys in the range have the prefix if `end` has it too, or is the first key after all keys that have it.
+        // Every key in the range has the prefix if `end` also has it, or if `end` is the first key
+        // after those that do.
         let (last, before) = part.split_last()?;
         let behind = end.split_last().is_some_and(|(end, rest)| {
             rest == before && last.checked_add(1).is_some_and(|next| next == *end)
@@ -51,7 +60,8 @@ impl Partition {
     }
 }
 
-/// The shard number for a key's hashed part, when `shards` shards divide the slots evenly.
+/// Returns the shard number for the hashed part of a key, assuming that the slots are divided
+/// evenly among `shards` shards.
 #[must_use]
 pub fn shard(part: &[u8], shards: usize) -> usize {
     slot(part) * shards / SLOTS
@@ -71,7 +81,7 @@ mod tests {
     fn a_leading_delimiter_counts_only_under_the_old_rule() {
         assert_eq!(ONE.part(b"/orders/7"), b"/orders/");
         assert_eq!(ONE.common(b"/orders/", b"/orders0"), Some(&b"/orders/"[..]));
-        assert_eq!(ONE.common(b"/", b"0"), None, "these keys are in many shards");
+        assert_eq!(ONE.common(b"/", b"0"), None, "the range spans many shards");
         let old = Partition { skips_leading_delimiter: false, ..ONE };
         assert_eq!(old.part(b"/orders/7"), b"/");
     }
@@ -82,23 +92,27 @@ mod tests {
         assert_eq!(WHOLE.part(key), key);
         assert_eq!(ONE.part(key), b"orders/");
         assert_eq!(TWO.part(key), b"orders/7/");
-        assert_eq!(TWO.part(b"orders/7"), b"orders/7", "it has fewer");
+        assert_eq!(
+            TWO.part(b"orders/7"),
+            b"orders/7",
+            "a key with fewer components should be hashed in full"
+        );
     }
 
     #[test]
     fn a_range_is_in_one_shard_only_if_all_its_keys_are() {
-        assert_eq!(ONE.common(b"a/", b"a0"), Some(&b"a/"[..]), "a prefix, as clients say it");
+        assert_eq!(
+            ONE.common(b"a/", b"a0"),
+            Some(&b"a/"[..]),
+            "a prefix range should be in one shard"
+        );
         assert_eq!(ONE.common(b"a/b", b"a/c"), Some(&b"a/"[..]));
         assert_eq!(ONE.common(b"a/b", b"b"), None);
         assert_eq!(ONE.common(b"a", b"b"), None);
         assert_eq!(TWO.common(b"a/", b"a0"), None);
         assert_eq!(WHOLE.common(b"a/", b"a0"), None);
         let high = Partition { delimiter: 0xff, ..ONE };
-        assert_eq!(
-            high.common(b"a\xff", b"b"),
-            None,
-            "nothing is said where a byte would overflow"
-        );
+        assert_eq!(high.common(b"a\xff", b"b"), None, "a delimiter of 0xff has no successor byte");
     }
 
     #[test]

@@ -1,23 +1,25 @@
-//! The inputs of placement planning: nodes and shard placements.
+//! The inputs to the planner: the available nodes and the current placement of each shard.
 
 use alloc::vec::Vec;
 pub use base::NodeId;
 use core::fmt;
 
-/// A node as input to the planner.
+/// A node, as seen by the planner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Node {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// The capacity relative to other nodes; at least 1.
+    /// The node's capacity relative to the other nodes, from 1 to [`WEIGHT_MAX`].
     pub weight: u32,
-    /// The failure domain, such as a machine, rack or zone.
+    /// The node's failure domain, such as a machine, rack or zone. Nodes in the same domain may
+    /// fail together.
     pub domain: u32,
-    /// Whether the node may hold replicas. False if it is drained or dead.
+    /// True if the node may hold replicas. False if it is being drained or is dead.
     pub stays: bool,
 }
 
-/// Numbers the failure domains of nodes with these zones. A node with an empty zone is a domain of its own.
+/// Converts the zone name of each node to a failure domain number. A node with an empty zone name
+/// gets its own domain.
 #[must_use]
 pub fn domains<'a>(zones: impl Iterator<Item = &'a str>) -> Vec<u32> {
     let mut first = alloc::collections::BTreeMap::new();
@@ -30,21 +32,23 @@ pub fn domains<'a>(zones: impl Iterator<Item = &'a str>) -> Vec<u32> {
 /// The placement of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {
-    /// The nodes that hold it; none if it is new.
+    /// The nodes that hold a replica of the shard. Empty for a new shard.
     pub replicas: Vec<NodeId>,
-    /// The replica that leads.
+    /// The node that leads the shard, if any.
     pub leader: Option<NodeId>,
 }
 
-/// The greatest weight of a node.
+/// The maximum weight of a node.
 pub const WEIGHT_MAX: u32 = 10_000;
 
-/// A node's maximum load in thousandths of its fair share. The resulting count is rounded up.
+/// A limit on a node's load, in thousandths of its fair share. For example, 1,050 allows 5% more
+/// than the fair share. The resulting number of replicas or leaders is rounded up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Excess(pub u32);
 
 impl Excess {
-    /// The slack that every plan allows, so that adding one node does not move everything.
+    /// The excess that every plan allows. This slack prevents a small change to the cluster from
+    /// moving many replicas.
     pub const USUAL: Self = Self(1_050);
 }
 

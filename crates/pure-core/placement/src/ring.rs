@@ -1,14 +1,20 @@
-//! Consistent hashing: each node has many points on a ring, and a key belongs to the node of the next point (Karger
-//! et al., "Consistent hashing and random trees", 1997).
+//! Consistent hashing (Karger et al., "Consistent hashing and random trees", 1997).
+//!
+//! Each node is hashed to many points on a ring. A key belongs to the node at the next point after
+//! the key's hash, and further copies go to the next distinct nodes.
 //!
 //! ```text
 //!        n1    n2 n1  n3      n2   n3
-//!   -----o-----o--o---o-------o----o----->      a key at x belongs to n3, its second
-//!                   x                           copy to n2; without n3 both to n2, n1
+//!   -----o-----o--o---o-------o----o----->
+//!                   x
 //! ```
 //!
-//! Adding or removing a node moves only that node's keys. The balance depends on the number of points: with 128 per
-//! node, the largest of sixteen shares is about 1.2 times the average. Use [`crate::plan`] for a tighter balance.
+//! Here, a key that hashes to `x` belongs to n3, and its second copy goes to n2. If n3 is removed,
+//! the key moves to n2 and the second copy to n1.
+//!
+//! Adding or removing a node moves only that node's keys. How evenly the keys are spread depends on
+//! the number of points: with 16 nodes and 128 points per node, the busiest node gets about 1.2
+//! times the average. Use [`crate::plan`] for a tighter balance.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -24,11 +30,11 @@ pub const POINTS_MAX: u32 = 1 << 20;
 /// A consistent hash ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ring {
-    /// In ascending order; no node twice at one point.
+    /// The points on the ring in ascending order, each with the node that owns it.
     points: Vec<(u64, NodeId)>,
-    /// Points of a node for each unit of its weight.
+    /// The number of points that a node gets per unit of weight.
     points_per_weight: u32,
-    /// Different salts order the nodes differently.
+    /// Mixed into the hash, so that rings with different salts order the nodes differently.
     salt: u64,
 }
 
@@ -39,19 +45,20 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// An empty ring with `points_per_weight` points per unit of a node's weight.
+    /// Creates an empty ring that gives each node `points_per_weight` points per unit of weight.
     #[must_use]
     pub const fn new(points_per_weight: u32) -> Self {
         Self::salted(points_per_weight, 0)
     }
 
-    /// Like [`Ring::new`], with a salt that changes the order of the nodes.
+    /// Like [`Ring::new`], but with a salt that changes the order of the nodes.
     #[must_use]
     pub const fn salted(points_per_weight: u32, salt: u64) -> Self {
         Self { points: Vec::new(), points_per_weight, salt }
     }
 
-    /// Puts a node on the ring, or gives it another weight. One of weight 0 owns nothing.
+    /// Adds a node to the ring, or changes the weight of an existing node. A node with a weight of
+    /// 0 owns no keys.
     pub fn add_node(&mut self, node: NodeId, weight: u32) {
         self.remove_node(node);
         let count = self.points_per_weight.saturating_mul(weight).min(POINTS_MAX);
@@ -61,27 +68,29 @@ impl Ring {
         self.points.sort_unstable();
     }
 
-    /// Removes a node and returns whether it was on the ring.
+    /// Removes a node. Returns true if it was on the ring.
     pub fn remove_node(&mut self, node: NodeId) -> bool {
         let before = self.points.len();
         self.points.retain(|(_, other)| *other != node);
         self.points.len() < before
     }
 
-    /// The owner of a key; `None` if the ring is empty.
+    /// Returns the node that owns `key`, or `None` if the ring is empty.
     #[must_use]
     pub fn locate(&self, key: &[u8]) -> Option<NodeId> {
         let next = self.points.get(self.first(hash64(key))).or_else(|| self.points.first());
         next.map(|(_, node)| *node)
     }
 
-    /// The first `copies` nodes for a key, starting with its owner; fewer if the ring has too few nodes.
+    /// Returns the first `copies` distinct nodes for `key`, starting with its owner. Returns fewer
+    /// if the ring does not have enough nodes.
     #[must_use]
     pub fn owners(&self, key: &[u8], copies: usize) -> Vec<NodeId> {
         self.walk(hash64(key)).take(copies).collect()
     }
 
-    /// Yields every node once, in ring order from `at`. Callers can skip nodes to bound load or to separate failure
+    /// Iterates over all nodes in ring order, starting at the hash `at` and yielding each node
+    /// once. Callers can skip nodes to limit their load or to spread replicas across failure
     /// domains.
     pub fn walk(&self, at: u64) -> impl Iterator<Item = NodeId> {
         let (before, after) = self.points.split_at(self.first(at));
@@ -89,12 +98,12 @@ impl Ring {
         after.iter().chain(before).map(|(_, node)| *node).filter(move |node| seen.insert(*node))
     }
 
-    /// The index of the first point at or after `at`.
+    /// Returns the index of the first point at or after `at`.
     fn first(&self, at: u64) -> usize {
         self.points.partition_point(|(point, _)| *point < at)
     }
 
-    /// Bytes that the ring takes.
+    /// Returns the memory used by the ring, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.points.capacity() * size_of::<(u64, NodeId)>()
@@ -142,11 +151,14 @@ mod tests {
         ring.add_node(NodeId(6), 1);
         let after = owners(&ring);
         let moved: Vec<_> = before.iter().zip(&after).filter(|(old, new)| old != new).collect();
-        assert!(moved.iter().all(|(_, new)| **new == NodeId(6)), "only to the new one");
+        assert!(
+            moved.iter().all(|(_, new)| **new == NodeId(6)),
+            "keys should only move to the new node"
+        );
         let sixth = KEYS / 6;
         assert!((sixth / 2..sixth * 2).contains(&(moved.len() as u64)), "{}", moved.len());
         assert!(ring.remove_node(NodeId(6)) && !ring.remove_node(NodeId(6)));
-        assert_eq!(owners(&ring), before, "as if it had never been there");
+        assert_eq!(owners(&ring), before, "removing the node should restore the original owners");
     }
 
     #[test]
@@ -180,9 +192,12 @@ mod tests {
         let mut held: BTreeMap<NodeId, u64> = BTreeMap::new();
         for key in 0..KEYS {
             let room = |node: &NodeId| held.get(node).is_none_or(|held| *held < most);
-            let owner = ring.walk(hash64(&key.to_le_bytes())).find(room).expect("room somewhere");
+            let owner = ring
+                .walk(hash64(&key.to_le_bytes()))
+                .find(room)
+                .expect("some node should have capacity");
             *held.entry(owner).or_default() += 1;
         }
-        assert_eq!(held.len(), 8, "every node gets keys: {held:?}");
+        assert_eq!(held.len(), 8, "every node should own keys: {held:?}");
     }
 }

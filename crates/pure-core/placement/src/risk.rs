@@ -1,53 +1,65 @@
-//! Finds what endangers a cluster: groups without a majority, and keyspaces with too few members to hold them.
+//! Detects conditions that endanger a cluster, such as a group without a majority or a keyspace
+//! without enough members to hold it.
 //!
-//! The metadata, the planner and the commands each describe the cluster as a [`Layout`], and say which nodes count as up.
-//! See docs/decisions/0089-risks.md.
+//! The metadata group, the planner and the CLI commands all use this module to decide whether a
+//! change is safe. Each describes the cluster as a [`Layout`], decides which nodes count as up, and
+//! computes the [`Risks`] before and after the change. The change is unsafe if it adds a risk or
+//! makes one worse ([`Risks::added_since`]).
+//!
+//! For example, suppose that a shard has replicas on n1, n2 and n3, and n3 is down. Removing the
+//! replica on n2 would add [`Risk::NoMajority`], whereas removing the one on n3 would not.
+//!
+//! The rationale is in `docs/decisions/0089-risks.md`.
 
 use crate::tolerance::VoterSet;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 pub use base::{GroupId, KeyspaceId, NodeId};
 
-/// One danger to a cluster. The gravest comes first.
+/// A condition that endangers a cluster. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Risk {
-    /// No member votes, or all that could vote are leaving or down.
+    /// There are no voters, or every member that could vote is leaving or down.
     NoVoter,
-    /// No complete replica of a shard is up.
+    /// None of the shard's complete replicas is up.
     NoReplica(GroupId),
-    /// The voters that are up are no majority.
+    /// A majority of the voters is not up.
     NoQuorum,
-    /// The [participants](Layout::participants) that are up are no majority.
+    /// A majority of the [participants](Layout::participants) is not up.
     NoFutureQuorum,
-    /// The complete replicas of a shard that are up are no majority.
+    /// A majority of the shard's complete replicas is not up.
     NoMajority(GroupId),
-    /// A shard has no majority if the replicas that a move adds vote already. Only its group knows whether they do.
+    /// The shard has no majority if the replicas added by an unfinished move are already voters.
+    /// Only the shard's own group knows whether they are.
     MajorityInDoubt(GroupId),
-    /// Too few members can hold a keyspace, so a drain or a repair of it cannot finish.
+    /// There are not enough members to hold the keyspace, so draining or repairing it cannot
+    /// finish.
     TooFewHolders(KeyspaceId),
-    /// The number of a keyspace's replicas follows the members, and is too low to tolerate a failure.
+    /// The keyspace's replication factor shrinks with the cluster, and has become too low to
+    /// tolerate a failure.
     FewReplicas(KeyspaceId),
 }
 
-/// Risks, each with the number of nodes that are missing to end it.
+/// A set of risks, each with the number of additional nodes needed to resolve it.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Risks(BTreeMap<Risk, usize>);
 
 impl Risks {
-    /// Whether this risk is among them.
+    /// Returns true if the set contains `risk`.
     #[must_use]
     pub fn has(&self, risk: Risk) -> bool {
         self.0.contains_key(&risk)
     }
 
-    /// The risks that are new or have grown, the gravest first. A cluster that is at risk can thus still be repaired.
+    /// Returns the risks that are new or worse than in `before`, most severe first. Existing risks
+    /// are ignored, so that a cluster that is already at risk can still be repaired.
     #[must_use]
     pub fn added_since(mut self, before: &Self) -> Vec<Risk> {
         self.0.retain(|risk, missing| before.0.get(risk).is_none_or(|old| *old < *missing));
         self.0.into_keys().collect()
     }
 
-    /// Records `risk` if fewer nodes are present than needed.
+    /// Records `risk` if `present` is less than `needed`.
     pub fn require(&mut self, risk: Risk, needed: usize, present: usize) {
         if present < needed {
             *self.0.entry(risk).or_default() += needed - present;
@@ -59,45 +71,46 @@ impl Risks {
     }
 }
 
-/// Where the votes and the replicas of a cluster are.
+/// The location of a cluster's voters and replicas.
 #[derive(Clone, Default, Debug)]
 pub struct Layout {
-    /// The voters of the metadata group and of `default`.
+    /// The voters in the metadata group and the `default` keyspace.
     pub voters: Vec<NodeId>,
-    /// The members that may vote in future: the voters and standbys that are not leaving.
+    /// The members that may vote in the future, meaning the voters and standbys that are not
+    /// leaving.
     pub participants: Vec<NodeId>,
-    /// How many members may hold shards.
+    /// The number of members that may hold shards.
     pub holders: usize,
-    /// The keyspaces other than `default`.
+    /// All keyspaces other than `default`.
     pub keyspaces: Vec<KeyspaceLayout>,
-    /// Their shards.
+    /// The shards of those keyspaces.
     pub shards: Vec<ShardLayout>,
 }
 
-/// How many members a keyspace needs.
+/// The replication requirements of a keyspace.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyspaceLayout {
-    /// Which keyspace.
+    /// The keyspace's ID.
     pub id: KeyspaceId,
-    /// How many replicas it should have at least.
+    /// The minimum number of replicas that each shard should have.
     pub replicas: usize,
-    /// Whether it gets fewer replicas when the members are too few.
+    /// True if the replication factor is reduced when there are not enough members.
     pub may_shrink: bool,
 }
 
-/// Where the replicas of a shard are.
+/// The location of a shard's replicas.
 #[derive(Clone, Debug)]
 pub struct ShardLayout {
-    /// Its group.
+    /// The shard's consensus group.
     pub group: GroupId,
-    /// The nodes that are known to have the data and a vote.
+    /// The nodes that are known to have the shard's data and to be voters.
     pub complete: Vec<NodeId>,
-    /// Those, and the nodes that an unfinished move has added.
+    /// The nodes in `complete`, plus any that an unfinished move has added.
     pub holders: Vec<NodeId>,
 }
 
 impl Layout {
-    /// The risks of the cluster if exactly these nodes are up.
+    /// Returns the cluster's risks, assuming that exactly the nodes that satisfy `is_up` are up.
     pub fn risks(&self, is_up: impl Fn(NodeId) -> bool) -> Risks {
         let mut risks = Risks::default();
         risks.require(Risk::NoVoter, 1, self.voters.len());
@@ -120,7 +133,7 @@ impl Layout {
 }
 
 impl ShardLayout {
-    /// The part of [`Layout::risks`] that concerns this shard.
+    /// Returns the risks from [`Layout::risks`] that apply to this shard.
     pub fn risks(&self, is_up: impl Fn(NodeId) -> bool) -> Risks {
         let mut risks = Risks::default();
         let replicas = self.complete.iter().filter(|it| is_up(**it)).count();
@@ -130,7 +143,7 @@ impl ShardLayout {
         risks
     }
 
-    /// Whether the shard has no risk.
+    /// Returns true if the shard has no risks.
     pub fn has_majority(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
         self.risks(is_up).0.is_empty()
     }

@@ -1,4 +1,17 @@
-//! How much disk a node needs for its data. The sizing guide, `doctor`, the planner and the tests use this one rule.
+//! Computes how much disk space a node needs for its data, and describes how much capacity it has
+//! left.
+//!
+//! The sizing guide, `doctor`, the planner and the tests all use the formula in
+//! [`DataSize::disk_bytes`]. For example, with the default 64 MiB segments, a node that has 1 GiB
+//! of keys and small values and one copy of 10 GiB of large values needs:
+//!
+//! ```text
+//!   two checkpoints of the small data     2 *  1 GiB    2 GiB
+//!   the large values                      1 * 10 GiB   10 GiB
+//!   working space                         3 * 11 GiB   33 GiB
+//!   fixed overhead                       16 * 64 MiB    1 GiB
+//!                                                      46 GiB
+//! ```
 
 use alloc::format;
 use alloc::string::String;
@@ -6,22 +19,23 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId};
 use core::fmt::Display;
 
-/// The most refused copies that a node reports.
+/// The maximum number of rejected shard copies that a node reports.
 pub const REFUSED_MAX: usize = 64;
 
-/// The log, the reserve and the room for the next checkpoint together take so many segments: 1 GiB by default.
+/// The fixed disk overhead in log segments, which is 1 GiB by default. It covers the log, the
+/// reserve, and free space for the next checkpoint.
 pub const FIXED_SEGMENTS: u64 = 16;
 
-/// Bytes of data, by where a node keeps them.
+/// The size of a node's data in bytes, split by how it is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DataSize {
-    /// Keys and small values. They are in memory, and in each checkpoint.
+    /// Keys and small values, which are kept in memory and written to every checkpoint.
     pub small: u64,
-    /// Large values. They are only on disk, and the checkpoints share them.
+    /// Large values, which are kept only on disk and shared between checkpoints.
     pub large: u64,
 }
 
-/// What replicas take on a node that does not have them yet.
+/// The disk space and memory that a node needs in order to take on new replicas, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[expect(missing_docs, reason = "the fields count bytes")]
 pub struct CopySize {
@@ -39,7 +53,8 @@ impl CopySize {
         }
     }
 
-    /// What a node lacks for this, if it has so much to `spare`.
+    /// Returns the shortfall if this does not fit into the `spare` capacity of `node`. Memory is
+    /// checked before disk space.
     #[must_use]
     pub const fn shortfall(self, node: NodeId, spare: Self) -> Option<Shortfall> {
         if self.memory > spare.memory {
@@ -59,25 +74,27 @@ impl core::ops::AddAssign for CopySize {
     }
 }
 
-/// What a member lacks for new replicas.
+/// Describes a member that does not have enough capacity for new replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shortfall {
-    /// The member.
+    /// The member's ID.
     pub node: NodeId,
-    /// Whether it lacks memory. Otherwise it lacks disk space.
+    /// True if the member is short of memory, and false if it is short of disk space.
     pub is_memory: bool,
-    /// The bytes that the replicas need.
+    /// The number of bytes that the replicas need.
     pub needed: u64,
-    /// The bytes that it can spare.
+    /// The number of bytes that the member has available.
     pub spare: u64,
 }
 
 impl Shortfall {
-    /// The figures and the remedy, as the object of "needs". The member is called `name`.
+    /// Describes the shortfall and how to fix it, referring to the member as `name`. The text is
+    /// phrased to follow the word "needs".
     #[must_use]
     pub fn describe(&self, name: impl Display) -> String {
         format!(
-            "{} MB of {} on {name}, which can spare {} MB: give it more, add a member, or delete data, compact and defrag",
+            "{} MB of {} on {name}, but only {} MB is available; add capacity, add a member, or \
+             delete data and then run compact and defrag",
             self.needed.div_ceil(1_000_000),
             if self.is_memory { "memory" } else { "disk" },
             self.spare / 1_000_000
@@ -85,23 +102,27 @@ impl Shortfall {
     }
 }
 
-/// What a log takes. Each level includes those before it.
+/// The kinds of entries that a log still accepts as its disk fills up. Each level also accepts
+/// everything in the levels before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogRoom {
-    /// Only what the nodes write themselves, such as votes and the entries that time sessions. Reads depend on those.
+    /// Only internal records, such as votes and the entries that keep time for sessions. Reads
+    /// depend on these.
     Internal,
-    /// Also compactions, without which no deletion frees the disk.
+    /// Also compactions, without which deletions do not free any disk space.
     Compactions,
-    /// Also deletions of ranges, and the sessions that ZooKeeper's clients need in order to read.
+    /// Also range deletions, and the sessions that ZooKeeper clients need in order to read.
     BulkDeletions,
-    /// Every command that stores nothing.
+    /// Also all other commands that do not store new data.
     Deletions,
-    /// Also commands that store something. The log of a full disk never has this room.
+    /// Also commands that store new data. A log on a full disk is never at this level.
     Writes,
 }
 
 impl LogRoom {
-    /// The room of a full disk's log with `free_bytes`. The shares also cover what is written until the next heartbeat reports a change.
+    /// Returns the level for a log on a full disk, given that it has `free_bytes` left. Each
+    /// level's share of the space also covers the writes that arrive before the next heartbeat
+    /// reports the new level.
     #[must_use]
     pub fn of(free_bytes: u64, segment_bytes: u64) -> Self {
         const INTERNAL_BYTES_MIN: u64 = 4 << 10;
@@ -119,19 +140,23 @@ impl LogRoom {
     }
 }
 
-/// What a node can spare for background work, beside the share of its clients.
+/// The capacity that a node has available for background work, after reserving a share for client
+/// writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Headroom {
-    /// The largest copy that fits. Its memory is nearly `u64::MAX` without a limit.
+    /// The size of the largest shard copy that fits. Without a memory limit, `memory` is close to
+    /// `u64::MAX`.
     pub spare: CopySize,
-    /// What its log takes if its disk is full.
+    /// The kinds of entries that the node's log accepts if its disk is full.
     pub log: LogRoom,
-    /// The groups whose copies it has lately refused, and which still would not fit. There are at most [`REFUSED_MAX`].
+    /// The groups whose copies the node has recently rejected and still cannot fit. The list has at
+    /// most [`REFUSED_MAX`] elements.
     pub refused: Vec<GroupId>,
 }
 
 impl Headroom {
-    /// Whether the node has refused a copy of this group. With the most refusals that it can report, it may have refused any.
+    /// Returns true if the node has rejected a copy of `group`. If the list of rejections is full
+    /// it may be incomplete, so this returns true for every group.
     #[must_use]
     pub fn has_refused(&self, group: GroupId) -> bool {
         self.refused.len() >= REFUSED_MAX || self.refused.contains(&group)
@@ -139,21 +164,25 @@ impl Headroom {
 }
 
 impl DataSize {
-    /// One of `parts` equal parts, rounded up.
+    /// Returns the size of one of `parts` equal parts, rounded up.
     #[must_use]
     pub fn divided(self, parts: usize) -> Self {
         let parts = parts.max(1) as u64;
         Self { small: self.small.div_ceil(parts), large: self.large.div_ceil(parts) }
     }
 
-    /// Bytes of the files when this data was just written: two checkpoints, and `copies` of each large value.
+    /// Returns the size of the files right after this data was written: two checkpoints, plus
+    /// `copies` copies of each large value.
     #[must_use]
     pub const fn file_bytes(self, copies: u64) -> u64 {
         self.small.saturating_mul(2).saturating_add(self.large.saturating_mul(copies))
     }
 
-    /// Bytes of disk with which a node can always catch up. Beside its own files it then has room for their garbage, for a
-    /// log that grows with the checkpoints, and for a third checkpoint or the whole copy of another node.
+    /// Returns the disk size in bytes that guarantees that a node can always catch up.
+    ///
+    /// In addition to the node's own files, this leaves space for garbage in those files, for a log
+    /// that grows with the checkpoint size, and for either a third checkpoint or a full copy from
+    /// another node.
     #[must_use]
     pub const fn disk_bytes(self, copies: u64, segment_bytes: u64) -> u64 {
         let beside = self.small.saturating_add(self.large).saturating_mul(3);
@@ -168,13 +197,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rule_is_that_of_the_sizing_guide() {
+    fn disk_size_matches_the_sizing_guide() {
         let size = DataSize { small: 1 << 30, large: 10 << 30 };
         assert_eq!(size.disk_bytes(1, 64 << 20) >> 30, 5 + 4 * 10 + 1);
         assert_eq!(size.disk_bytes(2, 64 << 20) >> 30, 5 + 5 * 10 + 1);
     }
 
-    /// The minimum for votes used to cover the whole share of compactions, so a range deletion could leave no room for one.
+    /// Regression test: the minimum reserved for votes used to overlap the entire share for
+    /// compactions, so a range deletion could leave no space for a compaction.
     #[test]
     fn the_smallest_segment_has_a_share_for_each_kind_of_entry() {
         let rooms = [4, 6, 8, 9].map(|kib: u64| LogRoom::of(kib << 10, 64 << 10));

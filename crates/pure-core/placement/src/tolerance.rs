@@ -1,22 +1,29 @@
-//! Answers the question "which failures can this group survive?"
+//! Computes which failures a consensus group can survive.
 //!
-//! `status`, `doctor`, the dashboard, Consul's autopilot, ZooKeeper's `mntr` and the checks of membership changes all
-//! give permission to stop a machine. They describe each replication group as a [`Group`] and call
-//! [`Group::survives`], so that they cannot disagree. A cluster survives a failure if each of its groups does.
+//! Operators rely on `status`, `doctor`, the dashboard, the Consul autopilot API, the ZooKeeper
+//! `mntr` command and the membership change checks to decide whether it is safe to stop a machine.
+//! To ensure that these never disagree, each of them describes every group as a [`Group`] and calls
+//! [`Group::survives`]. A cluster survives a failure if all of its groups do.
 //!
-//! Callers list only what they know to work. A voter or a link that nobody has reported is left out, so missing
-//! information can lower the answer but never raise it. The exception is a report that one node makes alone, as for
-//! Consul and ZooKeeper: it cannot see the links between other voters, and assumes that they work.
+//! Counting voters is not enough. The result also depends on joint configurations, on membership
+//! changes that have been requested but not started, and on whether the surviving voters can reach
+//! each other.
+//!
+//! The result is conservative. Callers only include voters and links that are known to work, so
+//! missing information can lower the reported tolerance but never raise it. The exception is a
+//! report from a single node, as for Consul and ZooKeeper. That node cannot observe the links
+//! between other voters, so it assumes that they work.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{NodeId, mutant};
 
-/// The most voters among which [`Group::spare`] searches: both halves of a joint configuration. Further ones count as
-/// unavailable, which bounds the search if a report is malformed.
+/// The maximum number of voters that [`Group::spare`] considers, which is enough for both halves of
+/// a joint configuration. Any further voters are treated as unavailable, which bounds the search if
+/// a report is malformed.
 const SEARCHED_MAX: usize = 2 * base::limits::VOTERS_MAX;
 
-/// The smallest number of `voters` that is more than half of them.
+/// Returns the size of a majority of `voters` voters.
 #[must_use]
 pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
@@ -30,17 +37,17 @@ pub struct VoterSet {
 }
 
 impl VoterSet {
-    /// Voters with one vote each, of which a majority decides.
+    /// Creates a voter set in which each voter has one vote and a majority forms a quorum.
     pub fn majority(voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self { voters: voters.into_iter().collect() }
     }
 
-    /// How many voters must come back before those that are up can elect a leader and commit; 0 if they can.
+    /// Returns how many more voters must be up to form a quorum, or 0 if there already is one.
     pub fn shortfall(&self, is_up: impl Fn(NodeId) -> bool) -> usize {
         majority(self.voters.len()).saturating_sub(self.count(is_up))
     }
 
-    /// Whether the voters that are up can elect a leader and commit.
+    /// Returns true if the voters that are up form a quorum.
     pub fn has_quorum(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
         self.shortfall(is_up) == 0
     }
@@ -49,64 +56,70 @@ impl VoterSet {
         self.voters.iter().filter(|voter| is_up(**voter)).count()
     }
 
-    /// Whether a quorum remains after the set has shrunk to `size` voters. In the worst case, every voter that is
-    /// removed is one that is up.
+    /// Returns true if a quorum remains after the set shrinks to `size` voters. This assumes the
+    /// worst case, in which all of the removed voters are up.
     fn keeps_quorum_at(&self, size: usize, is_up: impl Fn(NodeId) -> bool) -> bool {
         let removed = self.voters.len().saturating_sub(size);
         removed == 0 || self.count(is_up).saturating_sub(removed) >= majority(size)
     }
 }
 
-/// What is known about the quorums and the voters of one replication group.
+/// The known state of one consensus group's voters and quorums.
+///
+/// The following examples show the resulting number of tolerable failures ([`Group::spare`]):
 ///
 /// ```text
 ///   voter sets          intended   available   spare
 ///   {1,2,3}             3          1 2 3       1
-///   {1,2,3}             3          1 2         0       n3 lags, or has not reported
-///   {1,2} and {1,2,3}   3          1 2 3       0       the outgoing voters still need both n1 and n2
-///   {1,2,3}             2          1 2 3       0       the group may drop a voter at any moment
+///   {1,2,3}             3          1 2         0       n3 is lagging or has not reported
+///   {1,2} and {1,2,3}   3          1 2 3       0       the outgoing set needs both n1 and n2
+///   {1,2,3}             2          1 2 3       0       a voter may be removed at any time
 /// ```
 ///
-/// The default value describes a group about which nothing is known. It survives nothing.
+/// The default value represents a group about which nothing is known, and does not survive any
+/// failure.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Group {
-    /// The group needs a quorum in each of these. There are two during a joint change, and there can be more while
-    /// replicas disagree about the configuration.
+    /// The voter sets, each of which must have a quorum. There are two in a joint configuration,
+    /// and there can be more while replicas disagree about the configuration.
     pub voter_sets: Vec<VoterSet>,
-    /// The fewest voters that the group may have until the requested changes are complete, if that is known. Those
-    /// proceed without further notice, so an answer must also hold for the smaller group.
+    /// The smallest number of voters that the group may have before all requested membership
+    /// changes are complete, if known. Those changes proceed automatically, so the result must also
+    /// hold for the smaller group.
     pub intended_voters: Option<usize>,
-    /// The voters that are known to be able to acknowledge a write now.
+    /// The voters that are known to be able to acknowledge a write right now.
     pub available: BTreeSet<NodeId>,
-    /// The pairs of voters, in either order, that are not known to reach each other.
+    /// The pairs of voters that are not known to be able to reach each other. The order within a
+    /// pair does not matter.
     pub missing_links: BTreeSet<(NodeId, NodeId)>,
 }
 
 impl Group {
-    /// A group with these quorums in which every voter and every link works.
+    /// Creates a group with these voter sets in which every voter and every link is healthy.
     #[must_use]
     pub fn intact(voter_sets: Vec<VoterSet>) -> Self {
         let group = Self { voter_sets, ..Self::default() };
         Self { available: group.voters(), ..group }
     }
 
-    /// The voters of all sets.
+    /// Returns the union of all voter sets.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.voter_sets.iter().flat_map(|set| &set.voters).copied().collect()
     }
 
-    /// Whether the nodes that are up could elect a leader and commit in the current configuration.
+    /// Returns true if the nodes that are up form a quorum in every voter set.
     pub fn has_quorum(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
         let skipped = mutant!(ToleranceIgnoresOutgoingVoters, 0, self.voter_sets.len() / 2);
         !self.voter_sets.is_empty()
             && self.voter_sets.iter().skip(skipped).all(|set| set.has_quorum(&is_up))
     }
 
-    /// Whether the group keeps accepting writes if the nodes for which `is_lost` is true fail together.
+    /// Returns true if the group can still accept writes after all nodes that satisfy `is_lost`
+    /// fail at once.
     ///
-    /// The leader may be among them. So some remaining voter must reach enough of the others to be elected and to
-    /// commit, both now and after a requested shrink.
+    /// The leader may be one of the failed nodes. At least one surviving voter must therefore be
+    /// able to reach a quorum, both in the current configuration and after any requested shrink.
     pub fn survives(&self, is_lost: impl Fn(NodeId) -> bool) -> bool {
         let remains = |node| self.available.contains(&node) && !is_lost(node);
         let intended = mutant!(ToleranceIgnoresShrink, self.intended_voters, None);
@@ -122,11 +135,13 @@ impl Group {
         false
     }
 
-    /// The largest number of nodes whose failure the group [survives](Self::survives), whichever nodes they are. It is
-    /// also 0 if the group cannot accept writes now.
+    /// Returns the largest number of node failures that the group [survives](Self::survives),
+    /// regardless of which nodes fail. Also returns 0 if the group is already unable to accept
+    /// writes.
     #[must_use]
     pub fn spare(&self) -> usize {
-        // A group has few voters, so every combination is tried. Bit `i` of `lost` stands for `voters[i]`.
+        // Groups are small, so try every combination of failures. Bit `i` of `lost` represents
+        // `voters[i]`.
         let voters: Vec<NodeId> = self.available.iter().copied().take(SEARCHED_MAX).collect();
         let mut smallest_fatal = voters.len();
         for lost in 0..1_usize << voters.len() {
@@ -199,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn missing_information_never_raises_the_answer(
+        fn missing_information_never_raises_the_tolerance(
             count in 1..=7_u64,
             hidden in prop::collection::vec((1..=7_u64, 1..=7_u64), 0..8),
         ) {

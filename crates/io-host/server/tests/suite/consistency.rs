@@ -94,7 +94,7 @@ fn bad_levels_and_tokens_are_refused_with_their_reason() {
         let other_cluster = format!("1{}", &token[token.find('.').unwrap()..]);
         for (metadata, serializable, reason) in [
             (vec![(CONSISTENCY, "strong")], false, "unknown consistency level"),
-            (vec![(CONSISTENCY, "bounded=0ms")], false, "no smaller staleness can be proven"),
+            (vec![(CONSISTENCY, "bounded=0ms")], false, "for less than 1ms of staleness"),
             (
                 vec![(CONSISTENCY, "eventual"), (CONSISTENCY, "session")],
                 false,

@@ -1,29 +1,30 @@
-//! Encodes and decodes numbers and byte strings: little-endian, unaligned, with every length checked before use.
+//! Low-level encoding and decoding of integers and byte strings. Integers are little-endian and
+//! unaligned, and every length is checked before it is used.
 
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 use core::fmt;
 
-/// Why decoding failed. The attempt changed nothing.
+/// The reason why decoding failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodecError {
-    /// The bytes end too early.
+    /// The input ended unexpectedly.
     Short {
-        /// How many bytes were needed.
+        /// The number of bytes needed.
         wanted: usize,
-        /// How many were left.
+        /// The number of bytes remaining.
         left: usize,
     },
-    /// A field holds a value that no version of the format gives it.
+    /// A field has a value that is not valid in any version of the format.
     Invalid {
-        /// The field.
+        /// The name of the field.
         what: &'static str,
-        /// The value found.
+        /// The invalid value.
         got: u64,
     },
-    /// Bytes remain after the last field.
+    /// There is trailing data after the last field.
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         left: usize,
     },
 }
@@ -31,28 +32,30 @@ pub enum CodecError {
 impl fmt::Display for CodecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short { wanted, left } => write!(f, "{wanted} bytes expected, {left} left"),
-            Self::Invalid { what, got } => write!(f, "{what} cannot be {got}"),
-            Self::Trailing { left } => write!(f, "{left} bytes after the end"),
+            Self::Short { wanted, left } => {
+                write!(f, "unexpected end of data: needed {wanted} bytes, but only {left} remain")
+            }
+            Self::Invalid { what, got } => write!(f, "invalid {what}: {got}"),
+            Self::Trailing { left } => write!(f, "unexpected trailing data ({left} bytes)"),
         }
     }
 }
 
 impl core::error::Error for CodecError {}
 
-/// Appends fields to a buffer; the mirror of [`Reader`].
+/// Appends encoded fields to a buffer. This is the counterpart of [`Reader`].
 pub trait Writer {
-    /// One byte.
+    /// Appends one byte.
     fn put_u8(&mut self, value: u8);
-    /// Two bytes, little-endian.
+    /// Appends a little-endian `u16`.
     fn put_u16(&mut self, value: u16);
-    /// Four bytes, little-endian.
+    /// Appends a little-endian `u32`.
     fn put_u32(&mut self, value: u32);
-    /// Eight bytes, little-endian.
+    /// Appends a little-endian `u64`.
     fn put_u64(&mut self, value: u64);
-    /// A length as LEB128 of at most ten bytes, small numbers first.
+    /// Appends an unsigned LEB128 varint, which takes 1 to 10 bytes.
     fn put_varint(&mut self, value: u64);
-    /// A varint length, then the bytes.
+    /// Appends a byte string, prefixed with its length as a varint.
     fn put_bytes(&mut self, bytes: &[u8]);
 }
 
@@ -88,30 +91,33 @@ impl Writer for Vec<u8> {
     fn put_bytes(&mut self, bytes: &[u8]) {
         self.put_varint(bytes.len() as u64);
         if bytes.len() > self.capacity() - self.len() {
-            // A large value would fill the new buffer exactly, and the next field would double it.
+            // Reserve a little extra. Otherwise a large value would fill the buffer exactly, and
+            // the next field would double its size.
             self.reserve(bytes.len() + bytes.len() / 64);
         }
         self.extend_from_slice(bytes);
     }
 }
 
-/// Decodes fields from the front of a shared buffer. Byte strings are zero-copy slices of it. Numbers are read in
-/// place, because sharing the buffer costs more than reading.
+/// Decodes fields from a reference-counted buffer.
+///
+/// Byte strings are returned as zero-copy slices of the buffer. Integers are read in place, which
+/// avoids the cost of updating the reference count.
 #[derive(Clone, Debug)]
 pub struct Reader {
     whole: Bytes,
-    /// The read position. at <= whole.len().
+    /// The read position, which never exceeds `whole.len()`.
     at: usize,
 }
 
 impl Reader {
-    /// Reads `bytes` from the front.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub const fn new(bytes: Bytes) -> Self {
         Self { whole: bytes, at: 0 }
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     #[must_use]
     #[inline]
     pub const fn left(&self) -> usize {
@@ -123,7 +129,7 @@ impl Reader {
         self.whole.get(self.at..).unwrap_or_default()
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     #[inline]
     pub fn take(&mut self, count: usize) -> Result<Bytes, CodecError> {
         let left = self.left();
@@ -143,29 +149,29 @@ impl Reader {
         Ok(array)
     }
 
-    /// One byte.
+    /// Reads one byte.
     #[inline]
     pub fn u8(&mut self) -> Result<u8, CodecError> {
         self.array().map(u8::from_le_bytes)
     }
-    /// Two bytes, little-endian.
+    /// Reads a little-endian `u16`.
     #[inline]
     pub fn u16(&mut self) -> Result<u16, CodecError> {
         self.array().map(u16::from_le_bytes)
     }
-    /// Four bytes, little-endian.
+    /// Reads a little-endian `u32`.
     #[inline]
     pub fn u32(&mut self) -> Result<u32, CodecError> {
         self.array().map(u32::from_le_bytes)
     }
-    /// Eight bytes, little-endian.
+    /// Reads a little-endian `u64`.
     #[inline]
     pub fn u64(&mut self) -> Result<u64, CodecError> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// A LEB128 number. Overlong or overflowing forms are refused, so one
-    /// number has one encoding.
+    /// Reads an unsigned LEB128 varint. Overlong and overflowing encodings are rejected, so every
+    /// number has exactly one encoding.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, CodecError> {
         match self.whole.get(self.at) {
@@ -193,7 +199,7 @@ impl Reader {
         Err(CodecError::Invalid { what: "varint", got: value })
     }
 
-    /// A varint length, then so many bytes.
+    /// Reads a byte string that is prefixed with its length as a varint.
     #[inline]
     pub fn bytes(&mut self) -> Result<Bytes, CodecError> {
         let length = self.varint()?;
@@ -202,14 +208,14 @@ impl Reader {
         self.take(count)
     }
 
-    /// Takes all remaining bytes.
+    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> Bytes {
         let mut rest = core::mem::take(&mut self.whole);
         rest.advance(core::mem::take(&mut self.at));
         rest
     }
 
-    /// Fails if any bytes remain.
+    /// Finishes decoding, and fails if there are unread bytes.
     pub fn finish(self) -> Result<(), CodecError> {
         match self.left() {
             0 => Ok(()),
@@ -248,14 +254,17 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_is_refused() {
+    fn truncated_input_is_rejected() {
         let mut whole = Vec::new();
         whole.put_u16(7);
         whole.put_bytes(&[9; 200]);
         for cut in 0..whole.len() {
             let mut reader = Reader::new(Bytes::copy_from_slice(&whole[..cut]));
             let read = reader.u16().and_then(|_| reader.bytes());
-            assert!(matches!(read, Err(CodecError::Short { .. })), "cut at {cut}: {read:?}");
+            assert!(
+                matches!(read, Err(CodecError::Short { .. })),
+                "truncated to {cut} bytes: {read:?}"
+            );
         }
     }
 

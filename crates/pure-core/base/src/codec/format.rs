@@ -1,7 +1,8 @@
-//! Names the encodings that a field may have instead of the usual one of its type.
+//! Alternative encodings that a field can use instead of its type's default [`Codec`].
 //!
-//! Released bytes never change, and they hold the same type in several ways: a node's id takes eight bytes in one place
-//! and is a varint in another. The bound of a text or a list also belongs to the field, not to the type.
+//! Released formats cannot change, and they do not always encode a type in the same way. For
+//! example, a node ID takes eight bytes in one format and is a varint in another. Size limits for
+//! strings and lists are also properties of a field rather than of its type.
 
 use super::buffer::{Reader, Writer};
 use super::value::{Codec, Read, WORD_BYTES, invalid, write_list};
@@ -12,12 +13,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::marker::PhantomData;
 
-/// One way to encode a `T`.
+/// An encoding for values of type `T`.
 pub trait Format<T> {
-    /// Appends the encoding of `value`.
+    /// Appends the encoding of `value` to `out`.
     fn put(value: &T, out: &mut Vec<u8>);
 
-    /// The inverse of [`Format::put`].
+    /// Decodes a value that was encoded by [`Format::put`].
     fn take(reader: &mut Reader) -> Read<T>;
 
     /// See [`Codec::footprint`].
@@ -28,7 +29,7 @@ pub trait Format<T> {
     }
 }
 
-/// The type's own [`Codec`].
+/// Uses the type's default encoding, as defined by its [`Codec`] implementation.
 #[derive(Debug)]
 pub struct Usual;
 
@@ -42,7 +43,7 @@ impl<T: Codec> Format<T> for Usual {
     }
 }
 
-/// Eight bytes for a number or an id, with any value.
+/// Encodes a number or an ID as exactly eight bytes. Any value is accepted when decoding.
 #[derive(Debug)]
 pub struct Fixed;
 
@@ -80,7 +81,7 @@ fixed_identifiers!(Index, KeyspaceId, Lsn, NodeId, Revision);
 crate::record!(Ballot { round, node });
 crate::record!(Ballot as Fixed { round: Fixed, node: Fixed });
 
-/// A varint, for a size or a revision.
+/// Encodes a size or a revision as a varint.
 #[derive(Debug)]
 pub struct Varint;
 
@@ -106,7 +107,8 @@ impl Format<usize> for Varint {
     }
 }
 
-/// A boolean for which every byte but zero is true. The usual encoding refuses all but 0 and 1.
+/// Encodes a boolean as one byte, and decodes any non-zero byte as true. The default encoding only
+/// accepts 0 and 1.
 #[derive(Debug)]
 pub struct Flag;
 
@@ -120,7 +122,7 @@ impl Format<bool> for Flag {
     }
 }
 
-/// An optional number in the format `F`, where zero stands for none.
+/// Encodes an optional number in the format `F`, using zero for `None`.
 #[derive(Debug)]
 pub struct ZeroAsNone<F = Usual>(PhantomData<F>);
 
@@ -135,7 +137,7 @@ impl<T: Copy + Default + PartialEq, F: Format<T>> Format<Option<T>> for ZeroAsNo
     }
 }
 
-/// A text of at most `MAX` bytes.
+/// Encodes a UTF-8 string of at most `MAX` bytes.
 #[derive(Debug)]
 pub struct Text<const MAX: usize>;
 
@@ -153,7 +155,8 @@ impl<const MAX: usize> Format<String> for Text<MAX> {
     }
 }
 
-/// All remaining bytes, without a length: at most `MAX`.
+/// Encodes a byte string without a length prefix, so that it extends to the end of the input. At
+/// most `MAX` bytes are accepted.
 #[derive(Debug)]
 pub struct Rest<const MAX: usize = { usize::MAX }>;
 
@@ -170,7 +173,8 @@ impl<const MAX: usize> Format<Bytes> for Rest<MAX> {
     }
 }
 
-/// Items in the format `F` up to the end of the input, without a count.
+/// Encodes a list without a length prefix, so that it extends to the end of the input. Each item
+/// uses the format `F`.
 #[derive(Debug)]
 pub struct UntilEnd<F = Usual>(PhantomData<F>);
 
@@ -190,8 +194,8 @@ impl<T, F: Format<T>> Format<Vec<T>> for UntilEnd<F> {
     }
 }
 
-/// A count of at most `MAX`, and so many items in the format `F`. For a map, `F` is a pair of formats. The items of a set
-/// or a map may come in any order.
+/// Encodes a length-prefixed collection of at most `MAX` items in the format `F`. For a map, `F` is
+/// a pair of key and value formats. The items of a set or map are accepted in any order.
 #[derive(Debug)]
 pub struct List<F, const MAX: usize>(PhantomData<F>);
 
@@ -281,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn each_field_has_the_bytes_of_its_format() {
+    fn each_field_is_encoded_in_its_format() {
         let check = |sample: Sample, bytes: &[u8]| {
             assert_eq!(encode(&sample), bytes);
             assert_eq!(read(bytes), Ok(sample));
@@ -296,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_beyond_its_bound_is_refused() {
+    fn a_field_over_its_size_limit_is_rejected() {
         assert_eq!(read(&[2, 3, 0, 0, 0]), invalid("count", 3u8));
         assert_eq!(read(&[2, 1, 2, b'a', b'b']), invalid("text", 2u8));
         assert_eq!(read(&[3, 0, 0, 0]), invalid("length", 3u8));

@@ -1,7 +1,9 @@
-//! Encodes and decodes what is stored or sent to another node.
+//! The binary encoding for data that is stored on disk or sent to other nodes.
 //!
-//! `buffer` reads and writes single fields. `value` has [`Codec`], the usual encoding of a type, and `format` has the
-//! other encodings that a field may have. `table` derives an encoder and a decoder from one list of fields.
+//! [`Writer`] and [`Reader`] encode and decode individual fields. [`Codec`] defines the default
+//! encoding of a type, and [`Format`] defines alternative encodings for particular fields. The
+//! `record!` and `variants!` macros generate both an encoder and a decoder from a single list of
+//! fields.
 
 mod buffer;
 mod format;

@@ -1,29 +1,33 @@
-//! Derives the encoder and the decoder of a type from one list of its fields, so that the two cannot disagree.
+//! Macros that generate a type's encoder and decoder from a single list of fields, so that the two
+//! always agree.
 //!
 //! ```text
 //! record!(Holder { node: Fixed, since });
 //! variants!(Change { 1 => Join(member), 2 => Move { node: Fixed, urls: List<Usual, URLS_MAX> } });
 //! ```
 //!
-//! A field has the usual encoding of its type, unless a [`Format`](super::Format) follows its name.
+//! A field uses its type's default encoding, unless its name is followed by a
+//! [`Format`](super::Format).
 
 use super::buffer::Reader;
 use super::value::Read;
 use alloc::vec::Vec;
 
-/// The tag and the fields of an enum apart, for a frame that has something between them or skips unknown tags.
+/// Encodes an enum's tag and fields separately. This is for frames that have other data between the
+/// two, or that skip unknown tags.
 pub trait Variants: Sized {
-    /// The number of this variant.
+    /// Returns the tag of this variant.
     fn tag(&self) -> u8;
 
-    /// Appends the fields of this variant.
+    /// Appends the fields of this variant to `out`.
     fn put_fields(&self, out: &mut Vec<u8>);
 
-    /// Reads the fields of the variant `tag`. Returns `None` if no variant has that tag.
+    /// Reads the fields of the variant with this tag. Returns `None` if the tag is unknown.
     fn take_fields(tag: u8, reader: &mut Reader) -> Read<Option<Self>>;
 }
 
-/// Names a function of the format of a field.
+/// Expands to the path of an encoding function, from either the given format or the field's default
+/// `Codec`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! field {
@@ -35,8 +39,10 @@ macro_rules! field {
     };
 }
 
-/// Implements [`Codec`](super::Codec) for a struct: its fields in this order. With `Type as Name`, it implements the
-/// [`Format`](super::Format) `Name` instead, and `..value` may supply the fields that this format omits.
+/// Implements [`Codec`](super::Codec) for a struct by encoding the listed fields in order.
+///
+/// The form `Type as Name` implements [`Format`](super::Format) for `Name` instead. In that form, a
+/// trailing `..value` supplies any fields that the format omits.
 #[macro_export]
 macro_rules! record {
     ($type:ident { $($field:ident $(: $format:ty)?),* $(,)? }) => {
@@ -67,8 +73,8 @@ macro_rules! record {
     };
 }
 
-/// Implements [`Codec`](super::Codec) and [`Variants`] for an enum: the tag of the variant, and then its fields in this
-/// order.
+/// Implements [`Codec`](super::Codec) and [`Variants`] for an enum. Each variant is encoded as its
+/// tag, followed by the listed fields in order.
 #[macro_export]
 macro_rules! variants {
     ($type:ident { $(
@@ -132,7 +138,7 @@ macro_rules! variants {
     };
 }
 
-/// Implements [`Codec`](super::Codec) for structs with one unnamed field: the encoding of that field.
+/// Implements [`Codec`](super::Codec) for newtype structs by delegating to the inner field.
 #[macro_export]
 macro_rules! newtypes {
     ($($type:ident),*) => {$(

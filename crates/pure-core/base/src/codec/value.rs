@@ -1,6 +1,7 @@
-//! Gives numbers, texts and collections their usual encoding.
+//! The default encodings for numbers, strings and collections.
 //!
-//! Input is untrusted: a count is bounded by the remaining bytes, and an undefined value is an error that names its field.
+//! Input is treated as untrusted. Item counts are checked against the remaining input before
+//! anything is allocated, and an invalid value results in an error that names the field.
 
 use super::buffer::{CodecError, Reader, Writer};
 use crate::id::{
@@ -18,16 +19,17 @@ use core::net::{IpAddr, Ipv6Addr};
 /// The result of decoding.
 pub type Read<T> = Result<T, CodecError>;
 
-/// A value with a binary encoding. Each value has exactly one.
+/// A type with a canonical binary encoding, meaning that each value has exactly one encoding.
 pub trait Codec: Sized {
-    /// Appends the encoding.
+    /// Appends the encoding of this value to `out`.
     fn put(&self, out: &mut Vec<u8>);
 
-    /// The inverse of [`Codec::put`].
+    /// Decodes a value that was encoded by [`Codec::put`].
     fn take(reader: &mut Reader) -> Read<Self>;
 
-    /// About the bytes of memory that the decoded value takes, which can be twenty times its encoding. It follows from
-    /// constants, and so is the same in every build.
+    /// Estimates the memory usage of the decoded value in bytes, which can be twenty times its
+    /// encoded size. The estimate is computed from fixed constants, so it is the same in every
+    /// build.
     fn footprint(&self) -> usize {
         let mut bytes = Vec::new();
         self.put(&mut bytes);
@@ -35,13 +37,15 @@ pub trait Codec: Sized {
     }
 }
 
-/// The footprint of a number, and that of the tag of an enum.
+/// The estimated memory usage of a number or an enum tag, in bytes.
 pub const WORD_BYTES: usize = 8;
-/// The footprint of a text, a list or a map beside its content: its pointers, and what the allocator adds.
+/// The estimated overhead of a string, list or map, which covers its pointers and the allocator's
+/// bookkeeping.
 const BUFFER_BYTES: usize = 32;
-/// The footprint of each item of a list beside the item itself.
+/// The estimated overhead of each item in a list.
 const ITEM_BYTES: usize = 24;
-/// A map has nodes with room for eleven entries, which may be half empty.
+/// The estimated size of a B-tree node. A node has capacity for eleven entries, and may be half
+/// empty.
 const MAP_NODE_BYTES: usize = 512;
 const MAP_ENTRY_BYTES: usize = 48;
 
@@ -120,21 +124,22 @@ impl Codec for Revision {
     }
 }
 
-/// The encoding of `value`, in a buffer of its own.
+/// Encodes `value` into a new buffer.
 pub fn encode(value: &impl Codec) -> Bytes {
     let mut out = Vec::new();
     value.put(&mut out);
     out.into()
 }
 
-/// Decodes a value that takes all of `bytes`.
+/// Decodes a value that occupies all of `bytes`.
 pub fn decode<T: Codec>(bytes: &Bytes) -> Read<T> {
     let mut reader = Reader::new(bytes.clone());
     let value = T::take(&mut reader)?;
     reader.finish().map(|()| value)
 }
 
-/// The result is a slice of the input. Copy it before you keep it.
+/// The decoded value is a slice of the input, and keeps the whole input buffer alive. Copy it
+/// before storing it.
 impl Codec for Bytes {
     #[inline]
     fn put(&self, out: &mut Vec<u8>) {
@@ -177,7 +182,7 @@ impl<const N: usize> Codec for [u8; N] {
     }
 }
 
-/// An IPv4 address is stored as the IPv6 address that it maps to.
+/// An IPv4 address is encoded as an IPv4-mapped IPv6 address.
 impl Codec for IpAddr {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
@@ -217,7 +222,7 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
     fn take(reader: &mut Reader) -> Read<Self> {
         let entries: Vec<(K, V)> = Vec::take(reader)?;
         if !entries.is_sorted_by(|one, next| one.0 < next.0) {
-            return invalid("order of a map", entries.len() as u64);
+            return invalid("map key order", entries.len() as u64);
         }
         Ok(entries.into_iter().collect())
     }
@@ -284,7 +289,7 @@ impl<T: Codec> Codec for Option<T> {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        (read_flags(reader, 1, "mark of presence")? != 0).then(|| T::take(reader)).transpose()
+        (read_flags(reader, 1, "option tag")? != 0).then(|| T::take(reader)).transpose()
     }
 
     fn footprint(&self) -> usize {
@@ -292,16 +297,16 @@ impl<T: Codec> Codec for Option<T> {
     }
 }
 
-/// The maximum of a counter such as a revision: clients see it as a signed number, and incrementing it must not
-/// overflow.
+/// The maximum value of a counter such as a revision. Clients see these values as signed integers,
+/// and incrementing one must not overflow.
 const NUMBER_MAX: u64 = i64::MAX as u64;
 
-/// The error for a field that holds an undefined value.
+/// Returns the error for a field named `what` that has the invalid value `got`.
 pub fn invalid<T>(what: &'static str, got: impl Into<u64>) -> Read<T> {
     Err(CodecError::Invalid { what, got: got.into() })
 }
 
-/// Reads an eight-byte counter.
+/// Reads an eight-byte counter, which must fit into an `i64`.
 pub fn read_number(reader: &mut Reader, what: &'static str) -> Read<u64> {
     match reader.u64()? {
         number if number <= NUMBER_MAX => Ok(number),
@@ -309,21 +314,21 @@ pub fn read_number(reader: &mut Reader, what: &'static str) -> Read<u64> {
     }
 }
 
-/// `bit` if the flag is set, and otherwise zero.
+/// Returns `bit` if `is_set` is true, and zero otherwise.
 #[must_use]
 #[inline]
 pub const fn flag(is_set: bool, bit: u8) -> u8 {
     if is_set { bit } else { 0 }
 }
 
-/// Reads a byte in which only the `known` bits may be set.
+/// Reads a byte of flags, and fails if any bit outside `known` is set.
 #[inline]
 pub fn read_flags(reader: &mut Reader, known: u8, what: &'static str) -> Read<u8> {
     let flags = reader.u8()?;
     if flags & !known == 0 { Ok(flags) } else { invalid(what, flags) }
 }
 
-/// Reads a count-prefixed list. Each item takes at least one byte.
+/// Reads a length-prefixed list. Each item must take at least one byte.
 pub fn read_list<T>(
     reader: &mut Reader,
     mut item: impl FnMut(&mut Reader) -> Read<T>,
@@ -336,7 +341,7 @@ pub fn read_list<T>(
     (0..wanted).map(|_| item(reader)).collect()
 }
 
-/// The inverse of [`read_list`].
+/// Writes a length-prefixed list that [`read_list`] can decode.
 pub fn write_list<T>(
     out: &mut Vec<u8>,
     items: impl ExactSizeIterator<Item = T>,

@@ -1,11 +1,12 @@
-//! Encodes the consistency that a forwarded request asks for, and the freshness of its response.
+//! Encodes the consistency levels of a forwarded request, and the freshness of its response.
 
 use super::level::{Choice, Consistency, Freshness, Level};
 use crate::codec::{Codec, Read, Reader, Writer, invalid, read_flags, read_list, write_list};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A list of choices. Each is a level, with its bound if it has one, and a limit in milliseconds; 0 is none.
+/// Encoded as a list of choices. Each choice consists of the level, its staleness bound if it has
+/// one, and the latency limit in milliseconds, where 0 means no limit.
 impl Codec for Consistency {
     fn put(&self, out: &mut Vec<u8>) {
         write_list(out, self.choices().iter(), |out, choice| {
@@ -36,11 +37,11 @@ impl Codec for Consistency {
                 ms => level.within(Duration::from_millis(ms)),
             })
         })?;
-        Self::list(&choices).or_else(|_| invalid("list of levels", choices.len() as u64))
+        Self::list(&choices).or_else(|_| invalid("consistency level list", choices.len() as u64))
     }
 }
 
-/// Flags, and the age plus one; 0 is none.
+/// Encoded as a byte of flags, followed by the age plus one, where 0 means that the age is unknown.
 impl Codec for Freshness {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u8(u8::from(self.linearizable) | u8::from(self.session) << 1);

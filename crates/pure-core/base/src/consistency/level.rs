@@ -1,4 +1,4 @@
-//! The levels, lists of them, and their text form.
+//! Consistency levels, preference lists of levels, and their text syntax.
 //!
 //! ```text
 //! consistency  choice { "," choice }
@@ -7,95 +7,103 @@
 //! time         number ( "ms" | "s" | "m" | "h" )
 //! ```
 //!
-//! A list with latency limits is the consistency-based SLA of Pileus (Terry et al., SOSP 2013, section 3.3), without
-//! utilities: the order gives the preference.
+//! A list with latency limits corresponds to a consistency-based SLA in Pileus (Terry et al., SOSP
+//! 2013, section 3.3). Preference is expressed by the order of the list, instead of by utility
+//! values.
 
 use alloc::string::{String, ToString};
 use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-/// The most levels in one list.
+/// The maximum number of levels in a list.
 pub const CHOICES_MAX: usize = 4;
 
-/// What a read is guaranteed to see.
+/// A consistency level, which determines the writes that a read is guaranteed to see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// Every write that was acknowledged before the read began.
+    /// The read sees every write that was acknowledged before it began.
     Linearizable,
-    /// Everything that the same session has written or read.
+    /// The read sees everything that the same session has written or read.
     Session,
-    /// Every write that was acknowledged more than `ms` milliseconds before the read began.
+    /// The read sees every write that was acknowledged more than `ms` milliseconds before it began.
     Bounded {
-        /// At least 1.
+        /// The staleness bound in milliseconds. It is at least 1.
         ms: u32,
     },
-    /// Some committed state. etcd calls this "serializable".
+    /// The read sees some committed state, which may be arbitrarily stale. etcd calls this
+    /// "serializable".
     Eventual,
 }
 
-/// An acceptable level, and how long the server may wait for it.
+/// A consistency level that a read accepts, and how long the server may spend trying to meet it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Choice {
-    /// The level.
+    /// The consistency level.
     pub level: Level,
-    /// 0 is no limit.
+    /// The latency limit in milliseconds, or 0 for no limit.
     limit_ms: u32,
 }
 
-/// The levels that a read accepts, the preferred one first. It is never empty.
+/// The consistency levels that a read accepts, in order of preference. The list is never empty.
+///
+/// For example, `linearizable<20ms,eventual` requests a linearizable read, but falls back to an
+/// eventual read if that would take longer than 20 ms.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Consistency {
-    /// Those from `len` on are [`UNUSED`].
+    /// The first `len` elements are valid, and the rest are [`UNUSED`].
     choices: [Choice; CHOICES_MAX],
     len: u8,
 }
 
-/// What a server knows of how current the data of a response is.
+/// Describes how up to date the data in a response is known to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Freshness {
-    /// It has every write that was acknowledged before the read began.
+    /// True if the data includes every write that was acknowledged before the read began.
     pub linearizable: bool,
-    /// It has everything that the read's session has seen.
+    /// True if the data includes everything that the read's session has seen.
     pub session: bool,
-    /// It has every write that was acknowledged more than this many milliseconds before the read began; `None` if no
-    /// bound is known.
+    /// An upper bound on staleness: the data includes every write that was acknowledged more than
+    /// this many milliseconds before the read began. `None` if no bound is known.
     pub age_ms: Option<u32>,
 }
 
 const UNUSED: Choice = Choice { level: Level::Eventual, limit_ms: 0 };
 
-/// Why a text is no [`Consistency`] or no [`SessionToken`].
+/// An error from parsing or validating a [`Consistency`] or a [`SessionToken`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConsistencyError {
-    /// This is not the name of a level.
+    /// The text is not the name of a consistency level.
     UnknownLevel(String),
-    /// This is not a time between 1 ms and 1,000 hours.
+    /// The text is not a valid duration between 1 ms and 1,000 hours.
     BadTime(String),
-    /// The list is empty, or has more than [`CHOICES_MAX`] levels.
+    /// The list is empty or has more than [`CHOICES_MAX`] levels.
     Length,
-    /// This level has no latency limit, so the ones after it would never be tried.
+    /// A level has no latency limit, so the levels after it would never be tried.
     NoLimit(Level),
-    /// The second level is at least as strong as the first, so it cannot be its fallback.
+    /// The second level is at least as strong as the first, so it cannot serve as a fallback.
     NotWeaker(Level, Level),
     /// The session token is malformed.
     BadToken,
 }
 
 impl Level {
-    /// Bounded staleness. The bound is rounded down to whole milliseconds, and is at least one.
+    /// Returns the bounded staleness level for `bound`, which is rounded down to whole milliseconds
+    /// with a minimum of 1 ms.
     #[must_use]
     pub fn bounded(bound: Duration) -> Self {
         Self::Bounded { ms: whole_ms(bound) }
     }
 
-    /// Accepts this level only if the server can meet it within `limit`, in whole milliseconds and at least one.
+    /// Returns a choice that accepts this level only if the server can meet it within `limit`. The
+    /// limit is rounded down to whole milliseconds with a minimum of 1 ms.
     #[must_use]
     pub fn within(self, limit: Duration) -> Choice {
         Choice { level: self, limit_ms: whole_ms(limit) }
     }
 
-    /// Whether every read at this level also meets `other`. Neither of session and bounded implies the other.
+    /// Returns true if every read at this level also meets `other`. The session and bounded levels
+    /// do not imply each other.
     #[must_use]
     pub const fn implies(self, other: Self) -> bool {
         match (self, other) {
@@ -105,7 +113,7 @@ impl Level {
         }
     }
 
-    /// Its name without a bound.
+    /// Returns the level's name, without any staleness bound.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -118,12 +126,12 @@ impl Level {
 }
 
 impl Freshness {
-    /// Data that meets every level.
+    /// The freshness of data that meets every level.
     pub const LINEARIZABLE: Self = Self { linearizable: true, session: true, age_ms: Some(0) };
-    /// Data that meets only [`Level::Eventual`].
+    /// The freshness of data that only meets [`Level::Eventual`].
     pub const UNKNOWN: Self = Self { linearizable: false, session: false, age_ms: None };
 
-    /// Whether the data gives the guarantee of `level`.
+    /// Returns true if data with this freshness provides the guarantee of `level`.
     #[must_use]
     pub const fn meets(self, level: Level) -> bool {
         match level {
@@ -134,7 +142,8 @@ impl Freshness {
         }
     }
 
-    /// The freshness of a response that has the data of both.
+    /// Returns the freshness of a response that combines data from two sources, which is the weaker
+    /// of the two in each respect.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -150,7 +159,8 @@ fn whole_ms(time: Duration) -> u32 {
 }
 
 impl Choice {
-    /// How long the server may wait for this level; `None` is until the call's deadline.
+    /// Returns how long the server may spend trying to meet this level. `None` means until the
+    /// call's deadline.
     #[must_use]
     pub fn limit(self) -> Option<Duration> {
         (self.limit_ms != 0).then(|| Duration::from_millis(self.limit_ms.into()))
@@ -164,20 +174,21 @@ impl From<Level> for Choice {
 }
 
 impl Consistency {
-    /// Only [`Level::Linearizable`], the default.
+    /// Accepts only [`Level::Linearizable`]. This is the default.
     pub const LINEARIZABLE: Self = Self::only(Level::Linearizable);
-    /// Only [`Level::Session`].
+    /// Accepts only [`Level::Session`].
     pub const SESSION: Self = Self::only(Level::Session);
-    /// Only [`Level::Eventual`].
+    /// Accepts only [`Level::Eventual`].
     pub const EVENTUAL: Self = Self::only(Level::Eventual);
 
-    /// One level without a latency limit.
+    /// Creates a list with a single level and no latency limit.
     #[must_use]
     pub const fn only(level: Level) -> Self {
         Self { choices: [Choice { level, limit_ms: 0 }, UNUSED, UNUSED, UNUSED], len: 1 }
     }
 
-    /// A list of levels. Each but the last needs a latency limit, and none may imply an earlier one.
+    /// Creates a list from `choices`. Every choice except the last must have a latency limit, and
+    /// no level may imply an earlier one.
     pub fn list(choices: &[Choice]) -> Result<Self, ConsistencyError> {
         let mut list = Self { choices: [UNUSED; CHOICES_MAX], len: 0 };
         for choice in choices {
@@ -193,25 +204,25 @@ impl Consistency {
         if list.len == 0 { Err(ConsistencyError::Length) } else { Ok(list) }
     }
 
-    /// The choices, the preferred one first.
+    /// Returns the choices in order of preference.
     #[must_use]
     pub fn choices(&self) -> &[Choice] {
         self.choices.get(..usize::from(self.len)).unwrap_or_default()
     }
 
-    /// The preferred choice.
+    /// Returns the most preferred choice.
     #[must_use]
     pub const fn first(&self) -> Choice {
         self.choices[0]
     }
 
-    /// The first level of the list that a state of this freshness meets.
+    /// Returns the first level in the list that data with this freshness meets, if any.
     #[must_use]
     pub fn best(&self, freshness: Freshness) -> Option<Level> {
         self.choices().iter().map(|it| it.level).find(|level| freshness.meets(*level))
     }
 
-    /// Whether it accepts any level other than linearizable.
+    /// Returns true if the list accepts any level other than linearizable.
     #[must_use]
     pub const fn is_weak(&self) -> bool {
         self.len > 1 || !matches!(self.first().level, Level::Linearizable)
@@ -236,7 +247,7 @@ impl From<Choice> for Consistency {
     }
 }
 
-/// The units of a time in milliseconds, the largest first.
+/// The time units and their lengths in milliseconds, from largest to smallest.
 const UNITS: [(&str, u32); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 const TIME_MS_MAX: u32 = 1_000 * 3_600_000;
@@ -254,7 +265,7 @@ fn write_ms(f: &mut fmt::Formatter<'_>, ms: u32) -> fmt::Result {
     write!(f, "{}{name}", ms / unit)
 }
 
-/// As much of a caller's text as an error repeats.
+/// Truncates the caller's input for inclusion in an error message.
 fn excerpt(text: &str) -> String {
     text.chars().take(32).collect()
 }
@@ -329,10 +340,10 @@ impl fmt::Display for ConsistencyError {
             ),
             Self::BadTime(text) => write!(
                 f,
-                "invalid time {text:?}: use a whole number with ms, s, m or h, from 1ms to 1000h; \
-                 no smaller staleness can be proven, so use linearizable for that"
+                "invalid time {text:?}: use a whole number followed by ms, s, m or h, between \
+                 1ms and 1000h; for less than 1ms of staleness, use linearizable"
             ),
-            Self::Length => write!(f, "a list needs 1 to {CHOICES_MAX} consistency levels"),
+            Self::Length => write!(f, "a consistency list must have 1 to {CHOICES_MAX} levels"),
             Self::NoLimit(level) => write!(
                 f,
                 "{level} is followed by a fallback, so it needs a latency limit, as in {level}<20ms"
@@ -342,7 +353,8 @@ impl fmt::Display for ConsistencyError {
                 "{second} cannot be a fallback for {first}: list the strongest level first"
             ),
             Self::BadToken => f.write_str(
-                "invalid session token: send the token of the last response unchanged, or an empty one",
+                "invalid session token: send the token from the last response unchanged, or an \
+                 empty token to start a new session",
             ),
         }
     }

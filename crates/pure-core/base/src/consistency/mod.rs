@@ -1,4 +1,5 @@
-//! The consistency levels of reads, and session tokens (docs/reference/consistency.md). Uses only the identifiers of this crate.
+//! Read consistency levels and session tokens (see `docs/reference/consistency.md`). Uses only the
+//! identifiers and the codec from this crate.
 
 mod encode;
 mod level;

@@ -1,8 +1,10 @@
-//! The token that carries a session from one call to the next (Terry et al., "Session Guarantees for Weakly Consistent
-//! Replicated Data", 1994, section 5).
+//! Session tokens, which carry a session's read and write positions from one call to the next
+//! (Terry et al., "Session Guarantees for Weakly Consistent Replicated Data", 1994, section 5).
+//!
+//! A token has the following syntax, with all numbers in hexadecimal:
 //!
 //! ```text
-//! token  cluster "." keyspace { "." group "-" index } [ ".*" ]      numbers in hexadecimal
+//! token  cluster "." keyspace { "." group "-" index } [ ".*" ]
 //! ```
 
 use super::level::ConsistencyError;
@@ -11,48 +13,49 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
 
-/// The most shards that a token names, so that it fits into the metadata of a call. A token of more shards says only
-/// that it has overflowed, and its reads are linearizable.
+/// The maximum number of shards that a token can list, so that it fits into a call's metadata. A
+/// token with more shards is marked as overflowed, and reads that use it are linearizable.
 pub const POSITIONS_MAX: usize = 256;
 
-/// The highest log index that a session has seen of each shard.
+/// The highest log index that a session has seen in each shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Positions {
-    /// Sorted by group.
+    /// The index seen in each group, sorted by group.
     seen: Vec<(GroupId, Index)>,
-    /// What the session has seen is not known any more.
+    /// True if the session has seen too many shards, so that its positions are no longer known.
     overflowed: bool,
 }
 
-/// A session's positions in one keyspace of one cluster.
+/// A session's positions within one keyspace of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionToken {
-    /// The cluster that issued it.
+    /// The cluster that issued the token.
     pub cluster: ClusterId,
-    /// Its keyspace.
+    /// The keyspace that the token applies to.
     pub keyspace: KeyspaceId,
-    /// What the session has seen.
+    /// The log positions that the session has seen.
     pub positions: Positions,
 }
 
 impl Positions {
-    /// The positions of a session that may have seen anything.
+    /// The positions of a session that has overflowed, and therefore may have seen anything.
     pub const OVERFLOWED: Self = Self { seen: Vec::new(), overflowed: true };
 
-    /// The index that a replica of `group` must have applied to serve the session; `None` if that is not known.
+    /// Returns the index that a replica of `group` must have applied before it can serve the
+    /// session, or `None` if the positions have overflowed.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Option<Index> {
         let found = self.find(group).ok().and_then(|at| self.seen.get(at));
         (!self.overflowed).then(|| found.map_or(Index::ZERO, |(_, index)| *index))
     }
 
-    /// The group with the highest id that the session has seen.
+    /// Returns the highest group ID that the session has seen.
     #[must_use]
     pub fn newest_group(&self) -> Option<GroupId> {
         self.seen.last().map(|(group, _)| *group)
     }
 
-    /// Records that the session has seen `group` at `index`.
+    /// Records that the session has seen `group` up to `index`.
     pub fn advance(&mut self, group: GroupId, index: Index) {
         match self.find(group) {
             Ok(at) => self.seen.get_mut(at).into_iter().for_each(|it| it.1 = it.1.max(index)),
@@ -60,18 +63,18 @@ impl Positions {
         }
     }
 
-    /// Adds what another token of the same session has seen.
+    /// Merges in the positions from another token of the same session.
     pub fn merge(&mut self, other: &Self) {
         self.overflowed |= other.overflowed;
         other.seen.iter().for_each(|(group, index)| self.advance(*group, *index));
     }
 
-    /// Forgets the shards of which `other` has a position.
+    /// Removes the positions of all shards that also appear in `other`.
     pub fn forget_shards_of(&mut self, other: &Self) {
         self.seen.retain(|(group, _)| other.find(*group).is_err());
     }
 
-    /// The memory that the positions occupy.
+    /// Returns the memory used by the positions, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         size_of_val(&*self.seen)

@@ -1,15 +1,28 @@
-//! Decides which replica campaigns and when, by a schedule that all replicas share instead of random timeouts (ballot
-//! leader election, after Omni-Paxos, 5).
+//! Schedules elections, so that replicas campaign one at a time and in a predictable order.
 //!
-//! At every tick each replica reports which leader it follows, how long that leader has been silent, and whether it
-//! reaches a majority. These reports determine the next candidate; only votes determine the leader. A wrong report
-//! can cost an election but never safety, because no replica adopts a ballot from a report.
+//! With randomized timeouts alone, two replicas sometimes campaign at once and split the vote, and
+//! a replica with a stale log may try first and fail. The coordinator avoids both problems with a
+//! schedule that every replica computes from the same information. The design follows ballot leader
+//! election in Omni-Paxos (section 5).
+//!
+//! On every tick, each replica sends its peers a [`Heartbeat`] that reports when it last heard from
+//! a leader, whether it can reach a majority, and where its log ends. A replica campaigns when all
+//! of the following are true:
+//!
+//! - Neither it nor any reachable peer has heard from a leader for an election timeout.
+//! - It can reach a majority.
+//! - Its turn has come. Replicas take turns two ticks apart, starting with the most up-to-date log.
+//!   Ties go to the lowest node ID.
 //!
 //! ```text
-//!   last leader contact         all know that it is silent
-//!        |--------- election timeout ---------|-- half a tick --|- two ticks -|
-//!                                                         first claims    the next
+//!   last contact            leader considered     first replica     second replica
+//!   with the leader         lost                  campaigns         campaigns
+//!        |--- election timeout ---|--- half a tick ---|--- two ticks ---|
 //! ```
+//!
+//! The coordinator only suggests who should campaign, and the protocol's votes still decide who
+//! wins. No replica adopts a ballot from a heartbeat, so an inaccurate heartbeat can cause an
+//! unnecessary election but cannot violate safety.
 
 use crate::contract::Timing;
 use crate::entry::Place;
@@ -19,27 +32,28 @@ use base::{Ballot, NodeId, Time, sometimes};
 use core::cmp::Reverse;
 use core::time::Duration;
 
-/// The time that a candidate gets, in syncs: its own vote and then those of the others, each behind a write that
-/// is under way, on disks that may be twice as slow as this one.
+/// How long to defer to a candidate, in multiples of the local sync latency. An election needs two
+/// syncs in sequence: the candidate's own vote, and then the other votes. Each may be queued behind
+/// a write in progress, on a disk that is twice as slow as the local one.
 const ELECTION_SYNCS_MAX: u32 = 8;
 
-/// The time that a candidate gets to receive a large promise, in election timeouts.
+/// How long to defer to a candidate that is receiving a large promise, in election timeouts.
 const LARGE_PROMISE_TIMEOUTS_MAX: u32 = 8;
 
-/// The status that replicas exchange at every tick.
+/// The election status that each replica sends to its peers on every tick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
     /// The sender's current ballot.
     pub ballot: Ballot,
-    /// Whether the sender leads.
+    /// True if the sender is the leader.
     pub leads: bool,
-    /// Whether the sender is being elected under that ballot.
+    /// True if the sender is campaigning under `ballot`.
     pub candidate: bool,
-    /// Whether the sender hears a majority, and is heard by it.
+    /// True if the sender has two-way contact with a majority.
     pub quorum: bool,
-    /// How long the leader that it follows has been silent, if it follows one.
+    /// The time since the sender last heard from its leader, or `None` if it is not following one.
     pub silence: Option<Duration>,
-    /// Where its log ends.
+    /// The end of the sender's log.
     pub last: Place,
 }
 
@@ -50,13 +64,14 @@ pub struct LocalStatus {
     pub ballot: Ballot,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Whether this replica is a candidate that can still win.
+    /// True if this replica is a candidate and can still win.
     pub candidate: bool,
-    /// Whether its last promise may take long to reach the candidate.
+    /// True if this replica's last promise is large and may take a long time to reach the
+    /// candidate.
     pub is_promise_large: bool,
-    /// The time of the last contact with that leader.
+    /// The time when this replica last heard from the leader.
     pub heard: Option<Time>,
-    /// Where the log ends.
+    /// The end of the local log.
     pub last: Place,
 }
 
@@ -65,31 +80,32 @@ pub struct LocalStatus {
 struct PeerReport {
     from: NodeId,
     at: Time,
-    /// When its ballot was first heard of.
+    /// The time when the peer first reported its current ballot.
     ballot_since: Time,
-    /// Whether the sender hears this node.
+    /// True if the peer also receives messages from this node.
     both_ways: bool,
     heartbeat: Heartbeat,
 }
 
-/// Schedules the campaigns of one replica.
+/// Decides when the local replica should campaign.
 #[derive(Clone, Debug)]
 pub struct ElectionCoordinator {
     me: NodeId,
     members: Members,
     timing: Timing,
     reports: Vec<PeerReport>,
-    /// The end of the startup period, in which reachability is still unknown.
+    /// The end of the startup period, during which the replica assumes that a majority is
+    /// reachable.
     startup_until: Option<Time>,
-    /// The time since which no leader is known.
+    /// The time since which there has been no known leader.
     leaderless_since: Option<Time>,
-    /// The last reported value of whether a majority is reachable.
+    /// Whether a majority was reachable, as last reported by `tick`.
     reach: bool,
-    /// Whether this replica defers to a candidate.
+    /// True if this replica is deferring to another candidate.
     defers: bool,
-    /// When to check again whether to campaign.
+    /// The next time to check whether to campaign.
     due: Option<Time>,
-    /// The earliest time of the next campaign.
+    /// The earliest time at which this replica may campaign again.
     after: Time,
 }
 
@@ -111,7 +127,7 @@ impl ElectionCoordinator {
         }
     }
 
-    /// Updates the membership and returns whether it changed.
+    /// Updates the membership. Returns true if it changed.
     pub fn on_members(&mut self, members: &Members) -> bool {
         let changed = self.members != *members;
         if changed {
@@ -121,8 +137,9 @@ impl ElectionCoordinator {
         changed
     }
 
-    /// Records a voter's heartbeat and whether its link works both ways. Returns whether the current leader has
-    /// stepped down.
+    /// Records a heartbeat from a voter. `both_ways` is true if that voter also receives messages
+    /// from this node. Returns true if the heartbeat shows that the current leader has stepped
+    /// down.
     pub fn on_heartbeat(
         &mut self,
         now: Time,
@@ -143,13 +160,13 @@ impl ElectionCoordinator {
         stepped_down && heartbeat.ballot.round >= own.ballot.round
     }
 
-    /// Where the log of a voter or learner ended at its last heartbeat.
+    /// Returns the end of a peer's log, as reported in its latest heartbeat.
     #[must_use]
     pub fn log_end_of(&self, peer: NodeId) -> Option<Place> {
         self.reports.iter().find(|report| report.from == peer).map(|report| report.heartbeat.last)
     }
 
-    /// Builds the heartbeat to send now.
+    /// Builds the heartbeat to send to the peers.
     #[must_use]
     pub fn heartbeat(&self, now: Time, own: &LocalStatus) -> Heartbeat {
         let leads = own.leader == Some(self.me);
@@ -158,7 +175,8 @@ impl ElectionCoordinator {
         Heartbeat { ballot, leads, candidate, quorum: self.reaches(now), silence, last }
     }
 
-    /// Handles a tick. Returns whether a majority is reachable, if that has changed.
+    /// Updates the schedule on a tick. If the reachability of a majority has changed, returns the
+    /// new value.
     pub fn tick(&mut self, now: Time, own: &LocalStatus) -> Option<bool> {
         let startup_until = *self.startup_until.get_or_insert(now + self.timing.election);
         if own.leader.is_some() {
@@ -167,20 +185,23 @@ impl ElectionCoordinator {
             self.leaderless_since.get_or_insert(now);
         }
         self.plan(now, own);
-        // If no heartbeat has ever arrived, assume that the peers do not send any.
+        // If no heartbeat has ever arrived, assume that the peers do not send heartbeats.
         let reach = self.reaches(now) || now < startup_until || self.reports.is_empty();
         let changed = reach != self.reach;
         self.reach = reach;
         changed.then_some(reach)
     }
 
-    /// Decides whether this replica leaves the election to another one; returns `Some` if that has changed.
-    /// `sync` is how long a write to this node's log takes.
+    /// Decides whether this replica should defer to another candidate, and returns the new decision
+    /// if it has changed. `sync` is the write latency of the local log.
     ///
-    /// A candidate asks for no vote before its own is durable. On a slow disk that takes longer than the timers of
-    /// the others, who would overtake it and then be overtaken in turn. A replica with a fast disk hardly waits:
-    /// its own election is over sooner. A replica whose promise may still be on the link waits too: its own election
-    /// would queue behind that promise, and fetch as much again.
+    /// A candidate cannot request votes until its own vote is durable. On a slow disk, that takes
+    /// longer than the other replicas' timers, so the candidates would keep preempting each other.
+    /// The deferral is proportional to `sync`: a replica with a fast disk barely waits, because its
+    /// own election would finish sooner.
+    ///
+    /// A replica also defers while a large promise may still be in transit. Its own election would
+    /// queue behind that promise, and would then have to transfer just as much data.
     pub fn update_deferral(
         &mut self,
         now: Time,
@@ -189,8 +210,8 @@ impl ElectionCoordinator {
     ) -> Option<bool> {
         let may_win = |PeerReport { heartbeat, ballot_since, .. }: &PeerReport| {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
-            // Half of the time is for the candidate's own vote. If its request has not come by then, its disk is
-            // much slower than this one.
+            // Half of the time is allotted to the candidate's own vote. If its request has not
+            // arrived by then, its disk is much slower than the local one.
             let has_asked = heartbeat.ballot.round == own.ballot.round;
             let syncs = if has_asked { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
             let is_receiving = has_asked && own.is_promise_large;
@@ -205,19 +226,20 @@ impl ElectionCoordinator {
         (core::mem::replace(&mut self.defers, defers) != defers).then_some(defers)
     }
 
-    /// When to call [`Self::claims`] next.
+    /// Returns the time at which [`Self::claims`] should be called next.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         self.due
     }
 
-    /// Whether to campaign now: neither this replica nor a reachable peer has heard from a leader for an election
-    /// timeout, a majority is reachable, and it is this node's turn.
+    /// Returns true if this replica should campaign now. This requires that neither it nor any
+    /// reachable peer has heard from a leader for an election timeout, that a majority is
+    /// reachable, and that it is this replica's turn.
     pub fn claims(&mut self, now: Time, own: &LocalStatus) -> bool {
         if self.due.is_none_or(|due| now < due) {
             return false;
         }
-        // The schedule is stale if a leader has made contact since.
+        // Recompute the schedule, in case a leader has made contact in the meantime.
         self.plan(now, own);
         if self.due.take_if(|due| *due <= now).is_none() || self.any_peer_has_leader(now) {
             return false;
@@ -230,7 +252,7 @@ impl ElectionCoordinator {
         true
     }
 
-    /// Schedules this node's turn to campaign.
+    /// Computes when it is this replica's turn to campaign.
     fn plan(&mut self, now: Time, own: &LocalStatus) {
         let silent = match (own.leader, own.heard) {
             (Some(leader), _) if leader == self.me => None,
@@ -241,11 +263,12 @@ impl ElectionCoordinator {
         let tick = self.timing.heartbeat;
         let due =
             open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
-        // A later deadline is recomputed at the next tick.
+        // A deadline beyond the next tick is not stored, because that tick recomputes it.
         self.due = due.filter(|due| *due <= now + tick);
     }
 
-    /// The delay that lets reachable peers with longer logs campaign first: the longest log needs no catch-up.
+    /// Returns how long to wait so that reachable peers with more up-to-date logs can campaign
+    /// first. They have fewer entries to catch up on.
     fn campaign_delay(&self, now: Time, own: &LocalStatus) -> Duration {
         let mine = (own.last, Reverse(self.me));
         let before = self.reachable_peers(now).filter(|report| {
@@ -257,12 +280,13 @@ impl ElectionCoordinator {
         self.timing.heartbeat * 2 * u32::try_from(before.count()).unwrap_or(0)
     }
 
-    /// Whether any reachable peer is in contact with a leader.
+    /// Returns true if any reachable peer is in contact with a leader.
     fn any_peer_has_leader(&self, now: Time) -> bool {
         self.reachable_peers(now).any(|report| self.peer_has_leader(now, report))
     }
 
-    /// Adds the age of the heartbeat to the silence it reports.
+    /// Returns true if the peer is the leader, or has heard from one within an election timeout.
+    /// The age of the report counts toward the timeout.
     fn peer_has_leader(&self, now: Time, report: &PeerReport) -> bool {
         let silence = report.heartbeat.silence.map(|silence| silence + now.since(report.at));
         report.heartbeat.leads || silence.is_some_and(|silence| silence < self.timing.election)
@@ -272,20 +296,20 @@ impl ElectionCoordinator {
         self.members.are_enough(|id| id == self.me || self.is_there(now, id))
     }
 
-    /// Whether there was recent two-way contact with `node`.
+    /// Returns true if this node has had recent two-way contact with `node`.
     #[must_use]
     pub fn is_there(&self, now: Time, node: NodeId) -> bool {
         self.reachable_peers(now).any(|report| report.from == node)
     }
 
-    /// The peers with recent two-way contact.
+    /// Returns the reports of the peers with which this node has had recent two-way contact.
     fn reachable_peers(&self, now: Time) -> impl Iterator<Item = &PeerReport> {
         let lately = lately(self.timing);
         self.reports.iter().filter(move |report| report.both_ways && now.since(report.at) < lately)
     }
 }
 
-/// How long a heartbeat stays valid.
+/// Returns how long a heartbeat counts as recent contact.
 #[must_use]
 pub fn lately(timing: Timing) -> Duration {
     timing.election / 2
@@ -335,7 +359,8 @@ mod tests {
         }
     }
 
-    /// When of the ticks from `from` on this node claims, if the other tells so much.
+    /// Simulates 40 ticks in which the peer sends the heartbeats given by `report`. Returns the
+    /// time in milliseconds at which node `me` first campaigns.
     fn claimed(
         me: u64,
         own: &LocalStatus,
@@ -361,9 +386,17 @@ mod tests {
     #[test]
     fn most_up_to_date_replica_campaigns_first_after_leader_silence() {
         let report = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
-        assert_eq!(claimed(1, &own(0, 7), report(7)), Some(1_050), "the lower number first");
+        assert_eq!(
+            claimed(1, &own(0, 7), report(7)),
+            Some(1_050),
+            "the lower ID should campaign first"
+        );
         assert_eq!(claimed(2, &own(0, 7), report(7)), Some(1_250));
-        assert_eq!(claimed(2, &own(0, 8), report(7)), Some(1_050), "the longer log first");
+        assert_eq!(
+            claimed(2, &own(0, 8), report(7)),
+            Some(1_050),
+            "the longer log should campaign first"
+        );
     }
 
     #[test]
@@ -382,7 +415,7 @@ mod tests {
         let older = Heartbeat { ballot: Ballot::default(), ..over };
         assert!(
             !coordinator.on_heartbeat(at(0), NodeId(2), true, over, &own(0, 7)),
-            "it never led"
+            "the sender was never the leader"
         );
         assert!(!coordinator.on_heartbeat(at(0), NodeId(3), true, older, &own(0, 7)));
         assert!(coordinator.on_heartbeat(at(0), NodeId(3), true, over, &own(0, 7)));
@@ -396,7 +429,11 @@ mod tests {
             coordinator.on_heartbeat(at(ms), NodeId(2), true, heartbeat, &own(0, 7));
             coordinator.update_deferral(at(ms), &own(0, 7), Duration::from_secs(1))
         };
-        assert_eq!(defers(0, Heartbeat { quorum: false, ..candidate }), None, "it cannot win");
+        assert_eq!(
+            defers(0, Heartbeat { quorum: false, ..candidate }),
+            None,
+            "a candidate without a quorum cannot win"
+        );
         assert_eq!(defers(100, candidate), Some(true));
         assert_eq!(defers(7_900, candidate), None);
         assert_eq!(defers(8_000, candidate), Some(false));
@@ -410,7 +447,7 @@ mod tests {
     #[test]
     fn quorum_reachability_is_reported_only_when_it_changes() {
         let mut coordinator = ElectionCoordinator::new(NodeId(1), three(), TIMING);
-        assert_eq!(coordinator.tick(at(0), &own(0, 7)), None, "nobody is known yet");
+        assert_eq!(coordinator.tick(at(0), &own(0, 7)), None, "no peer has reported yet");
         coordinator.on_heartbeat(at(10), NodeId(2), true, heartbeat(0, 7), &own(0, 7));
         assert_eq!(coordinator.tick(at(100), &own(0, 7)), None);
         assert_eq!(coordinator.tick(at(1_100), &own(0, 7)), Some(false));

@@ -1,4 +1,5 @@
-//! Decides when a replica may campaign or vote, for all protocols. Who wins is up to each protocol.
+//! Protocol-independent logic that decides when a replica may campaign or vote. The individual
+//! protocols decide who wins.
 //!
 //! May use `contract`, `entry` and `members`.
 

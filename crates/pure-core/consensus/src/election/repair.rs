@@ -1,40 +1,75 @@
-//! Decides when a replica that lost part of its log may vote again. See docs/decisions/0015.
+//! Decides when a replica that has lost part of its log may vote again.
 //!
-//! While it is non-voting, the group sees it as a node that stopped when its disk failed. It may vote again once it
-//! is in a state that an ordinary follower with its promises could be in. That takes three conditions. First, every
-//! other replica has reported its term since this one started. Any candidate that this replica voted for persisted
-//! the term first, so no lost promise is above the highest reported term. Second, it follows the leader of that term
-//! or a later one. Third, it has that leader's log on disk, up to the end that the leader reported. That covers
-//! everything committed before the term and everything this replica can have acknowledged in it.
+//! # The problem
 //!
-//! Zab's elections compare the epoch in which a log was accepted, not its entries. So there the third condition also
-//! needs the leader's history to be accepted, even if the replica already has every entry of it.
+//! The protocols assume that a replica never forgets a vote or an acknowledged entry. A damaged
+//! disk breaks that assumption. If the replica simply rejoined, it could vote twice in one term, or
+//! help to elect a leader that is missing a committed entry. It cannot even tell which promises it
+//! has lost.
+//!
+//! # The approach
+//!
+//! The replica restarts as *non-voting*. It follows the leader and receives entries and checkpoints
+//! as usual, but it does not vote and its acknowledgements do not count. To the rest of the group
+//! it looks like a node that crashed when its disk failed, which the protocols already tolerate.
+//!
+//! Meanwhile, the node polls its peers for a [`LogReport`] and passes the responses to
+//! [`LogRepair`]. The repair is complete when the replica is in a state that an ordinary follower
+//! with the lost promises could be in. This requires three conditions:
+//!
+//! 1. Every other voter has reported its term since the repair began, and the voters that still
+//!    have their promises form a quorum. A candidate persists its term before it requests votes, so
+//!    no lost promise can be above the highest reported term.
+//! 2. The replica follows the leader of that term or a later one.
+//! 3. The replica has that leader's log on disk, up to the last index in the leader's report. This
+//!    covers everything that was committed in earlier terms, and everything that the replica can
+//!    have acknowledged in the current one.
+//!
+//! Zab elections compare the epoch in which a log was accepted before they compare entries. Under
+//! Zab, the third condition therefore also requires the replica to have accepted the leader's
+//! history, even if it already had all of the entries.
+//!
+//! The node then steps the replica with `Input::PersistVote` and, once that vote is durable, with
+//! `Input::RegainVote`.
+//!
+//! # Example
+//!
+//! ```text
+//!   n1   leader of term 4, log ends at index 7
+//!   n2   being repaired, follows n1
+//!   n3   reports term 3      n2 may vote again once index 7 is on its disk
+//!        reports term 5      n2 must wait for a leader of term 5 or later
+//!        does not respond    n2 must wait, because it may have voted for n3 in any term
+//! ```
+//!
+//! The full safety argument is in `docs/decisions/0015-healing.md`.
 
 use crate::contract::Status;
 use crate::members::Members;
 use alloc::collections::BTreeMap;
 use base::{Index, NodeId, mutant};
 
-/// The report of a replica that is not a voter expires after so many unanswered polls.
+/// The number of unanswered polls after which a report from a replica that is not a voter is
+/// discarded.
 const UNANSWERED_POLLS_MAX: u32 = 10;
 
-/// A peer's report of its term and log end.
+/// A peer's response to a poll from a replica that is being repaired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogReport {
-    /// The id of the request.
+    /// The ID of the request.
     pub ctx: u64,
-    /// Its term.
+    /// The peer's current term.
     pub term: u64,
-    /// The peer has lost its promises, so its term proves nothing.
+    /// True if the peer has lost its own promises, in which case its term is not a reliable bound.
     pub non_voting: bool,
-    /// It leads that term.
+    /// True if the peer is the leader of that term.
     pub leads: bool,
-    /// Where its log ends.
+    /// The last index in the peer's log.
     pub last: Index,
 }
 
 impl LogReport {
-    /// Builds the report for a replica with this status.
+    /// Builds the response to the request `ctx` from a replica's status.
     #[must_use]
     pub const fn new(ctx: u64, status: &Status) -> Self {
         let Status { ballot, non_voting, leads, last, .. } = *status;
@@ -42,15 +77,16 @@ impl LogReport {
     }
 }
 
-/// The repair state of a non-voting replica.
+/// Tracks the progress of a non-voting replica's repair.
 #[derive(Clone, Debug)]
 pub struct LogRepair {
-    /// Identifies this incarnation's requests. Responses to earlier incarnations are ignored.
+    /// The request ID for this repair. Responses to requests from before a restart have a different
+    /// ID and are ignored.
     ctx: u64,
     me: NodeId,
     members: Members,
     heard: BTreeMap<NodeId, LogReport>,
-    /// For each of those peers, the polls since its last answer.
+    /// The number of polls since each peer in `heard` last responded.
     unanswered: BTreeMap<NodeId, u32>,
     is_complete: bool,
 }
@@ -69,16 +105,18 @@ impl LogRepair {
         self.members = members.clone();
     }
 
-    /// The id of its requests.
+    /// Returns the request ID to use when polling the peers.
     #[must_use]
     pub const fn ctx(&self) -> u64 {
         self.ctx
     }
 
-    /// Records that all peers are being asked again.
+    /// Records that all peers are being polled again, and expires stale reports.
     ///
-    /// A removed replica may have campaigned before it was deleted. No leader contacts it again, so the group might never reach the
-    /// term that it reported. Only voters have to report, so it is safe to forget one that is not a voter and has stopped answering.
+    /// A replica that was removed from the group may have campaigned before it was deleted. No
+    /// leader contacts it again, so the group might never reach the term that it reported. Only
+    /// voters are required to report, so it is safe to discard the report of a replica that is not
+    /// a voter and has stopped responding.
     pub fn on_poll(&mut self) {
         self.unanswered.retain(|peer, polls| {
             *polls = polls.saturating_add(1);
@@ -90,8 +128,9 @@ impl LogRepair {
         });
     }
 
-    /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
-    /// have acknowledged, and a growing log would be a moving target.
+    /// Records a peer's report. Only the first report from the leader of each term is kept. That
+    /// report already covers everything that this replica can have acknowledged, and the repair
+    /// might never catch up with a log that keeps growing.
     pub fn on_report(&mut self, from: NodeId, report: LogReport) {
         let before = self.heard.get(&from);
         let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
@@ -104,7 +143,7 @@ impl LogRepair {
         }
     }
 
-    /// Whether the repair is complete. Once true, it stays true.
+    /// Returns true if the repair is complete. Once this has returned true, it always does.
     pub fn is_complete(&mut self, status: &Status) -> bool {
         self.is_complete |=
             mutant!(RepairEndsBeforeCatchUp, self.is_caught_up(status), status.leader.is_some());
@@ -112,7 +151,7 @@ impl LogRepair {
     }
 
     fn is_caught_up(&self, status: &Status) -> bool {
-        // A commit quorum without this replica intersects every past election quorum.
+        // A quorum that excludes this replica still intersects every past election quorum.
         let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
         let enough = self.members.are_enough(is_voting);
         let all = {
@@ -172,18 +211,27 @@ mod tests {
             repair(heard).is_complete(&status(term, confirmed))
         };
         assert!(is_complete(&[(1, leader), (3, report(3))], 4, 7));
-        assert!(!is_complete(&[(1, leader), (3, report(3))], 4, 6), "it lacks an entry");
-        assert!(!is_complete(&[(1, leader)], 4, 7), "a vote for the silent one may be lost");
-        assert!(!is_complete(&[(1, leader), (3, report(5))], 4, 7), "a later term");
-        assert!(!is_complete(&[(1, leader), (3, report(3))], 5, 7), "the log of an earlier leader");
+        assert!(!is_complete(&[(1, leader), (3, report(3))], 4, 6), "an entry is missing");
+        assert!(
+            !is_complete(&[(1, leader)], 4, 7),
+            "a lost vote may have gone to the unresponsive peer"
+        );
+        assert!(!is_complete(&[(1, leader), (3, report(5))], 4, 7), "a peer has a later term");
+        assert!(
+            !is_complete(&[(1, leader), (3, report(3))], 5, 7),
+            "the report is from an earlier leader"
+        );
         let other = LogReport { ctx: 8, ..report(3) };
-        assert!(!is_complete(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
+        assert!(!is_complete(&[(1, leader), (3, other)], 4, 7), "the report predates the restart");
         let non_voting = LogReport { non_voting: true, ..report(3) };
-        assert!(!is_complete(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
+        assert!(
+            !is_complete(&[(1, leader), (3, non_voting)], 4, 7),
+            "two of three replicas lost data"
+        );
     }
 
     #[test]
-    fn the_term_of_a_removed_replica_counts_only_while_it_answers() {
+    fn removed_replicas_term_counts_only_while_it_responds() {
         let leader = LogReport { leads: true, last: Index(7), ..report(4) };
         let is_complete = |higher, keeps_answering| {
             let mut repair = repair(&[(1, leader), (3, report(4)), (higher, report(5))]);
@@ -221,6 +269,6 @@ mod tests {
             repair.on_report(NodeId(from), report);
         }
         assert!(repair.is_complete(&status(4, 7)));
-        assert!(repair.is_complete(&status(9, 0)), "for good");
+        assert!(repair.is_complete(&status(9, 0)), "a completed repair should stay complete");
     }
 }

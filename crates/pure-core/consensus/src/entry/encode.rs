@@ -1,6 +1,6 @@
-//! Encodes and decodes the message fields that all protocols share.
+//! Encodes and decodes the message fields that are common to all protocols.
 //!
-//! Numbers are varints; a log position is (round, node, index).
+//! Numbers are encoded as varints, and a log position as (round, node, index).
 
 use crate::entry::{Entry, EntryKind, Place};
 use alloc::vec::Vec;
@@ -8,15 +8,16 @@ use base::codec::{CodecError, Format, Read, Reader, Writer, invalid, write_list}
 use base::limits::{ENTRY_BYTES_MAX, MESSAGE_ENTRIES_MAX};
 use base::{Ballot, Index, record};
 
-/// No valid counter reaches this value. Larger ones are rejected before any arithmetic.
+/// The largest value accepted for a counter. No valid counter comes close to it, and rejecting
+/// larger values prevents arithmetic overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// The minimum encoded size of an entry: five one-byte fields.
 const ENTRY_BYTES_MIN: usize = 5;
-/// Nearly always enough for those fields.
+/// An estimate of the size of those fields that is rarely exceeded. Used to reserve buffer space.
 const ENTRY_HEAD_BYTES: usize = 32;
 
-/// A number that the protocols compute with: a varint of at most [`NUMBER_MAX`].
+/// The wire format of rounds and indexes: a varint no greater than [`NUMBER_MAX`].
 pub(crate) struct Counter;
 
 impl Format<u64> for Counter {
@@ -41,18 +42,18 @@ impl Format<Index> for Counter {
 
 record!(Ballot as Counter { round: Counter, node });
 
-/// A position in a log.
+/// The wire format of a log position.
 pub(crate) struct Position;
 
 record!(Place as Position { ballot: Counter, index: Counter });
 
-/// Writes a list of entries. It makes room first, because a buffer that grows is copied.
+/// Encodes a list of entries. Reserves capacity first, to avoid repeatedly reallocating the buffer.
 pub(crate) fn write_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     out.reserve(entries.iter().map(|entry| ENTRY_HEAD_BYTES + entry.body.len()).sum());
     write_list(out, entries.iter(), write_entry);
 }
 
-/// Omits the index, which follows from the entry's position in the message.
+/// Encodes an entry without its index, which is implied by the entry's position in the message.
 pub(crate) fn write_entry(out: &mut Vec<u8>, entry: &Entry) {
     Counter::put(&entry.ballot, out);
     out.put_u8(entry.kind as u8);
@@ -60,17 +61,18 @@ pub(crate) fn write_entry(out: &mut Vec<u8>, entry: &Entry) {
     out.put_bytes(&entry.body);
 }
 
-/// Reads the count of the entries that follow, each of which takes at least `bytes_min`.
+/// Reads the length of a list of entries. Fails if the remaining input is too short for that many
+/// entries of at least `bytes_min` bytes each.
 pub(crate) fn read_count(reader: &mut Reader, bytes_min: usize) -> Result<usize, CodecError> {
     let claimed = reader.varint()?;
     let count = usize::try_from(claimed).unwrap_or(usize::MAX);
     if count > MESSAGE_ENTRIES_MAX || count > reader.left() / bytes_min {
-        return invalid("count of entries", claimed);
+        return invalid("entry count", claimed);
     }
     Ok(count)
 }
 
-/// The entries that follow on `prev`.
+/// Decodes a list of entries, numbering them from the index after `prev`.
 pub(crate) fn read_entries(reader: &mut Reader, prev: Index) -> Result<Vec<Entry>, CodecError> {
     let count = read_count(reader, ENTRY_BYTES_MIN)?;
     let mut entries = Vec::with_capacity(count);
@@ -82,20 +84,20 @@ pub(crate) fn read_entries(reader: &mut Reader, prev: Index) -> Result<Vec<Entry
     Ok(entries)
 }
 
-/// The entry at `index`.
+/// Decodes a single entry and assigns it `index`.
 pub(crate) fn read_entry(reader: &mut Reader, index: Index) -> Result<Entry, CodecError> {
     let ballot = Counter::take(reader)?;
     let byte = reader.u8()?;
-    let Some(kind) = EntryKind::from_u8(byte) else { return invalid("kind of an entry", byte) };
+    let Some(kind) = EntryKind::from_u8(byte) else { return invalid("entry kind", byte) };
     let log_time = read_number(reader, "clock")?;
     let body = reader.bytes()?;
     if body.len() > ENTRY_BYTES_MAX {
-        return invalid("length of an entry", body.len() as u64);
+        return invalid("entry length", body.len() as u64);
     }
     Ok(Entry { index, ballot, kind, log_time, body })
 }
 
-/// Reads a bounded counter; `what` names it in the error.
+/// Reads a varint no greater than [`NUMBER_MAX`]. `what` is the field name to use in the error.
 pub(crate) fn read_number(reader: &mut Reader, what: &'static str) -> Result<u64, CodecError> {
     match reader.varint()? {
         number if number <= NUMBER_MAX => Ok(number),

@@ -1,6 +1,7 @@
-//! Defines log entries and log positions.
+//! Log entries and log positions.
 //!
-//! `encode` writes them into messages. This folder uses no other.
+//! The `encode` submodule defines their wire format. This module does not depend on any other
+//! module in the crate.
 
 pub(crate) mod encode;
 
@@ -13,18 +14,20 @@ use core::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// A command of a client, for the state machine.
+    /// A command for the state machine.
     Command = 1,
-    /// A new leader's first entry: it carries the leader's clock, a body that names its process, and no command.
+    /// The first entry that a new leader appends. It contains no command, only the leader's log
+    /// time and a body that identifies the leader's process.
     Open = 2,
-    /// The group's membership from this entry on.
+    /// A new membership, which applies from this entry onward.
     Members = 3,
-    /// Fills a hole that a new leader found, so that later entries can be chosen (Multi-Paxos).
+    /// A filler for a slot that a new leader found empty, so that the entries after it can be
+    /// applied (Multi-Paxos).
     NoOp = 4,
 }
 
 impl EntryKind {
-    /// The kind with this number, if there is one.
+    /// Returns the kind with this discriminant, or `None` if there is no such kind.
     #[must_use]
     pub const fn from_u8(byte: u8) -> Option<Self> {
         match byte {
@@ -37,36 +40,38 @@ impl EntryKind {
     }
 }
 
-/// The memory overhead of an entry: the struct, as much again for spare vector capacity, and the overhead of the
-/// allocator and the shared body.
+/// The estimated memory overhead of an entry, in bytes. It covers the struct itself, the same
+/// amount again for spare vector capacity, and the bookkeeping of the allocator and the
+/// reference-counted body.
 pub const ENTRY_COST: usize = 2 * size_of::<Entry>() + 48;
 
-/// One entry of a group's log. Cloning shares the body.
+/// An entry in a group's log. Cloning is cheap because the body is reference-counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Entry {
-    /// Its position.
+    /// The entry's index in the log, starting at 1.
     pub index: Index,
-    /// The ballot under which it was first proposed (Raft: term and leader). Ballot and index identify the entry,
-    /// because a ballot's owner proposes one entry per index.
+    /// The ballot under which the entry was first proposed. In Raft, this is the term and its
+    /// leader. A leader proposes at most one entry per index, so the ballot and the index uniquely
+    /// identify the entry.
     pub ballot: Ballot,
     /// The entry type.
     pub kind: EntryKind,
-    /// The leader's clock when it was proposed, in milliseconds of log time:
-    /// never goes back along the log.
+    /// The leader's clock when it proposed the entry, in milliseconds. This *log time* never
+    /// decreases from one entry to the next (I18), even if the nodes' clocks disagree.
     pub log_time: u64,
-    /// The command, encoded once at the node that took the request.
+    /// The payload. A command is encoded once, by the node that received the request.
     pub body: Bytes,
 }
 
 impl Entry {
-    /// Its approximate size in memory.
+    /// Returns the approximate memory usage of the entry, in bytes.
     #[must_use]
     pub const fn cost(&self) -> usize {
         ENTRY_COST + self.body.len()
     }
 
-    /// Its log position, given the ballot of the previous position. A no-op starts no leadership, so its position
-    /// keeps the previous ballot.
+    /// Returns the entry's log position, given the ballot of the preceding position. A no-op does
+    /// not mark the start of a leadership, so its position keeps the preceding ballot.
     #[must_use]
     pub fn place(&self, before: Ballot) -> Place {
         let ballot = if self.kind == EntryKind::NoOp { before } else { self.ballot };
@@ -74,17 +79,20 @@ impl Entry {
     }
 }
 
-/// A log position. Ordered as elections compare logs (Raft, 5.4.1): by ballot, then by index.
+/// A position in the log, consisting of a ballot and an index.
+///
+/// Positions are ordered by ballot first and then by index, which is how elections decide which of
+/// two logs is more up to date (Raft, 5.4.1).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Place {
-    /// The ballot of the nearest entry at or below the index that is not a no-op: the newest leadership that got this
-    /// far.
+    /// The ballot of the entry at `index`. If that entry is a no-op, this is the ballot of the
+    /// nearest earlier entry that is not.
     pub ballot: Ballot,
-    /// Its index; 0 is the place before the first entry.
+    /// The log index. Index 0 is the position before the first entry.
     pub index: Index,
 }
 
-/// Index and ballot: `i3=b2.1`.
+/// Formats the position as `i3=b2.1`, meaning index 3 in round 2 of node 1.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ballot {
@@ -94,7 +102,8 @@ impl fmt::Display for Place {
     }
 }
 
-/// Index, ballot and content: `i3=b2.1 "x"`. A long command is cut off.
+/// Formats the entry as its position followed by its content, as in `i3=b2.1 "x"`. Long commands
+/// are truncated.
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = Place { ballot: self.ballot, index: self.index };

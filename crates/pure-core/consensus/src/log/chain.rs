@@ -6,8 +6,9 @@ use crate::members::Members;
 use alloc::vec::Vec;
 use base::Index;
 
-/// Drops the entries up to the base of `log` (usually none): they are committed, hence already known. Returns `None`
-/// if the message contradicts the base.
+/// Skips any received entries at or below the base of `log`, since those are already committed.
+/// Returns the remaining entries and the position before them, or `None` if the message conflicts
+/// with the base.
 pub(crate) fn after_base(
     log: &Log,
     prev: Place,
@@ -25,8 +26,9 @@ pub(crate) fn after_base(
     Some((base, entries))
 }
 
-/// Rejects a sequence of entries that no correct leader would send, before any of it is appended. No entry may have a
-/// round after `round`, or differ from `log` up to `held`.
+/// Checks that a correct leader could have sent these entries, before any of them is appended. The
+/// entries must be consecutive, must not have a round above `round`, and must match `log` up to the
+/// index `held`.
 pub(crate) fn check_entries(
     log: &Log,
     held: Index,
@@ -38,18 +40,18 @@ pub(crate) fn check_entries(
     let mut log_time = log.log_time_at(prev.index).unwrap_or(0);
     for entry in entries {
         if entry.index != before.index.next() || entry.ballot < before.ballot {
-            return Err("entries out of order");
+            return Err("entries are out of order");
         }
         if entry.ballot.round > round || entry.log_time < log_time {
-            return Err("an entry from the future or the past");
+            return Err("entry has an invalid ballot or log time");
         }
         if entry.kind == EntryKind::Members && Members::decode(&entry.body).is_err() {
-            return Err("names no members");
+            return Err("membership entry is invalid");
         }
         let mine = log.entry(entry.index);
         let known = mine.filter(|mine| mine.ballot == entry.ballot);
         if mine.is_some() && known.is_none() && entry.index <= held {
-            return Err("contradicts a committed or matched entry");
+            return Err("entry conflicts with a committed or matched entry");
         }
         before = Place { ballot: entry.ballot, index: entry.index };
         log_time = known.map_or(entry.log_time, |mine| mine.log_time);
@@ -57,11 +59,11 @@ pub(crate) fn check_entries(
     Ok(())
 }
 
-/// A run of entries from another replica's log.
+/// A batch of entries fetched from another replica's log.
 pub(crate) struct PulledEntries {
-    /// The position before the entries.
+    /// The position immediately before `entries`.
     pub(crate) prev: Place,
-    /// Where that log ends.
+    /// The end of the source replica's log.
     pub(crate) last: Place,
     pub(crate) entries: Vec<Entry>,
 }

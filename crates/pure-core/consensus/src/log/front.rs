@@ -7,25 +7,27 @@ use crate::members::Members;
 use base::{Index, Lsn, invariant, mutant};
 
 impl Log {
-    /// The place right before the first entry in memory.
+    /// Returns the position immediately before the first entry in memory.
     #[must_use]
     pub const fn base(&self) -> Place {
         self.base
     }
 
-    /// The index that the first entry in memory has, or would have.
+    /// Returns the index of the first entry in memory. If the log is empty, this is the index that
+    /// the next entry will get.
     #[must_use]
     pub const fn first(&self) -> Index {
         self.base.index.next()
     }
 
-    /// The last index that a checkpoint at `upto` makes evictable, keeping a tail for slow followers. Never above the
-    /// commit or durable index.
+    /// Returns the highest index that can be evicted given a checkpoint at `upto`, while keeping a
+    /// tail of entries for slow followers. The result never exceeds the commit index or the durable
+    /// index.
     #[must_use]
     pub fn evictable(&self, upto: Index, keep: Retention) -> Index {
         let mut end = upto.min(self.commit).min(self.durable);
         if self.held_bytes <= keep.bytes {
-            // The byte limit is met, so only the count matters.
+            // The whole log fits within the byte limit, so only the entry count matters.
             let least = end.0.saturating_sub(keep.entries as u64);
             return end.min(self.base.index.max(Index(least)));
         }
@@ -42,8 +44,8 @@ impl Log {
         end
     }
 
-    /// The index up to which to evict so that at most `most` bytes remain beside the backlog. Never above the commit
-    /// or durable index.
+    /// Returns the index up to which entries must be evicted so that at most `most` bytes remain,
+    /// not counting the backlog. The result never exceeds the commit index or the durable index.
     #[must_use]
     pub fn evictable_over(&self, most: usize) -> Index {
         let end = self.commit.min(self.durable);
@@ -60,17 +62,19 @@ impl Log {
         upto
     }
 
-    /// The memory of the entries that stay only for members that lack them.
+    /// Returns the size in bytes of the backlog: the entries that are kept only because a lagging
+    /// member still needs them.
     #[must_use]
     pub const fn backlog_bytes(&self) -> usize {
         self.backlog_bytes
     }
 
-    /// Counts the committed entries up to `upto` as the backlog.
+    /// Adds the committed entries up to `upto` to the backlog.
     pub fn extend_backlog(&mut self, upto: Index) {
         let entries = self.entries.iter_mut().skip(self.backlog_entries);
         for entry in entries.take_while(|entry| entry.index <= upto.min(self.commit)) {
-            // The body may be a slice of a frame or a segment with the entries of other groups, which it would keep in memory.
+            // Copy the body. It may be a slice of a network frame or log segment that also contains
+            // other groups' entries, and it would keep that whole buffer alive.
             entry.body = bytes::Bytes::copy_from_slice(&entry.body);
             self.backlog_entries += 1;
             self.backlog_bytes += entry.cost();
@@ -81,26 +85,31 @@ impl Log {
         Index(self.base.index.0 + self.backlog_entries as u64)
     }
 
-    /// Evicts the entries up to `upto` and returns whether there were any.
+    /// Evicts the entries up to and including `upto`. Returns true if any were evicted.
     pub fn forget(&mut self, upto: Index) -> bool {
         let Some(place) = self.place(upto).filter(|place| place.index > self.base.index) else {
             return false;
         };
-        invariant!(I28, upto <= self.commit, "trimmed to {upto}, committed up to {}", self.commit);
+        invariant!(
+            I28,
+            upto <= self.commit,
+            "cannot evict up to {upto}, commit index is {}",
+            self.commit
+        );
         let log_time = self.log_time_at(upto).unwrap_or_default();
         self.advance_base(place, log_time);
         true
     }
 
-    /// Whether a checkpoint at `place` is above the commit index and compatible with this log: the log contains it or
-    /// is older.
+    /// Returns true if a checkpoint at `place` can be restored. It must be above the commit index,
+    /// and the log must either contain `place` or be less up to date.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
         place.index > self.commit && (self.holds(place) || place > self.last())
     }
 
-    /// Replaces the log up to `place` with a local checkpoint that the protocol accepts. Returns the LSN of the
-    /// write.
+    /// Replaces the log up to `place` with a local checkpoint that the protocol has accepted. Later
+    /// entries are kept only if the log contains `place`. Returns the LSN of the restore record.
     pub fn restore(
         &mut self,
         place: Place,
@@ -120,7 +129,8 @@ impl Log {
         self.write_restore(keep, out)
     }
 
-    /// Replaces the whole log with a checkpoint above the commit index. The caller manages entries after `place`.
+    /// Replaces the whole log with a checkpoint above the commit index, and returns the LSN of the
+    /// restore record. This is for Multi-Paxos, which keeps its uncommitted entries separately.
     pub fn skip_to(
         &mut self,
         place: Place,
@@ -128,14 +138,20 @@ impl Log {
         members: Members,
         out: &mut Outbox,
     ) -> Lsn {
-        invariant!(I136, place.index > self.commit, "{place:?}, committed up to {}", self.commit);
+        invariant!(
+            I136,
+            place.index > self.commit,
+            "checkpoint at {place} is not above commit index {}",
+            self.commit
+        );
         self.reset_to(place, log_time, members);
         self.commit = place.index;
         self.unreported_commit = None;
         self.write_restore(true, out)
     }
 
-    /// Writes the restore record that a crash prevented, so that stale entries stay discarded.
+    /// Writes the restore record if a crash prevented it from being written, so that the discarded
+    /// entries do not reappear after the next restart.
     pub fn write_pending_restore(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.restore_unwritten)
             && mutant!(RestoreKeepsStaleEntries, true, false)
@@ -154,14 +170,15 @@ impl Log {
         self.place(place.index) == Some(place)
     }
 
-    /// Moves the base to `place` and keeps the entries after it.
+    /// Moves the base to `place`, keeping the entries after it.
     fn advance_base(&mut self, place: Place, log_time: u64) {
         let gone = self.offset(place.index.next()).unwrap_or(0).min(self.entries.len());
         let gone_bytes: usize = self.entries.drain(..gone).map(|entry| entry.cost()).sum();
         self.held_bytes -= gone_bytes;
         self.backlog_entries = self.backlog_entries.saturating_sub(gone);
         self.backlog_bytes = self.backlog_bytes.saturating_sub(gone_bytes);
-        // After a restart or a follower's long absence, most of the capacity is unused.
+        // Release unused capacity, which can be large after a restart or after a follower was down
+        // for a long time.
         if self.entries.capacity() / 4 > self.entries.len() {
             self.entries.shrink_to(self.entries.len() * 2);
         }
@@ -177,7 +194,8 @@ impl Log {
         self.refresh_last();
     }
 
-    /// Discards all entries. What was durable up to `place` remains so, in the checkpoint.
+    /// Discards all entries and moves the base to `place`. The durable index is capped at `place`,
+    /// since the checkpoint covers everything up to there.
     fn reset_to(&mut self, place: Place, log_time: u64, members: Members) {
         self.roster.reset_to(members);
         self.entries.clear();

@@ -1,13 +1,33 @@
-//! Holds a group's log in memory, and tracks its durable and committed prefixes, which advance independently.
+//! The in-memory part of a replica's log.
+//!
+//! The log tracks four indexes:
 //!
 //! ```text
-//!   base             commit      durable        last
-//!     |-----------------|-----------|-------------|
-//!     never truncated        or the other way round
+//!    evicted |   committed    |     uncommitted      |
+//!   ---------+----------------+----------+-----------+-->  index
+//!           base            commit    durable       last
 //! ```
 //!
-//! Entries up to `base` are not in memory. Either a checkpoint covers them, or they are on disk after one and all
-//! members are known to have them.
+//! - `base` is the position before the first entry in memory. Earlier entries have been evicted,
+//!   either because a checkpoint covers them, or because they are on disk and no member is known to
+//!   need them.
+//! - `commit` is the last entry known to be committed.
+//! - `durable` is the last entry that has been synced to the local disk.
+//! - `last` is the end of the log.
+//!
+//! `commit` and `durable` advance independently, and either can be ahead. For example, an entry is
+//! committed before it is locally durable if two followers sync it before the leader does.
+//!
+//! # Invariants
+//!
+//! - Indexes are consecutive (I16), and log time never decreases (I18).
+//! - Under Raft and Zab, ballots never decrease from one entry to the next (I17).
+//! - The commit index never decreases (I13) and never exceeds `last` (I14).
+//! - Committed entries are never truncated (I15), and only committed entries are evicted (I28).
+//! - An index is durable only if the entry that is currently at that index has been synced (I19).
+//!
+//! Under Multi-Paxos, this log contains only chosen entries. Entries that are accepted but not yet
+//! chosen can have gaps, and are stored separately.
 //!
 //! May use `contract`, `entry` and `members`.
 
@@ -22,40 +42,57 @@ use alloc::vec::Vec;
 use base::limits::{CANDIDATE_LAG_BYTES_MAX, MESSAGE_ENTRIES_MAX};
 use base::{Ballot, Index, Lsn, invariant, mutant};
 
-/// The log of one replica.
+/// A replica's in-memory log.
+///
+/// Methods that modify the log add the corresponding record to the outbox. The log remembers the
+/// LSN of each record, so that it can translate a completed sync into a durable index:
+///
+/// ```text
+///   operation                 LSN   terms in the log   durable index
+///   put 1, 2, 3 in term 1     1-3   1 1 1              0
+///   put 2 in term 2           4     1 2                0    truncates 2 and 3
+///   on_durable(3)                   1 2                1    the new entry 2 is not synced
+///   on_durable(4)                   1 2                2
+/// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Log {
-    /// The position before `entries`, and its log time.
+    /// The position before the first entry in `entries`.
     base: Place,
     base_log_time: u64,
-    /// Dense: the k-th has the index `base.index + 1 + k`.
+    /// The entries, without gaps: `entries[k]` has the index `base.index + 1 + k`.
     entries: VecDeque<Entry>,
-    /// The position and log time of the last entry, or of the base. Cached because every step reads them.
+    /// The position of the last entry, or the base if there are no entries. This and `log_time` are
+    /// cached because every step reads them.
     last: Place,
     log_time: u64,
-    /// (first index, ballot) for each run of equal ballots, in order. Answers ballot lookups without reading entries.
+    /// The first index and the ballot of each run of entries with the same ballot, in log order.
+    /// This allows searching by ballot without scanning the entries.
     runs: Vec<(Index, Ballot)>,
-    /// Pending writes: once the LSN is durable, the log is durable up to the index. Neither column decreases.
+    /// The writes that have not been synced yet. Once a write's LSN is durable, the log is durable
+    /// up to its index. Both LSNs and indexes are in non-decreasing order.
     writes: VecDeque<(Lsn, Index)>,
     durable: Index,
     commit: Index,
     uncommitted_bytes: usize,
-    /// The memory used by all entries.
+    /// The memory used by all entries, in bytes.
     held_bytes: usize,
-    /// How many of the first entries stay only for members that lack them, and their part of `held_bytes`.
+    /// The number of entries at the front that are kept only for lagging members. `backlog_bytes`
+    /// is their share of `held_bytes`.
     backlog_entries: usize,
     backlog_bytes: usize,
-    /// The stored entries are discarded, but the record for that is still to be written.
+    /// True if a checkpoint has invalidated the entries on disk, but the restore record has not
+    /// been written yet.
     restore_unwritten: bool,
-    /// The commit index recovered from disk, until the first step reports it.
+    /// The commit index recovered from disk. Cleared when the first step reports it.
     unreported_commit: Option<Index>,
-    /// The membership history in the log.
+    /// The membership history recorded in the log.
     roster: Roster,
 }
 
 impl Log {
-    /// Builds the log from recovered entries, which are contiguous after `base`, ordered and durable (see `recover`).
-    /// Everything up to `base` is committed.
+    /// Builds the log from the entries recovered from disk. The caller must have checked that they
+    /// are ordered and contiguous after `base`. The entries are considered durable, and everything
+    /// up to `base` is considered committed.
     #[must_use]
     pub fn recovered(
         base: Place,
@@ -86,7 +123,8 @@ impl Log {
         log
     }
 
-    /// Restores the commit index found on disk, so that the state machine can apply entries without a leader.
+    /// Restores the commit index that was recorded on disk, so that the state machine can apply
+    /// entries before a leader is elected.
     pub fn recover_commit(&mut self, commit: Index) {
         let commit = commit.min(self.last.index);
         if commit > self.commit {
@@ -96,7 +134,8 @@ impl Log {
         self.unreported_commit = Some(self.commit).filter(|commit| *commit > self.base.index);
     }
 
-    /// Reports the recovered commit index in the first step, unless that step restores a checkpoint, which covers it.
+    /// Reports the recovered commit index, if it has not been reported yet. Does nothing if `input`
+    /// restores a checkpoint, because the checkpoint covers those entries.
     pub fn report_recovered_commit(&mut self, input: &Input, out: &mut Outbox) {
         if !matches!(input, Input::Restore { .. })
             && let Some(commit) = self.unreported_commit.take()
@@ -105,30 +144,30 @@ impl Log {
         }
     }
 
-    /// Where the log ends.
+    /// Returns the position of the last entry, or the base if the log is empty.
     #[must_use]
     pub const fn last(&self) -> Place {
         self.last
     }
 
-    /// Sets the replica from whose perspective memberships are read.
+    /// Sets the replica from whose point of view memberships are interpreted.
     pub fn view_as(&mut self, viewer: Viewer) {
         self.roster.view_as(viewer);
     }
 
-    /// The membership history in the log.
+    /// Returns the membership history recorded in the log.
     #[must_use]
     pub const fn roster(&self) -> &Roster {
         &self.roster
     }
 
-    /// The log time of the last entry.
+    /// Returns the log time of the last entry.
     #[must_use]
     pub const fn log_time(&self) -> u64 {
         self.log_time
     }
 
-    /// The log time of the entry at `index`, if that is known.
+    /// Returns the log time at `index`, or `None` if `index` is below the base or past the end.
     #[must_use]
     pub fn log_time_at(&self, index: Index) -> Option<u64> {
         if index == self.base.index {
@@ -137,31 +176,32 @@ impl Log {
         self.entry(index).map(|entry| entry.log_time)
     }
 
-    /// The commit index. commit <= last.
+    /// Returns the commit index, which never exceeds the last index (I14).
     #[must_use]
     pub const fn commit(&self) -> Index {
         self.commit
     }
 
-    /// Everything up to here is on this node's disk. durable <= last.
+    /// Returns the index up to which the log is on this node's disk. It never exceeds the last
+    /// index (I19).
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.durable
     }
 
-    /// The memory used by uncommitted entries.
+    /// Returns the memory used by uncommitted entries, in bytes.
     #[must_use]
     pub const fn uncommitted_bytes(&self) -> usize {
         self.uncommitted_bytes
     }
 
-    /// The entry at `index`, if it is in memory.
+    /// Returns the entry at `index`, if it is in memory.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         self.entries.get(self.offset(index)?)
     }
 
-    /// The position at `index`, or `None` if it is past the end or below the base.
+    /// Returns the position at `index`, or `None` if `index` is below the base or past the end.
     #[must_use]
     pub fn place(&self, index: Index) -> Option<Place> {
         if index == self.base.index {
@@ -173,16 +213,18 @@ impl Log {
         Some(entry.place(before))
     }
 
-    /// The ballot of the nearest entry below `index` that is no no-op.
+    /// Returns the ballot of the nearest entry below `index` that is not a no-op.
     fn begun_before(&self, index: Index) -> Ballot {
         let below = self.offset(index).unwrap_or(0).min(self.entries.len());
         let begun = self.entries.range(..below).rev().find(|it| it.kind != EntryKind::NoOp);
         begun.map_or(self.base.ballot, |entry| entry.ballot)
     }
 
-    /// The last position at or before `near` whose ballot is not above `near`'s, or `None` if that is below the base.
-    /// Two logs that apply this in turns find their common prefix in at most one step per ballot, rather than one per
-    /// entry (Raft, end of 5.3).
+    /// Returns the last position whose index and ballot are both at most those of `near`, or `None`
+    /// if that position is below the base.
+    ///
+    /// A leader and a follower call this alternately to find the point where their logs diverge.
+    /// This takes at most one round trip per ballot, rather than one per entry (Raft, end of 5.3).
     #[must_use]
     pub fn at_or_below(&self, near: Place) -> Option<Place> {
         let mut end = near.index.min(self.last().index);
@@ -198,17 +240,19 @@ impl Log {
         (base.index <= near.index && base.ballot <= near.ballot).then_some(base)
     }
 
-    /// Returns entries starting at `from`, within `count_max` and `bytes_max` but at least one, and the size of their
-    /// bodies.
+    /// Returns a batch of entries starting at `from`, and the total size of their bodies. The batch
+    /// is limited by `count_max` and `bytes_max`, except that the first entry may exceed
+    /// `bytes_max`.
     #[must_use]
     pub fn batch(&self, from: Index, count_max: usize, bytes_max: usize) -> (Vec<Entry>, usize) {
         let start = self.offset(from).unwrap_or(self.entries.len());
         let (count, bytes) = fitting(self.entries.range(start..).take(count_max), bytes_max);
-        // The number is known before anything is copied: one allocation, of the right size.
+        // Counting the entries first means that the vector is allocated only once.
         (self.entries.range(start..start + count).cloned().collect(), bytes)
     }
 
-    /// Whether the entries after `index` are more than a narrow link carries in the time of an election.
+    /// Returns true if the entries after `index` are too large to transfer over a slow link during
+    /// an election.
     pub(crate) fn has_much_after(&self, index: Index) -> bool {
         let (some, _) = self.batch(
             index.min(self.last.index).next(),
@@ -218,8 +262,8 @@ impl Log {
         some.last().is_some_and(|entry| entry.index < self.last.index)
     }
 
-    /// Appends and writes `entry`. The same record truncates any entries at its index or above. Returns whether it
-    /// truncated.
+    /// Appends `entry` and adds its write to the outbox. Any existing entries at its index or above
+    /// are truncated by the same record. Returns true if entries were truncated.
     pub fn put(&mut self, entry: Entry, out: &mut Outbox) -> bool {
         let cut = entry.index <= self.last.index;
         if cut {
@@ -232,7 +276,7 @@ impl Log {
         cut
     }
 
-    /// Truncates the entries above `end` and returns whether there were any.
+    /// Truncates the entries after `end`. Returns true if there were any.
     pub fn cut_above(&mut self, end: Index, out: &mut Outbox) -> bool {
         let longer = self.last().index > end;
         if longer {
@@ -244,8 +288,11 @@ impl Log {
         longer
     }
 
-    /// Appends a chosen entry, whatever the previous entry's ballot; `commit_to` reports it. Its log time is raised
-    /// to that of the previous entry if necessary. Its write may not be durable yet.
+    /// Appends an entry that Multi-Paxos has chosen, which may have a lower ballot than its
+    /// predecessor. The entry's log time is raised to that of its predecessor if necessary.
+    ///
+    /// The entry has already been written, and `pending` is the LSN of that write if it is not
+    /// durable yet. The caller must follow up with `commit_to`.
     pub fn learn(&mut self, mut entry: Entry, pending: Option<Lsn>) {
         let index = entry.index;
         entry.log_time = entry.log_time.max(self.log_time);
@@ -257,20 +304,32 @@ impl Log {
         }
     }
 
-    /// Appends an entry of a leader's log, in which ballots never decrease.
+    /// Appends an entry that extends a leader's log, in which ballots never decrease.
     fn push_next(&mut self, entry: Entry) {
         let last = self.last();
-        invariant!(I17, entry.ballot >= last.ballot, "{} after {}", entry.ballot, last.ballot);
+        invariant!(
+            I17,
+            entry.ballot >= last.ballot,
+            "ballot {} follows higher ballot {}",
+            entry.ballot,
+            last.ballot
+        );
         self.push(entry);
     }
 
     fn push(&mut self, entry: Entry) {
         let last = self.last;
-        invariant!(I16, entry.index == last.index.next(), "{} after {}", entry.index, last.index);
+        invariant!(
+            I16,
+            entry.index == last.index.next(),
+            "index {} does not follow {}",
+            entry.index,
+            last.index
+        );
         invariant!(
             I18,
             entry.log_time >= self.log_time,
-            "{} after {}",
+            "log time {} follows later time {}",
             entry.log_time,
             self.log_time
         );
@@ -281,7 +340,7 @@ impl Log {
         }
         if entry.kind == EntryKind::Members {
             let members = Members::decode(&entry.body);
-            invariant!(I147, members.is_ok(), "{} names no members", entry.index);
+            invariant!(I147, members.is_ok(), "invalid membership entry at {}", entry.index);
             members.into_iter().for_each(|members| self.roster.name(entry.index, members));
         }
         self.uncommitted_bytes += entry.cost();
@@ -289,9 +348,15 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// The only function that truncates the log. It also updates all state derived from indexes.
+    /// Truncates the entries at `from` and above, and updates all state that is derived from them.
+    /// All truncation goes through this function.
     fn cut(&mut self, from: Index) {
-        invariant!(I15, from > self.commit, "cut at {from}, committed up to {}", self.commit);
+        invariant!(
+            I15,
+            from > self.commit,
+            "cannot truncate at {from}, commit index is {}",
+            self.commit
+        );
         let keep = from.prev();
         while self.entries.back().is_some_and(|entry| entry.index > keep) {
             let Some(entry) = self.entries.pop_back() else { break };
@@ -317,7 +382,7 @@ impl Log {
         self.log_time = log_time;
     }
 
-    /// Every write up to `lsn` is durable.
+    /// Advances the durable index, given that all writes up to `lsn` have been synced.
     pub fn on_durable(&mut self, lsn: Lsn) {
         let done = self.writes.partition_point(|(written, _)| *written <= lsn);
         if let Some((_, index)) = self.writes.drain(..done).next_back() {
@@ -326,14 +391,15 @@ impl Log {
         invariant!(I19, self.durable <= self.last().index);
     }
 
-    /// Renumbers LSNs relative to `zero`, which is durable.
+    /// Renumbers the pending LSNs relative to `zero`, which must be durable.
     pub fn count_from(&mut self, zero: Lsn) {
         for (lsn, _) in &mut self.writes {
             *lsn = Lsn(lsn.0.saturating_sub(zero.0));
         }
     }
 
-    /// The write after which the log is on disk up to `index`; zero if it is already.
+    /// Returns the LSN that must be synced for the log to be durable up to `index`, or zero if it
+    /// already is.
     #[must_use]
     pub fn written(&self, index: Index) -> Lsn {
         if index <= self.durable {
@@ -343,9 +409,15 @@ impl Log {
         self.writes.get(pending).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
     }
 
-    /// Advances the commit index and returns whether it moved.
+    /// Advances the commit index to `index` and reports it in the outbox. Returns true if the
+    /// commit index changed.
     pub fn commit_to(&mut self, index: Index, out: &mut Outbox) -> bool {
-        invariant!(I14, index <= self.last().index, "{index} beyond {}", self.last().index);
+        invariant!(
+            I14,
+            index <= self.last().index,
+            "cannot commit {index}, last index is {}",
+            self.last().index
+        );
         if index <= self.commit {
             return false;
         }
@@ -360,7 +432,7 @@ impl Log {
         true
     }
 
-    /// The memory used by the entries in `(after, upto]`.
+    /// Returns the memory used by the entries in `(after, upto]`, in bytes.
     #[must_use]
     pub fn bytes(&self, after: Index, upto: Index) -> usize {
         let from = self.offset(after.next()).unwrap_or(0);
@@ -373,7 +445,8 @@ impl Log {
     }
 }
 
-/// Returns how many of `entries` fit into `bytes_max` (at least one), and the size of their bodies.
+/// Returns how many of `entries` fit into `bytes_max`, and the total size of their bodies. The
+/// first entry always counts, even if it is too large.
 pub(crate) fn fitting<'a>(
     entries: impl Iterator<Item = &'a Entry>,
     bytes_max: usize,
@@ -416,7 +489,7 @@ mod tests {
         Place { ballot: Ballot::new(term, NodeId(1)), index: Index(index) }
     }
 
-    /// A rewritten index is durable only by its own, newer serial.
+    /// An overwritten index becomes durable only when the LSN of the new entry is synced.
     #[test]
     fn earlier_durable_lsn_does_not_cover_a_rewritten_index() {
         let (mut log, mut out) = log(&[1, 1, 1]);

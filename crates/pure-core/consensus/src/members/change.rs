@@ -1,4 +1,4 @@
-//! Validates a membership change, computes its result and determines its follow-up step.
+//! Validates membership changes, and computes the resulting membership and any follow-up step.
 
 use super::set::Members;
 use crate::members::quorum::Voters;
@@ -9,55 +9,57 @@ use base::{Index, NodeId};
 /// A membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// Adds a learner with its incarnation, which is 0 in groups that nodes cannot rejoin.
+    /// Adds a node as a learner. The second field is the node's incarnation, which is 0 in groups
+    /// that nodes cannot rejoin.
     Add(NodeId, u64),
     /// Promotes a learner to voter.
     Promote(NodeId),
-    /// Gives a voter's vote to a learner, and removes the voter. Unlike a promotion followed by a removal, this never
-    /// makes the quorum depend on the learner while the voter is dead.
+    /// Removes a voter and promotes a learner in a single change. Unlike a promotion followed by a
+    /// removal, this never makes the quorum depend on the learner while the old voter is down.
     Replace {
-        /// The voter.
+        /// The voter to remove.
         old: NodeId,
-        /// The learner.
+        /// The learner to promote.
         new: NodeId,
     },
-    /// Removes a member.
+    /// Removes a voter or a learner.
     Remove(NodeId),
-    /// Keeps the members and records the metadata version that they follow.
+    /// Records the metadata version that the membership is based on, without changing any members.
     Follow(u64),
 }
 
-/// The reason a membership change was rejected.
+/// The reason why a membership change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// Another change is in progress, or this leader was only just elected.
-    #[error("another change of members is under way")]
+    /// Another change is in progress, or the leader has not committed its first entry yet.
+    #[error("another membership change is in progress")]
     UnderWay,
-    /// The membership already follows this metadata version or a newer one.
-    #[error("the members already follow this version of the metadata or a newer one")]
+    /// The membership is already based on this metadata version or a newer one.
+    #[error("the membership is already based on this metadata version or a newer one")]
     Old,
-    /// It is a member already.
-    #[error("{0} is a member already")]
+    /// The node is already a member.
+    #[error("{0} is already a member")]
     Known(NodeId),
-    /// The node is not a member, or not a learner.
-    #[error("{0} is no such member")]
+    /// The node is not a member, or does not have the role that the change requires.
+    #[error("{0} is not a member or does not have the required role")]
     Unknown(NodeId),
-    /// The group would exceed its member limit.
-    #[error("{VOTERS_MAX} voters and {MEMBERS_MAX} learners at most")]
+    /// The group would have too many voters or learners.
+    #[error("a group can have at most {VOTERS_MAX} voters and {MEMBERS_MAX} learners")]
     TooMany,
-    /// It is the last voter.
-    #[error("it is the last voter")]
+    /// The change would remove the last voter.
+    #[error("cannot remove the last voter")]
     Last,
-    /// This learner does not have enough of the log yet.
-    #[error("{0} does not have enough of the log yet")]
+    /// The learner is too far behind to be promoted.
+    #[error("{0} has not caught up with the leader yet")]
     Behind(NodeId),
-    /// Too few voters are reachable for the group to stay available.
-    #[error("too few of the remaining voters are heard")]
+    /// Too few voters are reachable for the group to stay available after the change.
+    #[error("too few of the remaining voters are reachable to form a quorum")]
     Quorum,
 }
 
 impl Members {
-    /// The membership after this change. It is joint if the voters change.
+    /// Returns the membership that results from `change`. If the set of voters changes, the result
+    /// is a joint configuration.
     pub fn changed(&self, change: Change) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::UnderWay);
@@ -109,7 +111,8 @@ impl Members {
         Self { next: Some(Voters::majority(voters)), ..self.without(id) }
     }
 
-    /// The new voters alone, once the old ones have agreed to them.
+    /// Returns the membership that follows a joint configuration, in which only the incoming voters
+    /// remain.
     #[must_use]
     pub fn settled(&self) -> Self {
         let voters = self.next.as_ref().unwrap_or(&self.voters).clone();
@@ -124,21 +127,22 @@ impl Members {
     }
 }
 
-/// The state of a member that a leader checks before a change.
+/// The leader's assessment of a member, used to decide whether a change is safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Fitness {
-    /// Whether it responded recently and was not non-voting.
+    /// True if the member responded recently and is not non-voting.
     pub(crate) live: bool,
-    /// Its match index.
+    /// The member's match index.
     pub(crate) matched: Index,
-    /// Whether it needs no checkpoint, and stores new entries within an election timeout.
+    /// True if the member does not need a checkpoint, and syncs new entries within an election
+    /// timeout.
     pub(crate) keeps_up: bool,
 }
 
-/// The leader's next step after a change is committed.
+/// The action that the leader must take once a membership entry is committed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Due {
-    /// Leave the joint configuration.
+    /// Leave the joint configuration by appending this membership.
     Settle(Members),
     /// Transfer leadership, because the leader is no longer a voter.
     Leave,
@@ -152,9 +156,11 @@ pub(crate) struct LatestMembers<'a> {
 }
 
 impl LatestMembers<'_> {
-    /// The membership after a change. Fails if the group would lose its quorum or an earlier change is pending. A
-    /// leader cannot know the latter until it has committed an entry of its own (Ongaro, "bug in single-server
-    /// membership changes", 2015).
+    /// Returns the membership that results from `change`, or an error if the group would lose its
+    /// quorum or an earlier change is still pending.
+    ///
+    /// A new leader cannot rule out a pending change until it has committed an entry of its own, so
+    /// it rejects all changes until then (Ongaro, "bug in single-server membership changes", 2015).
     pub(crate) fn changed(
         self,
         change: Change,
@@ -168,7 +174,8 @@ impl LatestMembers<'_> {
         let next = self.members.changed(change)?;
         if let Change::Promote(id) | Change::Replace { new: id, .. } = change {
             let fit = fitness(id);
-            // A count of missing entries says nothing: the one entry of a restored log stands for the whole store.
+            // The number of missing entries is not a useful measure of lag, because a single entry
+            // in a restored log can represent the whole store.
             let has_data = fit.matched >= commit || fit.keeps_up;
             if !fit.live || !base::mutant!(VoteWithoutData, has_data, true) {
                 return Err(ChangeError::Behind(id));
@@ -179,7 +186,7 @@ impl LatestMembers<'_> {
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 
-    /// The step that is due at this commit index.
+    /// Returns the action that the leader must take at this commit index, if any.
     pub(crate) fn due(self, commit: Index, me: NodeId) -> Option<Due> {
         if self.since > commit {
             None
@@ -217,7 +224,10 @@ mod tests {
             |old, new| before.changed(Change::Replace { old: NodeId(old), new: NodeId(new) });
         let joint = replace(3, 4).unwrap();
         assert_eq!(joint, members(&[1, 2, 3], &[1, 2, 4], &[5]));
-        assert!(joint.are_enough(|id| id.0 <= 2), "neither of the two is needed");
+        assert!(
+            joint.are_enough(|id| id.0 <= 2),
+            "n1 and n2 should be a quorum in both voter sets"
+        );
         assert_eq!(joint.settled(), members(&[1, 2, 4], &[], &[5]));
         assert_eq!(replace(5, 4), Err(ChangeError::Unknown(NodeId(5))));
         assert_eq!(replace(3, 2), Err(ChangeError::Unknown(NodeId(2))));

@@ -9,11 +9,11 @@ use base::codec::{CodecError, Reader, Writer, invalid};
 use base::limits::{MEMBERS_MAX, VOTERS_MAX};
 use bytes::Bytes;
 
-/// The version that this code writes, and the only one it reads.
+/// The current encoding version. No other version can be decoded.
 const VERSION: u8 = 2;
 
 impl Members {
-    /// Encodes the body of a membership entry.
+    /// Encodes the membership as the body of a log entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::new();
@@ -27,24 +27,23 @@ impl Members {
         body.into()
     }
 
-    /// Reads the body of an entry.
+    /// Decodes and validates the body of a membership entry.
     pub fn decode(body: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;
         if version != VERSION {
-            return invalid("version of members", version);
+            return invalid("membership version", version);
         }
         let voters = read_ids(&mut reader, VOTERS_MAX)?;
         let next = read_ids(&mut reader, VOTERS_MAX)?;
         let learners = read_ids(&mut reader, MEMBERS_MAX)?;
         let by = read_number(&mut reader, "metadata version")?;
         let named = read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + MEMBERS_MAX)?;
-        let incarnation =
-            |id: NodeId| Ok((id, read_number(&mut reader, "incarnation of a member")?));
+        let incarnation = |id: NodeId| Ok((id, read_number(&mut reader, "member incarnation")?));
         let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
         if voters.is_empty() || learners.iter().any(|it| voters.contains(it) || next.contains(it)) {
-            return invalid("members", voters.len() as u64);
+            return invalid("membership", voters.len() as u64);
         }
         let next = (!next.is_empty()).then(|| Voters::majority(next));
         Ok(Self { voters: Voters::majority(voters), next, learners, incarnations, by })
@@ -57,17 +56,17 @@ fn put_ids(body: &mut Vec<u8>, ids: impl Iterator<Item = NodeId>) {
     ids.iter().for_each(|id| body.put_u64(id.0));
 }
 
-/// Reads at most `most` ids, which must be non-zero and ascending.
+/// Reads a list of at most `most` node IDs, which must be non-zero and strictly ascending.
 fn read_ids(reader: &mut Reader, most: usize) -> Result<Vec<NodeId>, CodecError> {
-    let count = read_number(reader, "count of members")?;
+    let count = read_number(reader, "member count")?;
     if count > most as u64 {
-        return invalid("count of members", count);
+        return invalid("member count", count);
     }
     let mut ids: Vec<NodeId> = Vec::new();
     for _ in 0..count {
         let id = NodeId(reader.u64()?);
         if id <= ids.last().copied().unwrap_or(NodeId::ZERO) {
-            return invalid("order of members", id.0);
+            return invalid("member order", id.0);
         }
         ids.push(id);
     }
@@ -85,7 +84,7 @@ mod tests {
             let body = all.encode();
             assert_eq!(Members::decode(&body), Ok(all));
             for cut in 0..body.len() {
-                assert!(Members::decode(&body.slice(..cut)).is_err(), "cut at {cut}");
+                assert!(Members::decode(&body.slice(..cut)).is_err(), "truncated to {cut} bytes");
             }
         }
         let twice = members(&[2, 2], &[], &[]);

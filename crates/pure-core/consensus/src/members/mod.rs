@@ -1,15 +1,35 @@
-//! Defines a group's membership, which changes through log entries.
+//! Group membership, and how it changes.
+//!
+//! A group consists of *voters*, which elect the leader and form quorums, and *learners*, which
+//! only receive the log. The membership is stored in the log itself. A replica uses a new
+//! membership as soon as it has appended the entry, without waiting for it to be committed, and
+//! reverts to the previous one if the entry is truncated.
+//!
+//! # Joint consensus
+//!
+//! Replicas learn of a change at different times. If the group switched directly from one set of
+//! voters to another, a majority of the old set and a majority of the new set could each elect a
+//! leader. Voter changes therefore pass through a *joint configuration*, in which every election
+//! and commit needs a majority of both sets (Ongaro's dissertation, 4.3).
+//!
+//! For example, replacing n3 with n4 takes three entries:
 //!
 //! ```text
-//!   voters     n1 n2 n3   ->   n1 n2 n3 and n1 n2 n4   ->   n1 n2 n4
-//!              decide          both decide                  decide
+//!   entry              voters                       learners   quorum
+//!   (before)           n1 n2 n3                                2 of n1 n2 n3
+//!   Add(n4)            n1 n2 n3                     n4         2 of n1 n2 n3
+//!   Replace(n3, n4)    n1 n2 n3 and n1 n2 n4                   2 of each set
+//!   (automatic)        n1 n2 n4                                2 of n1 n2 n4
 //! ```
 //!
-//! Voters change by joint consensus (Ongaro's dissertation, 4.3): for a time both sets must agree, so two disjoint
-//! quorums can never decide, whichever entries a replica has. A membership takes effect when it is appended,
-//! committed or not.
+//! The leader appends the last entry automatically once the joint configuration is committed. If
+//! the leader is no longer a voter after that, it transfers leadership.
 //!
-//! `quorum` counts their votes. May use `entry`.
+//! Only one change can be in progress at a time. The leader also rejects a change that would
+//! promote a learner that has not caught up, or that would leave the group without a reachable
+//! quorum (see [`ChangeError`]).
+//!
+//! The [`quorum`] submodule counts votes. May use `entry`.
 
 mod change;
 mod encode;

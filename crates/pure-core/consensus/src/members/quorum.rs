@@ -1,44 +1,47 @@
-//! Defines a set of voters, and counts their votes. A quorum is a majority, so any two quorums share a voter.
+//! Voter sets and vote counting.
+//!
+//! A quorum is a majority of the voters, so any two quorums have at least one voter in common.
 
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::VOTERS_MAX;
 
-/// The voters of a group, in ascending order.
+/// A set of voters, in ascending order of node ID.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Voters(Vec<NodeId>);
 
 impl Voters {
-    /// Voters with one vote each, of which a majority decides.
+    /// Creates a voter set in which each voter has one vote and a majority forms a quorum. The IDs
+    /// must be in ascending order.
     #[must_use]
     pub fn majority(ids: impl IntoIterator<Item = NodeId>) -> Self {
         Self(ids.into_iter().collect())
     }
 
-    /// The node ids, in ascending order.
+    /// Returns the node IDs in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.0.iter().copied()
     }
 
-    /// The number of voters.
+    /// Returns the number of voters.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no voters.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this node is one of them.
+    /// Returns true if `id` is a voter.
     #[must_use]
     pub fn contains(&self, id: NodeId) -> bool {
         self.0.contains(&id)
     }
 
-    /// The number of voters in a quorum.
+    /// Returns the number of voters needed for a quorum.
     #[must_use]
     pub const fn quorum_size(&self) -> usize {
         self.len() / 2 + 1
@@ -48,26 +51,28 @@ impl Voters {
         self.ids().filter(|id| has(*id)).count()
     }
 
-    /// Whether the voters that satisfy `has` form a quorum.
+    /// Returns true if the voters that satisfy `has` form a quorum.
     pub fn are_enough(&self, has: impl FnMut(NodeId) -> bool) -> bool {
         self.count(has) >= self.quorum_size()
     }
 
-    /// Whether every quorum contains a voter that satisfies `has`.
+    /// Returns true if every possible quorum includes at least one voter that satisfies `has`.
     pub fn are_needed(&self, has: impl FnMut(NodeId) -> bool) -> bool {
         self.count(has) + self.quorum_size() > self.len()
     }
 
-    /// The greatest `value` that a quorum has reached; the default if there are no voters.
+    /// Returns the highest `value` that a quorum of voters has reached, or the default if there are
+    /// no voters.
     ///
-    /// Used for the commit index, the last contact with a quorum, and the last confirmed round.
+    /// The leader uses this to compute the commit index, the time of its last contact with a
+    /// quorum, and the last confirmed read round.
     ///
     /// ```text
     /// values    2 5 3 9 5
-    /// sorted    2 3 5 5 9      three of five have reached 5
+    /// sorted    2 3 5 5 9      three of the five voters have reached 5
     /// ```
     pub fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
-        // This runs for every response, so it does not allocate.
+        // This runs for every response from a follower, so avoid allocating.
         let mut all = [T::default(); VOTERS_MAX];
         let count = all.iter_mut().zip(self.ids()).map(|(slot, id)| *slot = value(id)).count();
         let values = all.get_mut(..count).unwrap_or_default();
@@ -76,19 +81,18 @@ impl Voters {
     }
 }
 
-/// The current result of a vote.
+/// The outcome of an election so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteResult {
     /// A quorum granted the vote.
     Won,
-    /// Too many voters rejected for a quorum to remain.
+    /// So many voters rejected the candidate that it can no longer reach a quorum.
     Lost,
-    /// Neither yet.
+    /// The election is still undecided.
     Open,
 }
 
-/// The answers to one request for votes. A voter counts once, and its first
-/// answer stands.
+/// The responses to a request for votes. Only the first response from each voter counts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Tally {
     yes: Vec<NodeId>,
@@ -96,7 +100,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Records the response of `voter`, which must be a voter.
+    /// Records a response from `voter`, unless it has already responded.
     pub fn note(&mut self, voter: NodeId, granted: bool) {
         if self.yes.contains(&voter) || self.no.contains(&voter) {
             return;
@@ -104,18 +108,18 @@ impl Tally {
         if granted { self.yes.push(voter) } else { self.no.push(voter) }
     }
 
-    /// Sorts the responses, so that their arrival order does not affect equality.
+    /// Sorts the responses, so that the order in which they arrived does not affect equality.
     pub fn order(&mut self) {
         self.yes.sort_unstable();
         self.no.sort_unstable();
     }
 
-    /// Whether any voter rejected.
+    /// Returns true if any voter rejected the request.
     pub(crate) const fn is_refused(&self) -> bool {
         !self.no.is_empty()
     }
 
-    /// What this voter has answered, if it has.
+    /// Returns whether `voter` granted its vote, or `None` if it has not responded.
     #[must_use]
     pub fn vote_of(&self, voter: NodeId) -> Option<bool> {
         let yes = self.yes.contains(&voter).then_some(true);

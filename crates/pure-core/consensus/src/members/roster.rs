@@ -1,14 +1,15 @@
-//! Tracks the memberships in a log, from the perspective of one replica.
+//! Tracks the membership entries in a log, as seen by one replica.
 
 use super::set::Members;
 use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::{Index, NodeId};
 
-/// A placeholder for this node's former incarnation: a voter that no longer exists.
+/// A placeholder ID for an earlier incarnation of the local node. It represents a voter that no
+/// longer exists.
 const FORMER: NodeId = NodeId(u64::MAX);
 
-/// The replica from whose perspective a membership is read.
+/// Identifies the replica from whose point of view a membership is interpreted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Viewer {
@@ -17,9 +18,11 @@ pub struct Viewer {
 }
 
 impl Viewer {
-    /// The membership as this replica must see it. The log may list an earlier incarnation of its node as a voter.
-    /// While replaying those entries the replica must not use that vote, because it lacks the data that incarnation
-    /// promised to keep.
+    /// Returns the membership as this replica must interpret it.
+    ///
+    /// If a node was removed and later rejoined, old log entries list its earlier incarnation as a
+    /// voter. The new replica must not use that vote while it replays those entries, because it
+    /// does not have the data that the earlier incarnation promised to keep.
     #[must_use]
     pub fn sees(self, logged: &Members) -> Members {
         let Self { node, incarnation } = self;
@@ -41,17 +44,17 @@ impl Viewer {
     }
 }
 
-/// The memberships in a log, from its base on.
+/// The history of memberships in a log, starting with the membership at the log's base.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Roster {
     viewer: Viewer,
     /// The membership at the base.
     first: MembersView,
-    /// The memberships in later entries, by index.
+    /// The membership entries after the base, in index order.
     later: Vec<(Index, MembersView)>,
 }
 
-/// A membership as logged, and as this replica sees it.
+/// A membership as it appears in the log, and as this replica interprets it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct MembersView {
     logged: Members,
@@ -72,7 +75,7 @@ impl Roster {
         Self { viewer: Viewer::default(), first, later: Vec::new() }
     }
 
-    /// Sets the replica from whose perspective memberships are read.
+    /// Sets the replica from whose point of view memberships are interpreted.
     pub(crate) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
         let views = self.later.iter_mut().map(|(_, view)| view).chain([&mut self.first]);
@@ -93,26 +96,32 @@ impl Roster {
         MembersView { seen: self.viewer.sees(&logged), logged }
     }
 
-    /// The effective membership: the last one in the log.
+    /// Returns the membership that is currently in effect, which is the last one in the log.
     #[must_use]
     pub fn newest(&self) -> &Members {
         &self.later.last().map_or(&self.first, |(_, view)| view).seen
     }
 
-    /// The index of the effective membership; 0 if it is at or before the base.
+    /// Returns the index of the entry that introduced the current membership, or 0 if that entry is
+    /// at or before the base.
     #[must_use]
     pub fn since(&self) -> Index {
         self.later.last().map_or(Index::ZERO, |(index, _)| *index)
     }
 
-    /// The membership at `index`, as logged. `index` must not be below the base.
+    /// Returns the membership in effect at `index`, exactly as it appears in the log. `index` must
+    /// not be below the base.
     #[must_use]
     pub fn at(&self, index: Index) -> &Members {
         &self.view_at(index).logged
     }
 
-    /// The membership whose quorums the next leader may need. That is a joint one until the entry that ends it is
-    /// committed, because only the present leader may have that entry. The log of Multi-Paxos has only committed entries.
+    /// Returns the membership from which the next leader may need a quorum if the current leader
+    /// fails.
+    ///
+    /// A joint configuration still applies until the entry that ends it is committed, because the
+    /// current leader may be the only replica that has that entry. Under Multi-Paxos the log
+    /// contains only committed entries, so this is always the newest membership.
     #[must_use]
     pub fn needed_after_failover(&self, commit: Index) -> &Members {
         let earlier = self.later.iter().rev().nth(1).map_or(&self.first, |(_, view)| view);
@@ -124,7 +133,7 @@ impl Roster {
         named.map_or(&self.first, |(_, view)| view)
     }
 
-    /// All nodes that were members at `index` or later.
+    /// Returns all nodes that were members at `index` or at any later index.
     #[must_use]
     pub fn all_since(&self, index: Index) -> Vec<NodeId> {
         let later = self.later.iter().filter(|(at, _)| *at > index).map(|(_, view)| view);
@@ -135,8 +144,9 @@ impl Roster {
         all
     }
 
-    /// Whether this node was a voter at `index` or later. A node removed by an uncommitted entry may be needed to
-    /// replicate that entry (dissertation, 4.2.2, figure 4.6).
+    /// Returns true if `id` was a voter at `index` or at any later index. A node whose removal is
+    /// not committed yet may still be needed to replicate the entry that removes it (Ongaro's
+    /// dissertation, 4.2.2, figure 4.6).
     #[must_use]
     pub fn votes_since(&self, index: Index, id: NodeId) -> bool {
         let later = self.later.iter().filter(|(at, _)| *at > index);
@@ -148,7 +158,7 @@ impl Roster {
         self.later.push((index, view));
     }
 
-    /// Drops the memberships at `from` and above.
+    /// Removes the membership entries at index `from` and above.
     pub(crate) fn cut(&mut self, from: Index) {
         self.later.retain(|(index, _)| *index < from);
     }
@@ -166,7 +176,8 @@ mod tests {
     use crate::members::Change;
     use crate::members::set::tests::members;
 
-    /// A node leaves, comes back with nothing, and reads in the log that it had a vote once.
+    /// A node is removed, rejoins with an empty disk, and replays log entries that list it as a
+    /// voter.
     #[test]
     fn re_added_node_does_not_inherit_the_vote_of_its_old_incarnation() {
         let [one, two] = [NodeId(1), NodeId(2)];
@@ -181,7 +192,7 @@ mod tests {
         let mut roster = Roster::new(first.clone());
         roster.view_as(Viewer { node: one, incarnation: 9 });
         assert!(!roster.newest().votes(one) && !roster.newest().is_alone(one));
-        assert_eq!(roster.at(Index::ZERO), &first, "others are told what the log says");
+        assert_eq!(roster.at(Index::ZERO), &first, "the logged membership should be unchanged");
         roster.name(Index(3), both);
         assert!(!roster.votes_since(Index(3), one) && roster.newest().votes(two));
         assert!(!roster.newest().are_enough(|id| id == one || id == two));
@@ -189,7 +200,7 @@ mod tests {
         roster.name(Index(7), back);
         assert!(roster.newest().learns(one) && roster.newest().is_alone(two));
         roster.view_as(Viewer { node: one, incarnation: 5 });
-        assert!(!roster.newest().learns(one), "this is the one that left");
+        assert!(!roster.newest().learns(one), "the old incarnation should not be a learner");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Defines a membership and its quorum checks.
+//! The membership of a group, and its quorum checks.
 
 use crate::members::quorum::{Tally, VoteResult, Voters};
 use alloc::vec::Vec;
@@ -10,18 +10,21 @@ use core::fmt;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
     pub(super) voters: Voters,
-    /// The incoming voters of a joint configuration, which must also agree.
+    /// The incoming voters of a joint configuration. If set, decisions need a majority of both
+    /// `voters` and `next`.
     pub(super) next: Option<Voters>,
-    /// In ascending order, and disjoint from the voters.
+    /// The learners, in ascending order. No learner is also a voter.
     pub(super) learners: Vec<NodeId>,
-    /// Sorted by node. Distinguishes a node that rejoined under the same id from its earlier incarnation.
+    /// The incarnation of each member, sorted by node ID. It distinguishes a node that rejoined
+    /// from its earlier replica with the same ID.
     pub(super) incarnations: Vec<(NodeId, u64)>,
-    /// The metadata version that this membership follows, if the metadata group assigns members. A leader that has
-    /// read an older version changes nothing.
+    /// The metadata version that this membership is based on, if the metadata group assigns the
+    /// members. This prevents a leader with outdated metadata from changing the membership.
     pub(super) by: u64,
 }
 
-/// `n1 n2 n3`; `n1 n2 n3 -> n1 n2 n4` while voters change; learners behind a `+`.
+/// Formats the voters as `n1 n2 n3`, or as `n1 n2 n3 -> n1 n2 n4` in a joint configuration. Any
+/// learners follow after a `+`.
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |f: &mut fmt::Formatter<'_>, ids: &mut dyn Iterator<Item = NodeId>| {
@@ -44,20 +47,20 @@ impl fmt::Display for Members {
 }
 
 impl Members {
-    /// These voters and no learners.
+    /// Creates a membership with the given voters and no learners.
     #[must_use]
     pub const fn new(voters: Voters) -> Self {
         Self { voters, next: None, learners: Vec::new(), incarnations: Vec::new(), by: 0 }
     }
 
-    /// Sets the metadata version, and every member's incarnation, to this value.
+    /// Sets both the metadata version and every member's incarnation to `incarnation`.
     #[must_use]
     pub fn since(self, incarnation: u64) -> Self {
         let incarnations = self.all().into_iter().map(|id| (id, incarnation)).collect();
         Self { incarnations, by: incarnation, ..self }
     }
 
-    /// The node's incarnation, or 0 if none is recorded.
+    /// Returns the node's incarnation, or 0 if none is recorded.
     #[must_use]
     pub fn incarnation(&self, id: NodeId) -> u64 {
         self.incarnations
@@ -66,30 +69,31 @@ impl Members {
             .map_or(0, |(_, incarnation)| *incarnation)
     }
 
-    /// The metadata version that this membership follows, or 0.
+    /// Returns the metadata version that this membership is based on, or 0 if there is none.
     #[must_use]
     pub const fn by(&self) -> u64 {
         self.by
     }
 
-    /// The voters; during a change, only the outgoing ones.
+    /// Returns the voters. In a joint configuration, returns only the outgoing set.
     #[must_use]
     pub const fn outgoing_voters(&self) -> &Voters {
         &self.voters
     }
 
-    /// Each set of voters whose quorum is needed: one, or the outgoing and the incoming one.
+    /// Returns each voter set in which a majority is required. There are two in a joint
+    /// configuration, and one otherwise.
     pub fn voter_sets(&self) -> impl Iterator<Item = &Voters> {
         [&self.voters].into_iter().chain(&self.next)
     }
 
-    /// Whether the voters are changing.
+    /// Returns true if this is a joint configuration.
     #[must_use]
     pub const fn is_joint(&self) -> bool {
         self.next.is_some()
     }
 
-    /// All voters, in ascending order.
+    /// Returns all voters, both outgoing and incoming, in ascending order.
     #[must_use]
     pub fn voters(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> =
@@ -99,7 +103,7 @@ impl Members {
         all
     }
 
-    /// All voters and learners, in ascending order.
+    /// Returns all voters and learners, in ascending order.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = self.ids().collect();
@@ -108,25 +112,25 @@ impl Members {
         all
     }
 
-    /// Like `all`, but unordered, and with duplicates in a joint configuration.
+    /// Like `all`, but the IDs are unsorted and may repeat in a joint configuration.
     pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
         let voters = self.voters.ids().chain(self.next.iter().flat_map(Voters::ids));
         voters.chain(self.learners.iter().copied())
     }
 
-    /// Whether this node has a vote.
+    /// Returns true if `id` is a voter in either voter set.
     #[must_use]
     pub fn votes(&self, id: NodeId) -> bool {
         self.voters.contains(id) || self.next.as_ref().is_some_and(|next| next.contains(id))
     }
 
-    /// Whether this node is a learner.
+    /// Returns true if `id` is a learner.
     #[must_use]
     pub fn learns(&self, id: NodeId) -> bool {
         self.learners.binary_search(&id).is_ok()
     }
 
-    /// Whether each voter set is strictly ascending and within the size limit.
+    /// Returns true if each voter set is strictly ascending and within the size limit.
     #[must_use]
     pub fn is_ordered(&self) -> bool {
         let ordered = |voters: &Voters| {
@@ -136,19 +140,20 @@ impl Members {
         ordered(&self.voters) && self.next.as_ref().is_none_or(ordered)
     }
 
-    /// Whether this node is the only voter.
+    /// Returns true if `id` is the only voter.
     #[must_use]
     pub fn is_alone(&self, id: NodeId) -> bool {
         self.next.is_none() && self.voters.len() == 1 && self.voters.contains(id)
     }
 
-    /// Whether the voters that satisfy `has` form a quorum.
+    /// Returns true if the voters that satisfy `has` form a quorum. A joint configuration requires
+    /// a majority of both sets.
     pub fn are_enough(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
         self.voters.are_enough(&mut has)
             && self.next.as_ref().is_none_or(|next| next.are_enough(&mut has))
     }
 
-    /// The current result of a vote.
+    /// Returns the outcome of an election, given the responses so far.
     #[must_use]
     pub fn vote_result(&self, tally: &Tally) -> VoteResult {
         if self.are_enough(|id| tally.vote_of(id) == Some(true)) {
@@ -160,13 +165,13 @@ impl Members {
         }
     }
 
-    /// Whether every quorum contains a voter that satisfies `has`.
+    /// Returns true if every possible quorum includes at least one voter that satisfies `has`.
     pub fn are_needed(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
         self.voters.are_needed(&mut has)
             || self.next.as_ref().is_some_and(|next| next.are_needed(&mut has))
     }
 
-    /// The greatest value that enough voters have reached.
+    /// Returns the highest `value` that a quorum of voters has reached.
     pub fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
         let old = self.voters.reached(&value);
         self.next.as_ref().map_or(old, |next| next.reached(&value).min(old))
@@ -197,7 +202,7 @@ pub(crate) mod tests {
         let enough = |ids: &[u64]| joint.are_enough(|id| ids.contains(&id.0));
         assert!(enough(&[1, 3, 4]) && enough(&[2, 3, 5]));
         assert!(!enough(&[1, 2]) && !enough(&[4, 5]) && !enough(&[1, 2, 4]));
-        assert!(joint.are_needed(|id| id.0 > 3), "both others of one set");
+        assert!(joint.are_needed(|id| id.0 > 3), "every quorum should include n4 or n5");
         let value = |id: NodeId| [0, 9, 9, 7, 5, 0][id.0 as usize];
         assert_eq!(joint.reached(value), 5);
         assert_eq!(joint.voters().len(), 5);

@@ -1,4 +1,4 @@
-//! Writes messages in the notation of the transcripts and of the model checker's traces.
+//! Formats messages for test transcripts and model checker traces.
 
 use super::{ProtocolMessage, paxos, raft, zab};
 use crate::entry::Entry;
@@ -45,7 +45,7 @@ fn raft(message: &raft::Message) -> String {
         Content::TermOver => "TermOver".to_owned(),
         Content::Pull { near } => format!("Pull near {near}"),
         Content::Pulled { prev, last, entries } => {
-            format!("Pulled {} behind {prev}, last {last}", entries.len())
+            format!("Pulled {} after {prev}, last {last}", entries.len())
         }
         Content::TimeoutNow => "TimeoutNow".to_owned(),
         Content::VoteForced { last } => format!("VoteForced last {last}"),
@@ -102,7 +102,7 @@ fn zab(message: &zab::Message) -> String {
         Content::AckEpoch { history } => format!("AckEpoch {}", log(history)),
         Content::Pull { near } => format!("Pull near {near}"),
         Content::Pulled { prev, last, entries } => {
-            format!("Pulled {} behind {prev}, last {last}", entries.len())
+            format!("Pulled {} after {prev}, last {last}", entries.len())
         }
         Content::Diff { prev, entries } => format!("Diff prev {prev} {}", list(entries)),
         Content::NewLeader { history } => format!("NewLeader history {history}"),

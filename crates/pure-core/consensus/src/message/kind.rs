@@ -1,37 +1,37 @@
-//! Lists the supported protocols and their properties.
+//! The supported consensus protocols and their properties.
 
-/// A protocol, as it is named in settings, on disk and on the wire.
+/// Identifies a consensus protocol in settings, on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[repr(u8)]
 pub enum ProtocolKind {
-    /// Raft, as in Ongaro's dissertation.
+    /// Raft, as described in Ongaro's dissertation.
     #[default]
     Raft = 1,
-    /// Multi-Paxos: one prepare for all that follows.
+    /// Multi-Paxos, as described in Lamport's "Paxos made simple".
     Paxos = 2,
-    /// Zab, as published in 2011.
+    /// Zab, as described in the DSN 2011 paper.
     Zab = 3,
 }
 
 base::variants!(ProtocolKind { 1 => Raft, 2 => Paxos, 3 => Zab });
 
 impl ProtocolKind {
-    /// Every protocol, in order.
+    /// All protocols, in order of their discriminants.
     pub const ALL: &[Self] = &[Self::Raft, Self::Paxos, Self::Zab];
 
-    /// The protocol with this number, if there is one.
+    /// Returns the protocol with this discriminant, or `None` if there is no such protocol.
     #[must_use]
     pub fn from_u8(byte: u8) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| *kind as u8 == byte)
     }
 
-    /// The protocol with this name, if there is one.
+    /// Returns the protocol with this name, or `None` if there is no such protocol.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 
-    /// Its name in settings and messages.
+    /// Returns the protocol's name as it appears in settings and output.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -41,7 +41,8 @@ impl ProtocolKind {
         }
     }
 
-    /// Whether slots are accepted independently, so that a hole in the recovered log is not corruption.
+    /// Returns true if the protocol accepts slots independently of each other, so that a gap in a
+    /// recovered log is normal and does not indicate damage.
     #[must_use]
     pub const fn has_gaps(self) -> bool {
         match self {

@@ -1,6 +1,7 @@
-//! Wraps the messages of all protocols in one type and one encoding.
+//! The messages that replicas exchange, and their wire format.
 //!
-//! The first byte names the protocol, the second the version of the encoding.
+//! Each protocol defines its own messages, and [`ProtocolMessage`] wraps all of them in one type.
+//! An encoded message starts with one byte for the protocol and one for the encoding version.
 //!
 //! May use `entry`.
 
@@ -22,7 +23,7 @@ use base::limits::FRAME_BYTES_MAX;
 use base::{NodeId, Time};
 use bytes::Bytes;
 
-/// The version that this code writes, and the only one it reads.
+/// The current encoding version. No other version can be decoded.
 const VERSION: u8 = 1;
 
 /// A message between two replicas of a group.
@@ -35,7 +36,7 @@ pub enum ProtocolMessage {
 }
 
 impl ProtocolMessage {
-    /// Appends the message's bytes.
+    /// Appends the encoded message to `into`.
     pub fn encode(&self, into: &mut Vec<u8>) {
         match self {
             Self::Raft(message) => {
@@ -53,8 +54,9 @@ impl ProtocolMessage {
         }
     }
 
-    /// Whether the message belongs to the stream of entries and their commits,
-    /// which may be long and is best kept in order; all others are short and urgent.
+    /// Returns true if the message carries log entries or must stay in order with them. Bulk
+    /// messages can be large, so they use a separate connection where they cannot delay small,
+    /// urgent messages such as heartbeats and votes.
     #[must_use]
     pub const fn is_bulk(&self) -> bool {
         match self {
@@ -64,8 +66,8 @@ impl ProtocolMessage {
         }
     }
 
-    /// The entries that a leader sends in this message for a follower to store. Empty for all other messages, including those
-    /// that bring entries to a candidate.
+    /// Returns the entries that a leader is replicating to a follower in this message. The result
+    /// is empty for all other messages, including those that carry entries to a candidate.
     #[must_use]
     pub fn replicated_entries(&self) -> &[Entry] {
         match self {
@@ -84,8 +86,11 @@ impl ProtocolMessage {
         }
     }
 
-    /// Adapts a message from another incarnation of a known node, one that left and rejoined. Its votes and
-    /// acknowledgements must not count for the known incarnation, whose promised data it lacks. Its messages as a
+    /// Adjusts a message that comes from a different incarnation of a known member, such as a node
+    /// that left and rejoined. Returns `None` if the message must be dropped.
+    ///
+    /// The sender does not have the data that the known incarnation promised to keep, so its votes
+    /// are dropped and its acknowledgements are marked as non-voting. Messages that it sends as a
     /// leader are unaffected.
     #[must_use]
     pub fn of_another(self) -> Option<Self> {
@@ -96,17 +101,18 @@ impl ProtocolMessage {
         }
     }
 
-    /// Reads a message that fills `frame`. Bodies of entries are slices of it.
+    /// Decodes a message that occupies all of `frame`. Entry bodies are zero-copy slices of the
+    /// frame.
     pub fn decode(frame: Bytes) -> Result<Self, CodecError> {
         if frame.len() > FRAME_BYTES_MAX {
-            return invalid("length of a message", frame.len() as u64);
+            return invalid("message length", frame.len() as u64);
         }
         let mut reader = Reader::new(frame);
         let protocol = reader.u8()?;
         let version = reader.u8()?;
         let message = match ProtocolKind::from_u8(protocol) {
-            None => return invalid("protocol of a message", protocol),
-            _ if version != VERSION => return invalid("version of a message", version),
+            None => return invalid("message protocol", protocol),
+            _ if version != VERSION => return invalid("message version", version),
             Some(ProtocolKind::Raft) => Self::Raft(RaftMessage::decode(&mut reader)?),
             Some(ProtocolKind::Paxos) => Self::Paxos(PaxosMessage::decode(&mut reader)?),
             Some(ProtocolKind::Zab) => Self::Zab(ZabMessage::decode(&mut reader)?),

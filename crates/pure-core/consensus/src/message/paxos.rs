@@ -1,7 +1,8 @@
-//! Defines the messages of Multi-Paxos (Lamport, "Paxos made simple") and their encoding.
+//! Multi-Paxos messages (Lamport, "Paxos made simple") and their wire format. See [`crate::paxos`]
+//! for how they are used.
 //!
-//! `Canvass` is not in the paper: it is a pre-vote and changes no state. `Learn` carries the commit index and is the
-//! leader's heartbeat.
+//! `Canvass` does not appear in the paper. It is a pre-vote, and changes no state. `Learn` is the
+//! leader's heartbeat, and carries the commit index.
 
 use super::table::message_table;
 use crate::entry::Entry;
@@ -16,22 +17,23 @@ use base::{Ballot, Index};
 /// The minimum encoded size of an accepted entry: eight one-byte fields.
 const SLOT_BYTES_MIN: usize = 8;
 
-/// A message between two replicas.
+/// A Multi-Paxos message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The ballot that the message refers to. In `Nack` and a negative `CanvassResponse`, the sender's promised ballot.
+    /// The ballot that the message refers to. In a `Nack` or a negative `CanvassResponse`, this is
+    /// the ballot that the sender has promised.
     pub ballot: Ballot,
-    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
-    /// messages to a leader.
+    /// True if the sender has lost its promises, in which case the leader uses the message only for
+    /// flow control. Only set on messages to a leader.
     pub non_voting: bool,
     /// The payload.
     pub content: Content,
 }
 
-/// An entry and the ballot under which it was accepted last.
+/// An entry together with the ballot under which an acceptor last accepted it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Accepted {
-    /// The accepted ballot.
+    /// The ballot under which the entry was last accepted.
     pub accepted: Ballot,
     /// The entry.
     pub entry: Entry,
@@ -40,24 +42,28 @@ pub struct Accepted {
 /// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// Asks whether the receiver would promise this ballot. Changes no state.
+    /// A pre-vote request, which checks whether the receiver would promise this ballot. It changes
+    /// no persistent state.
     Canvass {
         /// The candidate's commit index.
         commit: Index,
     },
     /// The response to `Canvass`.
     CanvassResponse {
-        /// Whether the request is granted.
+        /// True if the sender would promise the ballot.
         granted: bool,
     },
-    /// Requests a promise for this ballot, and the accepted entries (phase 1a).
+    /// Requests a promise for this ballot, along with the entries that the receiver has accepted
+    /// (phase 1a).
     Prepare {
-        /// The first slot to report.
+        /// The first slot to include in the response.
         from: Index,
-        /// Set during a leadership transfer, to override leader stickiness.
+        /// True during a leadership transfer. The receiver then responds even if it is in contact
+        /// with a leader.
         forced: bool,
     },
-    /// A durable promise, with one part of the accepted entries (phase 1b).
+    /// A durable promise, along with the sender's accepted entries (phase 1b). If the entries do
+    /// not fit into one message, the proposer requests the next part with another `Prepare`.
     Promise {
         /// The first slot requested.
         from: Index,
@@ -65,66 +71,70 @@ pub enum Content {
         upto: Index,
         /// The sender's last accepted slot.
         last: Index,
-        /// Entries up to here are chosen, whatever their ballots.
+        /// The sender's commit index. Entries up to this index are chosen, regardless of their
+        /// ballots.
         commit: Index,
-        /// In ascending order.
+        /// The accepted entries in this part, in index order.
         slots: Vec<Accepted>,
     },
-    /// The sender has promised a higher ballot.
+    /// Rejects a request because the sender has promised a higher ballot.
     Nack,
-    /// Requests that the entries be accepted, unless a higher ballot was promised (phase 2a).
+    /// Requests that the receiver accept these entries, unless it has promised a higher ballot
+    /// (phase 2a).
     Accept {
-        /// The index right before them.
+        /// The index immediately before `entries`.
         prev: Index,
         /// The sender's commit index.
         commit: Index,
-        /// Contiguous after `prev`. Empty in a probe.
+        /// Consecutive entries that start after `prev`. Empty if the message is a probe.
         entries: Vec<Entry>,
     },
-    /// Announces the commit index. It may overtake entries in flight, which are then chosen on arrival.
+    /// Announces the leader's commit index. This message can overtake entries that are still in
+    /// flight, in which case they are marked as chosen when they arrive.
     Commit {
         /// The commit index.
         commit: Index,
     },
-    /// The entries are accepted and durable (phase 2b).
+    /// Acknowledges entries that the sender has accepted and synced (phase 2b).
     Accepted {
-        /// The `prev` of the message that is answered.
+        /// The `prev` field of the `Accept` that this message responds to.
         prev: Index,
-        /// All slots up to here are chosen, or accepted under this ballot.
+        /// All slots up to this index are either chosen or accepted under this ballot.
         matched: Index,
-        /// The first and last index of each accepted range after a gap.
+        /// The first and last index of each range of slots that was accepted beyond a gap.
         after_gap: Vec<(Index, Index)>,
     },
     /// The leader's heartbeat.
     Learn {
         /// The commit index. It applies only to slots that the receiver accepted under this ballot.
         commit: Index,
-        /// The newest leadership round.
+        /// The leader's latest read confirmation round.
         round: u64,
     },
     /// The response to a heartbeat.
     LearnResponse {
-        /// Accepted under this ballot or chosen up to here, perhaps in memory only.
+        /// All slots up to this index are either chosen or accepted under this ballot, but may not
+        /// be synced yet.
         held: Index,
-        /// The durable part of `held`.
+        /// The index up to which those slots are synced.
         matched: Index,
-        /// The round that the message began or repeated.
+        /// The read confirmation round from the heartbeat.
         round: u64,
     },
-    /// Requests the read index for reads that start now.
+    /// Requests a read index for the reads that are waiting on the sender.
     ReadRequest {
-        /// The request id; never reused.
+        /// The request ID, which is never reused.
         ctx: u64,
     },
     /// The response to `ReadRequest`.
     ReadResponse {
-        /// The request id.
+        /// The request ID.
         ctx: u64,
         /// The read index.
         index: Index,
     },
-    /// Transfers leadership: the receiver has accepted all of the leader's entries and should prepare a ballot
-    /// immediately.
+    /// Tells the transferee in a leadership transfer to prepare a new ballot immediately. It is
+    /// sent once the transferee has accepted all of the leader's entries.
     TakeOver,
 }
 
@@ -137,7 +147,8 @@ impl Message {
         }
     }
 
-    /// Whether this is part of the stream of entries.
+    /// Returns true if this message can carry log entries. See
+    /// [`crate::message::ProtocolMessage::is_bulk`].
     #[must_use]
     pub const fn is_bulk(&self) -> bool {
         matches!(self.content, Content::Accept { .. } | Content::Promise { .. })
@@ -145,7 +156,8 @@ impl Message {
 }
 
 impl Content {
-    /// Whether a leader counts this message, so that it must carry the non-voting flag.
+    /// Returns true if the leader counts this message toward a quorum, in which case a non-voting
+    /// sender must flag it.
     pub(crate) const fn counts(&self) -> bool {
         matches!(
             self,
@@ -155,7 +167,7 @@ impl Content {
 }
 
 message_table! {
-    "kind of a paxos message", ballot;
+    "Paxos message type", ballot;
     1 => Canvass { commit: Counter }
     2 => CanvassResponse { granted }
     3 => Prepare { from: Counter, forced }
@@ -171,7 +183,8 @@ message_table! {
     13 => Commit { commit: Counter }
 }
 
-/// The entries of a promise. They may have gaps, so each carries its index.
+/// The wire format of the entries in a promise. There can be gaps between them, so each entry is
+/// encoded with its index.
 struct Slots;
 
 impl Format<Vec<Accepted>> for Slots {

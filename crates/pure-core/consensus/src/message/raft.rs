@@ -1,7 +1,8 @@
-//! Defines Raft's messages (Raft, figure 2) and their encoding.
+//! Raft messages (Raft, figure 2) and their wire format. See [`crate::raft`] for how they are used.
 //!
-//! Some names differ from the paper's: `Vote` is RequestVote, `Append` is AppendEntries, and `matched` replaces its
-//! success flag. Numbers are varints; a log position is (round, node, index).
+//! Some names differ from the paper: `Vote` is RequestVote, `Append` is AppendEntries, and the
+//! `success` flag is replaced by separate `AppendResponse` and `Reject` messages. Numbers are
+//! encoded as varints, and a log position as (round, node, index).
 
 use super::table::message_table;
 use crate::entry::encode::{Counter, Position, read_entries, write_entries};
@@ -10,13 +11,14 @@ use alloc::vec::Vec;
 use base::Index;
 use base::codec::{Format, Read, Reader};
 
-/// A message between two replicas.
+/// A Raft message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The sender's term. In `PreVote` and a granted `PreVoteResponse`, the term that the candidate would campaign in.
+    /// The sender's term. In a `PreVote` or a granted `PreVoteResponse`, this is the term in which
+    /// the candidate intends to campaign.
     pub term: u64,
-    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
-    /// messages that a leader counts.
+    /// True if the sender has lost its promises, in which case the leader uses the message only for
+    /// flow control. Only set on messages that would otherwise count toward a quorum.
     pub non_voting: bool,
     /// The payload.
     pub content: Content,
@@ -25,108 +27,115 @@ pub struct Message {
 /// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// Asks whether the receiver would grant a vote. Changes no state (dissertation, 9.6).
+    /// Checks whether the receiver would grant a vote, without changing its term (Ongaro's
+    /// dissertation, 9.6).
     PreVote {
-        /// Where the candidate's log ends.
+        /// The end of the candidate's log.
         last: Place,
     },
     /// The response to `PreVote`.
     PreVoteResponse {
-        /// Whether the request is granted.
+        /// True if the sender would grant its vote.
         granted: bool,
-        /// Where the sender's log ends.
+        /// The end of the sender's log.
         last: Place,
     },
-    /// Requests a vote.
+    /// Requests a vote (RequestVote).
     Vote {
-        /// Where the candidate's log ends.
+        /// The end of the candidate's log.
         last: Place,
     },
-    /// The response to a vote request. A granted vote is durable.
+    /// The response to a vote request. A granted vote is synced to disk before this message is
+    /// sent.
     VoteResponse {
-        /// Whether the request is granted.
+        /// True if the sender granted its vote.
         granted: bool,
-        /// Where the sender's log ends.
+        /// The end of the sender's log.
         last: Place,
     },
-    /// Entries for a follower.
+    /// Replicates entries to a follower (AppendEntries).
     Append {
-        /// The position before the entries.
+        /// The position immediately before `entries`. The follower rejects the message unless its
+        /// log contains this position.
         prev: Place,
         /// The leader's commit index.
         commit: Index,
-        /// Contiguous after `prev`. Empty in a probe for `prev`.
+        /// Consecutive entries that start after `prev`. Empty if the message only probes whether
+        /// the follower has `prev`.
         entries: Vec<Entry>,
     },
-    /// Announces the leader's commit position. It may overtake entries in flight, which are then committed on
-    /// arrival.
+    /// Announces the leader's commit position. This message can overtake entries that are still in
+    /// flight, in which case they are committed when they arrive.
     Commit {
         /// The last committed position.
         place: Place,
     },
-    /// The log agrees with the leader's up to here, on the sender's disk.
+    /// Acknowledges an `Append`.
     AppendResponse {
-        /// The match index.
+        /// The sender's log is durable and matches the leader's log up to this index.
         matched: Index,
     },
-    /// The sender's log does not have the leader's entry at `tried`.
+    /// Rejects an `Append` because the sender's log does not contain its `prev` position.
     Reject {
-        /// The `prev` of the refused message.
+        /// The index of `prev` in the rejected message.
         tried: Index,
-        /// The last position at which the two logs can still match.
+        /// The last position at which the two logs might still match.
         near: Place,
     },
     /// The leader's heartbeat.
     Heartbeat {
         /// The commit index, capped at the receiver's match index.
         commit: Index,
-        /// The newest leadership round.
+        /// The leader's latest read confirmation round.
         round: u64,
     },
     /// The response to a heartbeat.
     HeartbeatResponse {
-        /// The log agrees with the leader's up to here, perhaps in memory only.
+        /// The sender's log matches the leader's log up to this index, but may not be synced yet.
         held: Index,
-        /// The durable part of `held`.
+        /// The index up to which the matching entries are synced.
         matched: Index,
-        /// The round that the heartbeat began or repeated.
+        /// The read confirmation round from the heartbeat.
         round: u64,
     },
-    /// Requests the read index for reads that start now.
+    /// Requests a read index for the reads that are waiting on the sender.
     ReadRequest {
-        /// The request id; never reused.
+        /// The request ID, which is never reused.
         ctx: u64,
     },
     /// The response to `ReadRequest`.
     ReadResponse {
-        /// The request id.
+        /// The request ID.
         ctx: u64,
         /// The read index.
         index: Index,
     },
-    /// The receiver's term is over; the sender's is in `term`.
+    /// Rejects a request from an earlier term. The message's `term` field holds the sender's newer
+    /// term.
     TermOver,
-    /// Transfers leadership: the receiver has the leader's whole log and should campaign immediately (dissertation,
-    /// 3.10).
+    /// Tells the transferee in a leadership transfer to campaign immediately. It is sent once the
+    /// transferee has the leader's entire log (Ongaro's dissertation, 3.10).
     TimeoutNow,
-    /// Requests a vote during a leadership transfer, overriding leader stickiness.
+    /// Requests a vote during a leadership transfer. The receiver considers the request even if it
+    /// is in contact with a leader.
     VoteForced {
-        /// Where the candidate's log ends.
+        /// The end of the candidate's log.
         last: Place,
     },
-    /// Requests the entries after `near`, or after the last earlier position that both logs may share. Changes no
-    /// state at the receiver.
+    /// Requests the entries after `near`. If the receiver's log does not contain `near`, it starts
+    /// from the last earlier position at which the logs might match. This changes no state on the
+    /// receiver.
     Pull {
         /// A position in the sender's log.
         near: Place,
     },
-    /// The response to `Pull`, sent with the requester's term.
+    /// The response to `Pull`. It carries the requester's term rather than the sender's.
     Pulled {
-        /// The position before the entries.
+        /// The position immediately before `entries`.
         prev: Place,
-        /// Where the sender's log ends.
+        /// The end of the sender's log.
         last: Place,
-        /// The entries, contiguous after `prev`.
+        /// Consecutive entries that start after `prev`.
         entries: Vec<Entry>,
     },
 }
@@ -140,7 +149,8 @@ impl Message {
         }
     }
 
-    /// Whether this is part of the stream of entries.
+    /// Returns true if this message can carry log entries. See
+    /// [`crate::message::ProtocolMessage::is_bulk`].
     #[must_use]
     pub const fn is_bulk(&self) -> bool {
         matches!(self.content, Content::Append { .. } | Content::Pulled { .. })
@@ -148,7 +158,8 @@ impl Message {
 }
 
 impl Content {
-    /// Whether a leader counts this message, so that it must carry the non-voting flag.
+    /// Returns true if the leader counts this message toward a quorum, in which case a non-voting
+    /// sender must flag it.
     pub(crate) const fn counts(&self) -> bool {
         matches!(
             self,
@@ -161,7 +172,7 @@ impl Content {
 }
 
 message_table! {
-    "kind of a raft message", term;
+    "Raft message type", term;
     1 => PreVote { last: Position }
     2 => PreVoteResponse { granted, last: Position }
     3 => Vote { last: Position }

@@ -1,13 +1,15 @@
-//! Derives a protocol's encoder and decoder from one table of its messages, so that the two cannot disagree.
+//! Generates a protocol's encoder and decoder from a single table of its messages, so that the two
+//! always agree.
 
-/// Added to the tag of a message whose sender is non-voting.
+/// The bit that is set in a message's tag if the sender is non-voting.
 pub(super) const NON_VOTING: u8 = 128;
 
-/// Defines `encode` and `decode` for the `Message` and `Content` in scope.
+/// Defines `encode` and `decode` for the `Message` and `Content` types in scope.
 ///
-/// The first line names the tag in errors, and the field that follows the tag in every message. Each row has a tag, a
-/// variant, and its fields in their order on the wire, as in [`base::variants`]. Entries come last. They carry no
-/// indexes, so the row says after which index they begin.
+/// The first line gives the name of the tag for use in errors, and the header field that follows
+/// the tag in every message. Each following row lists a tag, a variant, and the variant's fields in
+/// wire order, as in [`base::variants`]. Entries always come last. They are encoded without their
+/// indexes, so the row specifies the index that precedes them.
 macro_rules! message_table {
     (
         $what:literal, $head:ident;

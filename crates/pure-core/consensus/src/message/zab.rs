@@ -1,9 +1,12 @@
-//! Defines Zab's messages and their encoding (Junqueira, Reed and Serafini, "Zab: high-performance broadcast for
-//! primary-backup systems", DSN 2011, section IV).
+//! Zab messages and their wire format. See [`crate::zab`] for how they are used.
 //!
-//! Names follow the paper and `ZooKeeper`, with four additions: `Claim` requests CEPOCH, `Pull` and `Pulled` fetch
-//! one history instead of receiving all in full, and `Reject` reports a log mismatch. `UpToDate` is the COMMIT of the
-//! inherited history. Numbers are varints; a log position is (epoch, owner, index).
+//! The names follow `ZooKeeper` and the paper (Junqueira, Reed and Serafini, "Zab: high-performance
+//! broadcast for primary-backup systems", DSN 2011, section IV), with four additions. `Claim`
+//! requests a CEPOCH. `Pull` and `Pulled` fetch the best history, so that followers need not send
+//! their entire logs. `Reject` reports a log mismatch. `UpToDate` serves as the COMMIT for the
+//! inherited history.
+//!
+//! Numbers are encoded as varints, and a log position as (epoch, owner, index).
 
 use super::table::message_table;
 use crate::entry::encode::{Counter, Position, read_entries, write_entries};
@@ -12,152 +15,166 @@ use alloc::vec::Vec;
 use base::codec::{Format, Read, Reader};
 use base::{Ballot, Index};
 
-/// A message between two replicas.
+/// A Zab message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// In `Claim`, `CEpoch` and `EpochOver`, the sender's promised epoch. Otherwise the epoch that the message refers
-    /// to, with its owner.
+    /// The epoch that the message refers to, and the node that owns it. In `Claim`, `CEpoch` and
+    /// `EpochOver`, this is the epoch that the sender has promised.
     pub ballot: Ballot,
-    /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
-    /// messages to a leader.
+    /// True if the sender has lost its promises, in which case the leader uses the message only for
+    /// flow control. Only set on messages to a leader.
     pub non_voting: bool,
     /// The payload.
     pub content: Content,
 }
 
-/// A log and the epoch that it was accepted in as a whole: the order decides whose
-/// history a new leader takes over (DSN 2011, phase 1, step l.1.2).
+/// A summary of a replica's log, used to pick the log that a new leader adopts (DSN 2011, phase 1,
+/// step l.1.2).
+///
+/// Histories are ordered by the epoch in which they were accepted, and then by their last position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct History {
-    /// f.a, `ZooKeeper`'s `currentEpoch`.
+    /// The epoch in which the log was last accepted. This is f.a in the paper and `currentEpoch` in
+    /// `ZooKeeper`.
     pub accepted: Ballot,
-    /// Where the log ends.
+    /// The end of the log.
     pub last: Place,
 }
 
 /// The payload of a message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
-    /// A prospective leader requests the receiver's promised epoch. Changes no state.
+    /// A prospective leader's request for the receiver's promised epoch. It serves as a pre-vote
+    /// and changes no persistent state.
     Claim {
-        /// The sender's log.
+        /// The sender's history.
         history: History,
     },
-    /// Reports the promised epoch (CEPOCH). The sender has no live leader.
+    /// The response to `Claim`, which reports the sender's promised epoch (CEPOCH). It is only sent
+    /// by a replica that is not in contact with a leader.
     CEpoch,
-    /// Requests a promise to reject earlier epochs and follow the sender in this one (NEWEPOCH).
+    /// Requests a promise to follow the sender in this epoch and to reject earlier epochs
+    /// (NEWEPOCH).
     NewEpoch {
-        /// Set during a leadership transfer, to override leader stickiness.
+        /// True during a leadership transfer. The receiver then responds even if it is in contact
+        /// with a leader.
         forced: bool,
     },
     /// Grants the promise and reports the sender's history (ACKEPOCH).
     AckEpoch {
-        /// Its log.
+        /// The sender's history.
         history: History,
     },
-    /// Requests the entries after `near`, or after the last earlier position that both logs may share. Changes no
-    /// state at the receiver.
+    /// Requests the entries after `near`. If the receiver's log does not contain `near`, it starts
+    /// from the last earlier position at which the logs might match. This changes no state on the
+    /// receiver.
     Pull {
         /// A position in the sender's log.
         near: Place,
     },
     /// The response to `Pull`.
     Pulled {
-        /// The position before the entries.
+        /// The position immediately before `entries`.
         prev: Place,
-        /// Where the sender's log ends.
+        /// The end of the sender's log.
         last: Place,
-        /// The entries, contiguous after `prev`.
+        /// Consecutive entries that start after `prev`.
         entries: Vec<Entry>,
     },
-    /// Entries of the leader's history that the receiver lacks (DIFF).
+    /// Sends a follower the entries that it is missing from the leader's history (DIFF).
     Diff {
-        /// The position before the entries.
+        /// The position immediately before `entries`.
         prev: Place,
-        /// Contiguous after `prev`. Empty in a probe for `prev`.
+        /// Consecutive entries that start after `prev`. Empty if the message only probes whether
+        /// the follower has `prev`.
         entries: Vec<Entry>,
     },
-    /// Marks the end of the leader's history. The receiver truncates later entries (TRUNC) and accepts the rest in
-    /// this epoch (NEWLEADER).
+    /// Marks the end of the leader's history. The receiver truncates any later entries (TRUNC), and
+    /// then accepts its log in this epoch (NEWLEADER).
     NewLeader {
         /// The end of the history.
         history: Place,
     },
-    /// The sender has accepted the history (ACK of NEWLEADER).
+    /// Confirms that the sender has durably accepted the leader's history (ACK of NEWLEADER).
     AckNewLeader {
-        /// The sender's durable index; at least the end of the history.
+        /// The sender's durable index, which is at least the end of the history.
         matched: Index,
     },
-    /// Entries that the leader proposes in its epoch (PROPOSAL), and what is committed.
+    /// Replicates new entries to a follower that is in sync (PROPOSAL).
     Proposal {
-        /// The position before the entries.
+        /// The position immediately before `entries`.
         prev: Place,
-        /// Everything up to here is committed.
+        /// The leader's commit index.
         commit: Index,
-        /// Contiguous after `prev`. Empty in a probe for `prev`.
+        /// Consecutive entries that start after `prev`. Empty if the message only probes whether
+        /// the follower has `prev`.
         entries: Vec<Entry>,
     },
-    /// The same for an observer: entries that are committed (INFORM).
+    /// Like `Proposal`, but carries only committed entries (INFORM). It is sent to non-voting
+    /// replicas, which are treated like `ZooKeeper` observers.
     Inform {
-        /// The position before the entries.
+        /// The position immediately before `entries`.
         prev: Place,
-        /// Everything up to here is committed.
+        /// The leader's commit index.
         commit: Index,
-        /// The entries, contiguous after `prev`.
+        /// Consecutive entries that start after `prev`.
         entries: Vec<Entry>,
     },
-    /// Announces the commit index (COMMIT). It may overtake entries in flight, which are then committed on arrival.
+    /// Announces the leader's commit index (COMMIT). This message can overtake entries that are
+    /// still in flight, in which case they are committed when they arrive.
     Commit {
         /// The commit index.
         commit: Index,
     },
-    /// The sender's log is durable up to here (a cumulative ACK). Zero means that the sender is alive and its disk is
-    /// busy.
+    /// Acknowledges all entries up to `matched` (a cumulative ACK).
     Ack {
-        /// The match index.
+        /// The sender's log is durable up to this index. Zero means only that the sender is alive
+        /// and is waiting for its disk.
         matched: Index,
     },
-    /// The sender's log does not have the leader's entry at `tried`.
+    /// Rejects entries because the sender's log does not contain the position that precedes them.
     Reject {
-        /// The `prev` of the refused message.
+        /// The index of `prev` in the rejected message.
         tried: Index,
-        /// The last position at which the two logs can still match.
+        /// The last position at which the two logs might still match.
         near: Place,
     },
-    /// The leader's heartbeat to a follower that it does not serve yet.
+    /// The leader's heartbeat during synchronization, before it can send `UpToDate`.
     Ping,
-    /// The leader's heartbeat once its history is committed and the receiver is in sync (UPTODATE, repeated at every
-    /// tick).
+    /// The leader's heartbeat once its history is committed and the receiver is in sync (UPTODATE).
+    /// Unlike in `ZooKeeper`, it is repeated on every tick.
     UpToDate {
-        /// Everything up to here is committed.
+        /// The leader's commit index.
         commit: Index,
-        /// The newest leadership round.
+        /// The leader's latest read confirmation round.
         round: u64,
     },
-    /// The heartbeat response of a follower that is in sync.
+    /// The response to a heartbeat, from a follower that is in sync.
     Pong {
-        /// The log ends here, perhaps in memory only.
+        /// The last index in the sender's log, which may not be synced yet.
         held: Index,
-        /// And up to here it is on disk.
+        /// The index up to which the sender's log is synced.
         matched: Index,
-        /// The newest round that it has received.
+        /// The read confirmation round from the heartbeat.
         round: u64,
     },
-    /// Requests the read index for reads that start now.
+    /// Requests a read index for the reads that are waiting on the sender.
     ReadRequest {
-        /// The request id; never reused.
+        /// The request ID, which is never reused.
         ctx: u64,
     },
     /// The response to `ReadRequest`.
     ReadResponse {
-        /// The request id.
+        /// The request ID.
         ctx: u64,
         /// The read index.
         index: Index,
     },
-    /// Transfers leadership: the receiver has the leader's whole log and should claim the next epoch immediately.
+    /// Tells the transferee in a leadership transfer to claim the next epoch immediately. It is
+    /// sent once the transferee has the leader's entire log.
     HandOver,
-    /// The receiver's epoch is over, or was promised to another node.
+    /// Rejects a request because the sender has promised a later epoch, or has promised the same
+    /// epoch to another node.
     EpochOver,
 }
 
@@ -170,7 +187,8 @@ impl Message {
         }
     }
 
-    /// Whether this is part of the stream of entries and of what goes with it in order.
+    /// Returns true if this message can carry log entries or must stay in order with them. See
+    /// [`crate::message::ProtocolMessage::is_bulk`].
     #[must_use]
     pub const fn is_bulk(&self) -> bool {
         matches!(
@@ -185,7 +203,8 @@ impl Message {
 }
 
 impl Content {
-    /// Whether a leader counts this message, so that it must carry the non-voting flag.
+    /// Returns true if the leader counts this message toward a quorum, in which case a non-voting
+    /// sender must flag it.
     pub(crate) const fn counts(&self) -> bool {
         matches!(
             self,
@@ -198,7 +217,8 @@ impl Content {
         )
     }
 
-    /// Whether only an epoch's leader, which has a quorum of promises, sends this message.
+    /// Returns true if this message can only come from the leader of an epoch, which proves that
+    /// the sender has a quorum of promises.
     pub(crate) const fn is_leaders(&self) -> bool {
         matches!(
             self,
@@ -216,7 +236,7 @@ impl Content {
 }
 
 message_table! {
-    "kind of a zab message", ballot;
+    "Zab message type", ballot;
     1 => Claim { history }
     2 => CEpoch {}
     3 => NewEpoch { forced }

@@ -1,5 +1,7 @@
-//! Handles the canvass (pre-vote) and role changes. As in Raft, pre-vote and check-quorum are always on (protocols:
-//! M5; Ongaro's dissertation, 9.6). Promises are handled in `prepare`.
+//! The Multi-Paxos pre-vote, called a *canvass*, and the role changes around it.
+//!
+//! As in Raft, pre-vote and check-quorum are always enabled (Ongaro's dissertation, 9.6). Phase 1
+//! itself is in `prepare`.
 
 use super::Paxos;
 use super::state::{Canvasser, Proposer, Role};
@@ -11,7 +13,8 @@ use crate::replica::role::Roles;
 use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
 
 impl Elect for Paxos {
-    /// A proposer only resends its prepare.
+    /// Starts a canvass. A replica that is already a proposer keeps its ballot and resends its
+    /// `Prepare` requests instead.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
         match &mut self.role {
@@ -29,8 +32,10 @@ impl Elect for Paxos {
 
     fn maybe_campaign(&mut self, now: Time, _: bool, out: &mut Outbox) {
         match &self.role {
-            Role::Proposer(_) => out.drop_message("it is already a candidate"),
-            _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
+            Role::Proposer(_) => out.drop_message("already campaigning"),
+            _ if self.core.is_promising() => {
+                out.drop_message("previous promise is still being synced")
+            }
             _ => self.canvass(now, out),
         }
     }
@@ -52,11 +57,13 @@ impl Elect for Paxos {
                 proposer.deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 proposer.deadline
             }
-            // A replica that abandoned its own election has no candidate to wait for.
+            // If the promise was for this replica's own abandoned election, there is no candidate
+            // to wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.state.promised.node != core.me =>
             {
-                // The candidate waits for others' promises, which may take as long as this one.
+                // Give the candidate time to collect the other promises, which may take as long to
+                // sync as this one did.
                 let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
@@ -73,16 +80,17 @@ impl Elect for Paxos {
 }
 
 impl Paxos {
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
+    /// Shortens a proposer's retry timeout after a heartbeat from a leader with a lower ballot.
+    /// That leader's followers have been ignoring the proposer, but the leader will step down when
+    /// its heartbeat is rejected, so a prompt retry can succeed.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Proposer(Proposer { deadline, .. }) = &mut self.role {
             *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
-    /// Handles a leadership transfer: an ordinary prepare, except that it skips the canvass and overrides leader
-    /// stickiness.
+    /// Starts phase 1 as the transferee of a leadership transfer. This skips the canvass and
+    /// overrides leader stickiness.
     pub(super) fn on_take_over(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if let Err(why) = self.core.check_eligible() {
             return out.drop_message(why);
@@ -93,8 +101,8 @@ impl Paxos {
         self.prepare(now, true, out);
     }
 
-    /// Follower -> Canvasser: asks whether a ballot would be promised. This changes no state, so a node that cannot
-    /// win is not disruptive.
+    /// Becomes a canvasser and checks whether a quorum would promise a new ballot. No promises are
+    /// made yet, so a node that cannot win does not disrupt the group.
     fn canvass(&mut self, now: Time, out: &mut Outbox) {
         if matches!(self.role, Role::Leader(_)) {
             return;
@@ -109,8 +117,10 @@ impl Paxos {
         self.conclude_canvass(now, out);
     }
 
-    /// A promise cannot carry entries that exist only in a checkpoint. A candidate that lacks such entries is
-    /// rejected and reported as behind.
+    /// Handles a pre-vote request.
+    ///
+    /// A promise can only carry entries that are still in memory. If the candidate needs entries
+    /// that have been evicted, it is rejected and reported as needing a checkpoint.
     pub(super) fn on_canvass(
         &mut self,
         now: Time,
@@ -127,9 +137,11 @@ impl Paxos {
         if lacks && !alive {
             out.behind.push((from, commit));
         }
-        // The candidate that has this replica's promise may still win, and a new promise would queue behind that one.
+        // A candidate that already has this replica's promise may still win, and a new promise
+        // would have to wait for that one to sync.
         let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
-        // A lagging candidate would have to fetch its backlog with the promise, while the group is unavailable.
+        // Prefer not to elect a candidate that is far behind. The promises would have to carry all
+        // of its missing entries, and the group would be unavailable in the meantime.
         let better =
             !self.core.isolated && self.core.may_lead() && self.core.log.has_much_after(commit);
         let granted = !alive && !busy && !lacks && ballot > self.core.state.promised;
@@ -137,7 +149,7 @@ impl Paxos {
         let about = if granted { ballot } else { self.core.state.promised };
         self.core.send_in(about, from, Content::CanvassResponse { granted }, Lsn::ZERO, out);
         if granted {
-            // Of two canvassers, the one with the lower id goes first.
+            // If both replicas are canvassing, the one with the lower ID goes first.
             let withdraws = from < self.core.me && matches!(self.role, Role::Canvasser(_));
             self.yield_to(now, from, withdraws, out);
         }
@@ -161,16 +173,17 @@ impl Paxos {
         out: &mut Outbox,
     ) {
         let Role::Canvasser(canvasser) = &mut self.role else {
-            return out.drop_message("no canvass is open");
+            return out.drop_message("no canvass in progress");
         };
         if granted && ballot != canvasser.ballot {
-            return out.drop_message("a canvass for another ballot");
+            return out.drop_message("canvass response is for a different ballot");
         }
         canvasser.tally.note(from, granted);
         self.conclude_canvass(now, out);
     }
 
-    /// After a lost canvass, the replica waits for its deadline or for the winner.
+    /// Starts phase 1 if the canvass has been won. After a lost canvass, the replica waits until
+    /// its deadline expires or a leader makes contact.
     fn conclude_canvass(&mut self, now: Time, out: &mut Outbox) {
         if let Role::Canvasser(canvasser) = &self.role
             && !self.core.backoff.defers

@@ -1,17 +1,84 @@
-//! Implements Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple"). This file dispatches inputs
-//! to the handlers in the submodules.
+//! Multi-Paxos (Lamport, "The part-time parliament" and "Paxos made simple").
 //!
-//! Every replica is an acceptor and a learner. One at a time is the proposer, or leader. It prepares its ballot once
-//! for all following slots.
+//! Paxos reaches agreement on a single value in two phases. Multi-Paxos runs one instance of it for
+//! each index, or *slot*, in the log. The leader runs phase 1 only once, for all undecided slots
+//! together, and then needs only phase 2 for each write. Every replica is an acceptor and a
+//! learner. In Paxos terms, a committed entry is *chosen*.
+//!
+//! Compared with [Raft](crate::raft), any voter can become the leader even if its log is out of
+//! date, and an acceptor can accept a slot before it has the preceding ones.
+//!
+//! # Electing a leader (phase 1)
 //!
 //! ```text
-//!   Follower --deadline--> Canvasser --majority--> Proposer --promises--> Leader
-//!      ^------ a leader is heard, or a higher ballot is, or no quorum is heard ----|
+//!   Follower --timeout--> Canvasser --pre-votes--> Proposer --promises--> Leader
+//!      ^                      |                       |                     |
+//!      +----------------------+-----------------------+---------------------+
+//!           hears from a leader, sees a higher ballot, or loses its quorum
 //! ```
 //!
-//! An acceptor accepts each slot independently: the previous one may be empty, and a higher ballot may overwrite a
-//! slot, even with another entry. A commit index therefore applies only to slots accepted under the ballot of the
-//! leader that announces it.
+//! 1. A follower that has lost contact with the leader sends `Canvass`, a pre-vote that changes no
+//!    persistent state. An acceptor grants it if it has no live leader and has not promised a
+//!    higher ballot. To keep elections short, it turns down a candidate that is far behind for a
+//!    while, and one that needs a checkpoint until it has restored it.
+//! 2. With a quorum of pre-votes, the replica picks a ballot higher than any it has seen. A ballot
+//!    includes its owner's node ID, so two proposers never use the same one. The replica syncs its
+//!    own promise and then sends `Prepare`.
+//! 3. An acceptor syncs a promise to reject lower ballots. It responds with `Promise`, which lists
+//!    every entry that it has above the proposer's commit index, and the ballot under which it
+//!    accepted each one.
+//! 4. With complete promises from a quorum, the proposer becomes the leader. It adopts the entries
+//!    that are known to be chosen, proposes all other reported slots again under its own ballot,
+//!    and appends an [`Open`](crate::entry::EntryKind::Open) entry.
+//!
+//! In step 4, the leader must not replace an entry that may already have been chosen. A chosen
+//! entry was accepted by a quorum, so at least one promise reports it, and every higher ballot has
+//! proposed the same entry in that slot. It is therefore safe to pick the entry with the highest
+//! accepted ballot in each slot.
+//!
+//! In this example, the leader of ballot 3 merges two promises. `a@1` is the entry `a`, proposed
+//! and accepted under ballot 1.
+//!
+//! ```text
+//!   slot           1      2      3      4      5
+//!   promise A      a@1    b@1    -      -      e@1
+//!   promise B      a@1    x@2    -      z@2    -
+//!   new leader     a      x      no-op  z      no-op     all proposed under ballot 3
+//! ```
+//!
+//! In slot 2, the higher ballot wins. Slot 3 is empty in both promises, so nothing can have been
+//! chosen there, and a no-op closes the gap.
+//!
+//! Slot 5 shows a rule that is not in the papers. The leader of ballot 2 started its own entries at
+//! slot 2, so its quorum did not report `e`, and `e` was never chosen. Classic Paxos would revive
+//! `e`. This implementation discards it, because a leader creates some entries from its own state.
+//! For example, `e` could expire a lease that the leader of ballot 2 has since renewed.
+//!
+//! # Committing a write (phase 2)
+//!
+//! 1. The leader assigns the entry to the next free slot, accepts it locally, and sends `Accept` to
+//!    the other replicas while its own write is in progress.
+//! 2. An acceptor that has not promised a higher ballot stores the entry, even if earlier slots are
+//!    empty. It responds with `Accepted` once the entry is on disk. Otherwise it responds with
+//!    `Nack`, which makes the leader step down.
+//! 3. The entry is chosen when a quorum has accepted it *under the same ballot*. Entries must be
+//!    applied in order, so the commit index stops at the first slot that is not chosen.
+//! 4. The leader announces the commit index in `Commit`, `Accept` and `Learn` (heartbeat) messages.
+//!
+//! An acceptor applies the leader's commit index only to slots that it accepted under that leader's
+//! ballot. A slot that was accepted under a lower ballot may hold a different entry from the one
+//! that was chosen. In the example, A must not apply `b` when it learns that slot 2 is chosen. It
+//! has to wait until it receives `x`.
+//!
+//! # Invariants
+//!
+//! - An acceptor's promised ballot only increases (I130).
+//! - An entry is never accepted under a lower ballot than the one that first proposed it (I131).
+//! - A ballot has at most one leader (I133).
+//! - A new leader proposes every undecided slot under its own ballot (I134), and places new entries
+//!   after all of them (I135).
+//!
+//! The messages are defined in [`crate::message::paxos`].
 
 mod elect;
 mod inherited;
@@ -34,7 +101,7 @@ use alloc::vec::Vec;
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
 use state::{Core, Follower, PaxosState, PeerProgress, PromisePart, Role};
 
-/// A Multi-Paxos replica.
+/// A Multi-Paxos replica. Use it through [`Protocol`](crate::protocol::Protocol).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Paxos {
     core: Core,
@@ -81,9 +148,10 @@ impl Replica for Paxos {
 
     fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox) {
         let ProtocolMessage::Paxos(Message { ballot, non_voting, content }) = message else {
-            return out.drop_message("of another protocol");
+            return out.drop_message("message is for a different protocol");
         };
-        // The ballot of a canvass is hypothetical, and a grant only echoes it.
+        // The ballot in a canvass is hypothetical, and a granted response only echoes it, so
+        // neither counts as a ballot that is in use.
         if !matches!(content, Content::Canvass { .. } | Content::CanvassResponse { granted: true })
         {
             self.core.state.seen = self.core.state.seen.max(ballot.round);
@@ -102,7 +170,7 @@ impl Replica for Paxos {
             Content::Prepare { forced: false, .. }
                 if self.has_live_leader(now) && ballot > self.core.state.promised =>
             {
-                out.drop_message("a leader is alive");
+                out.drop_message("current leader is still active");
             }
             Content::Nack => self.on_nack(now, ballot, out),
             Content::Prepare { .. }
@@ -116,7 +184,8 @@ impl Replica for Paxos {
                 if matches!(content, Content::Learn { .. }) {
                     self.on_old_leader(now);
                 }
-                // A leader that hands over is needed until the promise is on disk.
+                // Do not depose the old leader until the new promise is durable. During a
+                // leadership transfer, it is still needed until then.
                 if !self.core.is_promising() {
                     self.core.send(from, Content::Nack, Lsn::ZERO, out);
                 }
@@ -128,7 +197,7 @@ impl Replica for Paxos {
             | Content::TakeOver
                 if ballot.node != from =>
             {
-                out.drop_message("a ballot of another proposer");
+                out.drop_message("sender does not own the ballot");
             }
             Content::Prepare { from: first, .. } => self.on_prepare(now, from, ballot, first, out),
             Content::Accept { .. } | Content::Commit { .. } | Content::Learn { .. }
@@ -137,7 +206,9 @@ impl Replica for Paxos {
                 self.core.promise(ballot, out);
                 self.on_current_message(heard, content, out);
             }
-            _ if ballot != self.core.state.promised => out.drop_message("about another ballot"),
+            _ if ballot != self.core.state.promised => {
+                out.drop_message("message is for a different ballot")
+            }
             content => self.on_current_message(heard, content, out),
         }
     }
@@ -169,18 +240,18 @@ impl Paxos {
         self.core.state.window.view_as(viewer);
     }
 
-    /// The end of the log, for ranking candidates. Any replica may lead, so the ballot is omitted: the longest log
-    /// needs the least catch-up.
+    /// Returns the end of the log, for ranking candidates. The ballot is left at zero because any
+    /// replica can lead, and the one with the longest log has the least to catch up on.
     pub(crate) const fn last(&self) -> Place {
         Place { ballot: Ballot::ZERO, index: self.core.state.held }
     }
 
-    /// The entry at `index`, chosen or only accepted, if it is in memory.
+    /// Returns the entry at `index` if it is in memory, whether it is chosen or only accepted.
     pub(crate) fn entry(&self, index: Index) -> Option<&Entry> {
         self.core.entry(index)
     }
 
-    /// The records of the slots after the last chosen one.
+    /// Returns records that rewrite the accepted slots above the commit index `committed`.
     pub(crate) fn accepted_after(&self, committed: Index) -> Vec<Write> {
         let slots = self.core.state.window.from(committed.next());
         slots
@@ -188,7 +259,7 @@ impl Paxos {
             .collect()
     }
 
-    /// Dispatches a message of the promised ballot.
+    /// Dispatches a message whose ballot equals the promised ballot.
     fn on_current_message(&mut self, heard: ResponseOrigin, content: Content, out: &mut Outbox) {
         let ResponseOrigin { from, at: now, .. } = heard;
         match content {
@@ -215,12 +286,12 @@ impl Paxos {
         }
     }
 
-    /// An acceptor has promised a higher ballot and will not accept this one again. The proposer gives that ballot's
-    /// owner time to win before it tries a higher one.
+    /// Steps down because an acceptor has promised a higher ballot and will no longer accept this
+    /// one. The replica gives the owner of that ballot time to win before it campaigns again.
     fn on_nack(&mut self, now: Time, promised: Ballot, out: &mut Outbox) {
         let proposes = matches!(self.role, Role::Proposer(_) | Role::Leader(_));
         if !proposes || promised <= self.core.state.promised {
-            return out.drop_message("no news");
+            return out.drop_message("stale rejection");
         }
         self.step_back(now, out);
     }

@@ -1,5 +1,8 @@
-//! Runs phase 1 once for all following slots: collects promises and adopts previously accepted entries (Lamport,
-//! "Paxos made simple", 2.2 and 3; protocols: M1-M3). `inherited` selects the entry for each slot.
+//! Phase 1 of Multi-Paxos, in which a proposer collects promises and adopts the entries that were
+//! accepted under earlier ballots (Lamport, "Paxos made simple", 2.2 and 3).
+//!
+//! It runs once per leadership, for all slots above the commit index. The `inherited` module
+//! selects the entry for each slot.
 
 use super::Paxos;
 use super::inherited::Inherited;
@@ -21,8 +24,11 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
 impl Paxos {
-    /// Canvasser -> Proposer. The owner promises the new ballot first and sends prepares once that is durable;
-    /// otherwise it could reuse the ballot after a crash. `forced` is set by a leadership transfer.
+    /// Becomes a proposer and starts phase 1 with a new ballot. `forced` is true for a leadership
+    /// transfer.
+    ///
+    /// The `Prepare` requests are held back until the proposer's own promise is durable. Otherwise
+    /// it could reuse the ballot after a crash.
     pub(super) fn prepare(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let ballot = self.core.next_ballot();
         self.core.promise(ballot, out);
@@ -38,8 +44,9 @@ impl Paxos {
         self.role = Role::Proposer(proposer);
     }
 
-    /// Responds with a promise and the entries accepted under lower ballots (phase 1b). Repeated prepares are
-    /// answered too: they request a lost part or the next one.
+    /// Promises `ballot` and responds with the entries accepted from `first` onward (phase 1b). A
+    /// repeated `Prepare` for the same ballot also gets a response, because it requests either the
+    /// next part of the promise or a part that was lost.
     pub(super) fn on_prepare(
         &mut self,
         now: Time,
@@ -53,7 +60,7 @@ impl Paxos {
             self.core.backoff.on_written(now);
             self.follow(now, None, out);
         } else if self.core.is_promising() {
-            return out.drop_message("the promise of it is being written");
+            return out.drop_message("requested promise is still being synced");
         }
         let core = &mut self.core;
         if core.backoff.is_new_part(from, first) {
@@ -64,9 +71,9 @@ impl Paxos {
             }
         }
         if first < core.log.first() {
-            // Those entries are no longer in memory.
+            // The requested entries have been evicted, so the proposer needs a checkpoint.
             out.behind.push((from, first.prev()));
-            return out.drop_message("what is asked for is only in a checkpoint");
+            return out.drop_message("requested entries have been evicted");
         }
         let content = core.promised_part(first);
         if let Content::Promise { slots, .. } = &content {
@@ -86,11 +93,11 @@ impl Paxos {
     ) {
         let deadline = now + self.core.retry_timeout();
         let Role::Proposer(proposer) = &mut self.role else {
-            return out.drop_message("no prepare is open");
+            return out.drop_message("no prepare in progress");
         };
         let Some(promise) = proposer.promises.get_mut(&from) else { return };
         if promise.done || part.from != promise.next {
-            return out.drop_message("not the part that was asked for");
+            return out.drop_message("unexpected promise part");
         }
         if let Err(why) = check_part(&part, self.core.state.promised) {
             return out.drop_message(why);
@@ -121,7 +128,7 @@ impl Paxos {
         let own = proposer.own;
         let me = self.core.me;
         let members = proposer.members(&self.core);
-        // A node that was not asked yet has promised nothing.
+        // A voter that has not been sent a `Prepare` yet has not promised anything.
         let asked = |id| {
             proposer
                 .promises
@@ -130,7 +137,7 @@ impl Paxos {
         };
         let promised = |id| if id == me { own } else { asked(id) };
         let enough = members.are_enough(promised);
-        // The accepted entries may add voters that were not asked yet.
+        // An inherited membership entry may add voters, whose promises are needed too.
         let from = self.core.log.commit().next();
         let new_voters = members
             .voters()
@@ -150,8 +157,8 @@ impl Paxos {
         }
     }
 
-    /// Proposer -> Leader. A quorum has reported all its accepted entries, so no other entry can be chosen under a
-    /// lower ballot.
+    /// Becomes the leader. A quorum has promised the ballot and reported all of its accepted
+    /// entries, so no other entry can be chosen under a lower ballot.
     fn take_over(
         &mut self,
         now: Time,
@@ -160,7 +167,12 @@ impl Paxos {
         out: &mut Outbox,
     ) {
         sometimes!(ElectionWon);
-        invariant!(I133, !self.core.state.led, "two leaders under {}", self.core.state.promised);
+        invariant!(
+            I133,
+            !self.core.state.led,
+            "ballot {} already has a leader",
+            self.core.state.promised
+        );
         let core = &mut self.core;
         core.state.led = true;
         core.backoff.on_leader();
@@ -178,20 +190,21 @@ impl Paxos {
 }
 
 impl Proposer {
-    /// The latest membership, including the entries to be proposed.
+    /// Returns the latest membership, taking inherited membership entries into account.
     fn members(&self, core: &Core) -> Members {
         let inherited = self.inherited.members(core.log.last());
         let inherited = inherited.map(|inherited| core.log.roster().viewer().sees(&inherited));
         inherited.unwrap_or_else(|| core.log.roster().newest().clone())
     }
 
-    /// Stops requesting slots before `next`.
+    /// Skips the slots before `next` in all further `Prepare` requests.
     pub(super) fn go_on_from(&mut self, next: Index) {
         let open = self.promises.values_mut().filter(|promise| !promise.done);
         open.for_each(|promise| promise.next = promise.next.max(next));
     }
 
-    /// Requests the next part of each incomplete promise from the selected peers, once the local promise is durable.
+    /// Requests the next part of the promise from each selected peer whose promise is incomplete.
+    /// The requests wait until the local promise is durable.
     pub(super) fn send_prepares(
         &self,
         core: &Core,
@@ -209,7 +222,8 @@ impl Proposer {
 }
 
 impl PeerProgress {
-    /// A peer with a complete promise matches up to its commit index.
+    /// Creates the replication state for a peer. If the peer's promise is complete, its log is
+    /// known to match up to its commit index.
     fn new(promise: PromiseProgress, opening: Index, now: Time) -> Self {
         let next = if promise.done { promise.commit.next() } else { opening };
         let mut progress = Progress::new(next, now);
@@ -221,7 +235,7 @@ impl PeerProgress {
 }
 
 impl Core {
-    /// The entries accepted from `first` on, as many as fit into one message.
+    /// Builds a `Promise` with as many entries from `first` onward as fit into one message.
     fn promised_part(&self, first: Index) -> Content {
         let commit = self.log.commit();
         let last = self.end();
@@ -255,13 +269,15 @@ impl Core {
         Content::Promise { from: first, upto, last, commit, slots }
     }
 
-    /// What was accepted here, for a proposer that asks the others.
+    /// Returns the entries that this replica has accepted above its commit index, as its own
+    /// contribution to phase 1.
     fn own_slots(&self) -> Inherited {
         let from = mutant!(OwnAcceptedIgnored, self.log.commit().next(), Index(u64::MAX));
         Inherited::own(self.state.window.from(from))
     }
 
-    /// Adopts the entries that an acceptor knows to be chosen. They can be applied without being proposed again.
+    /// Adopts the entries up to `chosen`, which an acceptor reported as chosen. They can be applied
+    /// without being proposed again.
     fn adopt_chosen(&mut self, inherited: &mut Inherited, chosen: Index, out: &mut Outbox) {
         for entry in inherited.take_upto(chosen) {
             let same = |it: &AcceptedSlot| {
@@ -278,8 +294,8 @@ impl Core {
         }
     }
 
-    /// Proposes all remaining slots again under this ballot, with no-ops for holes and stale entries. Returns the log
-    /// time of the last one.
+    /// Proposes all undecided slots again under the new ballot, using no-ops for gaps and stale
+    /// entries. Returns the log time of the last slot.
     fn adopt_open(&mut self, inherited: &Inherited, out: &mut Outbox) -> u64 {
         let mut log_time = self.log.log_time();
         let mut index = self.log.commit();
@@ -303,7 +319,7 @@ impl Core {
         invariant!(
             I134,
             self.state.held == self.end(),
-            "held {}, {} is open",
+            "accepted up to {}, but the last slot is {}",
             self.state.held,
             self.end()
         );
@@ -311,32 +327,33 @@ impl Core {
     }
 }
 
-/// The filler for a slot in which the quorum has no valid entry. It has the log time of the previous slot.
+/// Creates a no-op for a slot in which the quorum reported no usable entry. `log_time` is the log
+/// time of the preceding slot.
 fn no_op(index: Index, ballot: Ballot, log_time: u64) -> Entry {
     Entry { index, ballot, kind: EntryKind::NoOp, log_time, body: Bytes::new() }
 }
 
-/// Rejects a part that no correct acceptor would send, before any of it is used.
+/// Checks that a correct acceptor could have sent this part of a promise, before any of it is used.
 fn check_part(part: &PromisePart, ballot: Ballot) -> Result<(), &'static str> {
     let mut before = part.from.prev();
     for Accepted { accepted, entry } in &part.slots {
         let index = entry.index;
         if index <= before || index > part.upto {
-            return Err("accepted places out of order");
+            return Err("promised slots are out of order");
         }
         if index <= part.commit && index != before.next() {
-            return Err("a hole in what is chosen");
+            return Err("promise has a gap in its chosen entries");
         }
         if entry.ballot > *accepted || *accepted >= ballot && index > part.commit {
-            return Err("accepted under a ballot that cannot be");
+            return Err("promised slot has an invalid ballot");
         }
         before = index;
     }
     let chosen_end = part.commit.min(part.upto);
     if chosen_end >= part.from && before < chosen_end {
-        return Err("what is chosen is not told");
+        return Err("promise omits chosen entries");
     }
     let span = before.0 - part.from.prev().0;
     let holes = span - part.slots.len() as u64;
-    if holes > 2 * WINDOW_SLOTS_MAX { Err("more holes than a window has") } else { Ok(()) }
+    if holes > 2 * WINDOW_SLOTS_MAX { Err("promise has too many gaps") } else { Ok(()) }
 }

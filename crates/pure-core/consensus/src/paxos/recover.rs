@@ -1,4 +1,4 @@
-//! Rebuilds a replica from its persistent state.
+//! Recovers a Multi-Paxos replica from its persistent state.
 
 use super::Paxos;
 use super::state::{Core, Follower, PaxosState, Role};
@@ -10,13 +10,13 @@ use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Paxos {
-    /// Opens the replica as a follower without a leader. The first step reports the recovered commit index; later
-    /// entries are only accepted.
+    /// Opens the replica as a follower with no known leader. The first step reports the recovered
+    /// commit index. Entries above that index are recovered as accepted, but not as chosen.
     pub(crate) fn open(setup: Setup, mut stable: Stable) -> Result<Self, OpenError> {
         check_voters(&setup)?;
         let promise = stable.vote.clone().map(read_promise).transpose();
         let (promised, known) = promise.map_err(OpenError::Vote)?.unzip();
-        // A replica that lost its promises adopts the ballot of its checkpoint.
+        // A replica that has lost its promises falls back to the ballot of its checkpoint.
         let promise_unwritten = setup.non_voting
             && promised < Some(stable.base.ballot)
             && stable.base.index > Index::ZERO;
@@ -47,29 +47,30 @@ impl Paxos {
         Ok(Self { core, role: Role::Follower(Follower::default()) })
     }
 
-    /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
+    /// Returns the ballot and the encoded promise with which to bootstrap a group. The ballot is
+    /// the first round and has no owner.
     pub(crate) fn bootstrap() -> (Ballot, Bytes) {
         let ballot = Ballot::new(BOOTSTRAP_ROUND, NodeId::ZERO);
         (ballot, vote_body(ballot, Index::ZERO))
     }
 
-    /// Keeps the ballot and resets the commit index.
+    /// Re-encodes a promise with the same ballot and a commit index of zero.
     pub(crate) fn without_log(promise: &Bytes) -> Result<Bytes, CodecError> {
         let (ballot, _) = read_promise(promise.clone())?;
         Ok(vote_body(ballot, Index::ZERO))
     }
 }
 
-/// Every proposer uses a later round.
+/// The round of the bootstrap ballot. Every real proposer uses a higher round.
 const BOOTSTRAP_ROUND: u64 = 1;
 
-/// Decodes the promised ballot and the commit index at that time.
+/// Decodes a promise into its ballot and the commit index at the time it was made.
 fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {
     vote_fields(body)
 }
 
-/// Checks that indexes ascend from the base, and that each accepted ballot lies between the entry's original ballot
-/// and the promise.
+/// Checks that the recovered indexes ascend from the base, and that each entry was accepted under a
+/// ballot between its original ballot and the promised one.
 fn check_entries(stable: &Stable, promised: Option<Ballot>) -> Result<(), OpenError> {
     let mut before = stable.base.index;
     if stable.entries.len() != stable.accepted.len() {

@@ -1,5 +1,5 @@
-//! Replicates entries to the acceptors and determines which are chosen (Lamport, "Paxos made simple", 2.2 and 2.3;
-//! protocols: M3-M5).
+//! Phase 2 of Multi-Paxos, in which the leader replicates entries to the acceptors and determines
+//! which of them are chosen (Lamport, "Paxos made simple", 2.2 and 2.3).
 
 use super::Paxos;
 use super::state::{Core, Leader, PeerProgress, Role};
@@ -20,17 +20,27 @@ use bytes::Bytes;
 impl Replicate for Paxos {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
-        invariant!(I106, leader.transfer.is_none(), "proposes while it hands over");
+        invariant!(
+            I106,
+            leader.transfer.is_none(),
+            "appended an entry during a leadership transfer"
+        );
         let core = &mut self.core;
         let index = core.end().next();
         let before = core.entry(index.prev()).map_or(core.log.log_time(), |entry| entry.log_time);
         let log_time = leader.log_time(now, before);
         core.accept(Entry { index, ballot: core.state.promised, kind, log_time, body }, out);
-        invariant!(I135, core.state.held == index, "proposed {index}, held {}", core.state.held);
+        invariant!(
+            I135,
+            core.state.held == index,
+            "proposed slot {index}, but accepted up to {}",
+            core.state.held
+        );
     }
 
-    /// A slot is chosen once a quorum has accepted it under this ballot; the leader's disk counts like any acceptor.
-    /// The commit index stops at the first gap.
+    /// Advances the commit index over the slots that a quorum has accepted under this ballot,
+    /// stopping at the first gap. The leader's own copy counts like any other acceptor's, once it
+    /// is durable.
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let durable_held = core.durable_held();
         let own = mutant!(LeaderCountsUnsyncedCopy, durable_held, core.state.held);
@@ -78,14 +88,14 @@ impl Replicate for Paxos {
 }
 
 impl Paxos {
-    /// Follows the owner of a prepared ballot that is not below the promise.
+    /// Follows `from`, which has completed phase 1 for the promised ballot.
     pub(super) fn on_leader(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         self.core.state.led = true;
         self.hear_leader(now, from, out);
     }
 
-    /// Accepts each slot independently of earlier ones. The response asserts durability, so it waits for the newest
-    /// write that it covers.
+    /// Accepts the leader's entries, even if earlier slots are still empty (phase 2b). The response
+    /// claims that the entries are durable, so it waits for the most recent write.
     pub(super) fn on_accept(
         &mut self,
         now: Time,
@@ -125,7 +135,7 @@ impl Paxos {
         core.send(from, Content::Accepted { prev, matched, after_gap }, after, out);
     }
 
-    /// A commit index may overtake the entries it covers.
+    /// Handles a commit index from the leader, which may arrive before the entries that it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, commit: Index, out: &mut Outbox) {
         self.on_leader(now, from, out);
         self.core.learn_commit(commit, out);
@@ -156,13 +166,15 @@ impl Paxos {
         after_gap: Vec<(Index, Index)>,
         out: &mut Outbox,
     ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
+        let Role::Leader(leader) = &mut self.role else {
+            return out.drop_message("not the leader");
+        };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         let first = self.core.log.first();
         let last = self.core.end();
         let ends = after_gap.iter().map(|(_, end)| *end).max().unwrap_or_default();
         if matched.max(ends) > last {
-            return out.drop_message("accepted beyond what was proposed");
+            return out.drop_message("acknowledged index is beyond the end of the log");
         }
         peer.progress.hear(heard.at, heard.non_voting);
         let news = peer.progress.on_matched(matched);
@@ -185,9 +197,13 @@ impl Paxos {
 }
 
 impl Core {
-    /// Applies the leader's commit index, which refers to the entries it proposed. A slot accepted only under a lower
-    /// ballot may hold another entry (protocols: M4). An entry accepted there later, under this ballot or a higher
-    /// one, is the chosen one (M2).
+    /// Marks slots as chosen up to the leader's commit index, and remembers the index if some of
+    /// them are still missing.
+    ///
+    /// The commit index refers to the entries that this leader proposed, so it does not apply to a
+    /// slot that was only accepted under a lower ballot and may hold a different entry. Any entry
+    /// that is later accepted in that slot, under this ballot or a higher one, is guaranteed to be
+    /// the chosen one.
     fn learn_commit(&mut self, commit: Index, out: &mut Outbox) {
         let commit = commit.max(self.state.pending_commit);
         let upto = mutant!(
@@ -199,7 +215,8 @@ impl Core {
         self.state.pending_commit = if commit > self.log.commit() { commit } else { Index::ZERO };
     }
 
-    /// Rejects entries that no correct leader would propose, before any of them is accepted.
+    /// Checks that a correct leader could have proposed these entries, before any of them is
+    /// accepted.
     fn check_entries(&self, entries: &[Entry]) -> Result<(), &'static str> {
         for entry in entries {
             let chosen = self.log.entry(entry.index).map(|known| known.ballot);
@@ -207,16 +224,17 @@ impl Core {
             let accepted = accepted.filter(|known| known.accepted == self.state.promised);
             let known = chosen.or_else(|| accepted.map(|known| known.entry.ballot));
             if entry.ballot > self.state.promised {
-                return Err("an entry from the future");
+                return Err("entry ballot is higher than the promised ballot");
             }
             if known.is_some_and(|known| known != entry.ballot) {
-                return Err("contradicts what was chosen or accepted");
+                return Err("entry conflicts with a chosen or accepted entry");
             }
         }
         Ok(())
     }
 
-    /// The entries starting at `from` that fit into one message of `bytes_max`, and their size.
+    /// Returns the entries starting at `from` that fit into a message of `bytes_max` bytes, and
+    /// their total size.
     fn batch(&self, from: Index, bytes_max: usize) -> (Vec<Entry>, usize) {
         if from <= self.log.commit() {
             return self.log.batch(from, MESSAGE_ENTRIES_MAX, bytes_max);
@@ -230,7 +248,8 @@ impl Core {
 }
 
 impl Leader {
-    /// Whether a quorum has accepted the entry at `index`.
+    /// Returns true if a quorum has accepted the entry at `index`. `own` is the index up to which
+    /// the leader's own copy is durable.
     fn is_accepted(&self, index: Index, own: Index, core: &Core) -> bool {
         let has = |peer: &PeerProgress| {
             let within = |(first, last): &(Index, Index)| {
@@ -243,11 +262,11 @@ impl Leader {
     }
 }
 
-/// Sends one message to an acceptor: the next entries, or an empty probe.
+/// Sends an acceptor its next batch of entries, or an empty probe if there are none.
 fn send_accept(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Outbox) {
     let prev = progress.next().prev();
     let tried = prev.next() >= core.log.first() && prev <= core.end();
-    invariant!(I105, tried, "{peer} is tried at {}", progress.next());
+    invariant!(I105, tried, "next index of {peer} is outside the log: {}", progress.next());
     let (entries, bytes) = core.batch(progress.next(), progress.message_bytes());
     let end = entries.last().map_or(prev, |entry| entry.index);
     progress.on_commit_piggybacked(core.log.commit(), end);

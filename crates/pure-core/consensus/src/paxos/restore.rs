@@ -10,14 +10,17 @@ use crate::replica::role::Roles;
 use base::{Time, sometimes};
 
 impl Restore for Paxos {
-    /// A checkpoint holds only chosen entries, so it cannot conflict. Any durable promise is enough: entries chosen
-    /// under a later ballot imply nothing about this replica's promises.
+    /// Accepts any checkpoint above the commit index, provided that some promise is durable. A
+    /// checkpoint contains only chosen entries, so it cannot conflict with the log. Its ballot does
+    /// not matter, because entries chosen under a later ballot imply nothing about this replica's
+    /// promises.
     fn takes(&self, place: Place) -> bool {
         self.core.state.kept && place.index > self.core.log.commit()
     }
 
-    /// Accepted slots above the checkpoint are kept, because each is a separate promise. A leader whose log ends
-    /// earlier has been deposed without knowing it.
+    /// Restores a checkpoint, keeping any accepted slots above it because each of them may count
+    /// toward a quorum. A leader whose log ends before the checkpoint must have been deposed, so it
+    /// steps down.
     fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
         let RestorePoint { place, log_time, members } = checkpoint;
         if matches!(self.role, Role::Leader(_)) && self.core.end() < place.index {
@@ -36,7 +39,8 @@ impl Restore for Paxos {
         core.state.held = core.state.held.max(place.index);
         core.advance_held();
         if let Role::Proposer(proposer) = &mut self.role {
-            // Acceptors that had evicted the missing entries can respond now.
+            // Retry phase 1 from the checkpoint. Acceptors that had evicted the earlier entries can
+            // respond now.
             proposer.go_on_from(place.index.next());
             return proposer.send_prepares(&self.core, |_| true, out);
         }

@@ -1,4 +1,5 @@
-//! Defines a replica's state: acceptor and learner state in every role, proposer state only in some.
+//! The state of a Multi-Paxos replica. Every role has acceptor and learner state, and some roles
+//! add proposer state.
 
 use super::inherited::Inherited;
 use super::window::{AcceptedSlot, SlotWindow};
@@ -18,33 +19,35 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 pub(super) type Core = crate::replica::state::Core<PaxosState>;
 
-/// The acceptor's and the learner's state beside the log.
+/// The acceptor and learner state, apart from the log of chosen entries.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PaxosState {
-    /// The acceptor's promise: lower ballots are rejected. Never decreases.
+    /// The highest ballot that this acceptor has promised. Lower ballots are rejected. It never
+    /// decreases (I130).
     pub(super) promised: Ballot,
-    /// Whether any promise is durable.
+    /// True if at least one promise has been synced to disk.
     pub(super) kept: bool,
-    /// The highest round seen in a message; the next ballot is above it. It is not a promise.
+    /// The highest round seen in any message. This is not a promise, and only ensures that the next
+    /// ballot is high enough.
     pub(super) seen: u64,
-    /// Whether the owner of the promised ballot was seen to be past its prepare.
+    /// True if the owner of the promised ballot is known to have completed phase 1.
     pub(super) led: bool,
-    /// The newest write of an entry or a checkpoint.
+    /// The LSN of the most recent write of a slot or a restore record.
     pub(super) written: Lsn,
-    /// What the acceptor has accepted above that.
+    /// The accepted slots above the commit index.
     pub(super) window: SlotWindow,
-    /// Everything up to here is chosen or was accepted under the promised ballot.
-    /// commit <= held <= end of the window.
+    /// Every slot up to this index is either chosen or accepted under the promised ballot. It lies
+    /// between the commit index and the end of the window (I137).
     pub(super) held: Index,
-    /// The durable part of `held`, as last computed. Never above `held`.
+    /// A cached lower bound on the durable part of `held`. It never exceeds `held` (I137).
     pub(super) durable_held: Index,
-    /// A commit index announced by a leader. Zero once the local one has reached it.
+    /// A commit index that a leader has announced but this replica has not reached yet, or zero.
     pub(super) pending_commit: Index,
-    /// The record that starts the log at the checkpoint is still to be written.
+    /// True if the restore record for the checkpoint has not been written yet.
     pub(super) restore_unwritten: bool,
 }
 
-/// A replica's role in addition to acceptor and learner.
+/// The role that a replica has in addition to being an acceptor and a learner.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Role {
     Follower(Follower),
@@ -58,34 +61,34 @@ pub(super) type Follower = crate::replica::role::Follower<()>;
 /// A replica in the pre-vote phase.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Canvasser {
-    /// The ballot that it would prepare.
+    /// The ballot that the replica intends to prepare.
     pub(super) ballot: Ballot,
     pub(super) tally: Tally,
     pub(super) deadline: Time,
 }
 
-/// A replica that collects promises and accepted entries. It keeps this role until it sees a higher ballot, since a
-/// missing promise is still being written or in flight.
+/// A replica that is collecting promises in phase 1. It keeps its ballot until it sees a higher
+/// one, on the assumption that a missing promise is still being synced or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Proposer {
     /// The progress of each peer's promise.
     pub(super) promises: BTreeMap<NodeId, PromiseProgress>,
-    /// Whether its own promise is on its disk.
+    /// True once the proposer's own promise is durable.
     pub(super) own: bool,
-    /// What it and they have accepted.
+    /// The accepted entries reported so far, including the proposer's own.
     pub(super) inherited: Inherited,
     pub(super) forced: bool,
     pub(super) deadline: Time,
 }
 
-/// How far the promise of one acceptor has come.
+/// Tracks how much of an acceptor's promise has been received.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct PromiseProgress {
-    /// The next part begins here.
+    /// The first slot of the next part to request.
     pub(super) next: Index,
     /// The acceptor's commit index.
     pub(super) commit: Index,
-    /// Whether all parts have arrived.
+    /// True if all parts have arrived.
     pub(super) done: bool,
 }
 
@@ -98,14 +101,16 @@ pub(super) struct PromisePart {
     pub(super) slots: Vec<Accepted>,
 }
 
-/// A leader. Its first entry follows all inherited ones, so they are chosen once it is.
+/// The state of a Multi-Paxos leader. Its first entry follows all inherited entries, so those are
+/// chosen by the time the commit index reaches it.
 pub(super) type Leader = crate::replica::leader::Leader<PeerProgress>;
 
-/// A leader's state for one acceptor.
+/// The leader's replication state for one acceptor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PeerProgress {
     pub(super) progress: Progress,
-    /// The ranges that it accepted after a gap, if they count towards quorums.
+    /// The ranges of slots that the acceptor has accepted beyond a gap. Reports from a non-voting
+    /// acceptor are not recorded.
     pub(super) after_gap: Vec<(Index, Index)>,
 }
 
@@ -162,12 +167,12 @@ impl ProtocolState for PaxosState {
 }
 
 impl Core {
-    /// Sends a message of the promised ballot once the write `after` is durable.
+    /// Sends a message under the promised ballot, once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
         self.send_in(self.state.promised, to, content, after, out);
     }
 
-    /// Like `send`, for another ballot.
+    /// Like `send`, but under the given ballot.
     pub(super) fn send_in(
         &self,
         ballot: Ballot,
@@ -176,15 +181,28 @@ impl Core {
         after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
+        invariant!(
+            I25,
+            after <= out.lsn,
+            "message waits for {after}, but the last write is {}",
+            out.lsn
+        );
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Paxos(Message { ballot, non_voting, content }), after);
     }
 
-    /// Promises to reject lower ballots. Slots accepted under them are kept, but only chosen ones count as `held`.
-    /// The commit index is persisted too, because the ballot's owner relies on it and will not resend those entries.
+    /// Promises to reject ballots below `ballot`, and writes the promise.
+    ///
+    /// Slots that were accepted under lower ballots are kept, but `held` falls back to the commit
+    /// index. The commit index is persisted with the promise, because the new leader relies on it
+    /// and will not resend those entries.
     pub(super) fn promise(&mut self, ballot: Ballot, out: &mut Outbox) {
-        invariant!(I130, ballot > self.state.promised, "{ballot} after {}", self.state.promised);
+        invariant!(
+            I130,
+            ballot > self.state.promised,
+            "cannot promise {ballot} after promising {}",
+            self.state.promised
+        );
         let before = core::mem::replace(&mut self.state.promised, ballot);
         self.state.seen = self.state.seen.max(ballot.round);
         self.state.led = false;
@@ -198,7 +216,8 @@ impl Core {
 
     /// Writes the records that have been pending since recovery.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
-        // First, because the promise carries a commit index that must not cover the slots below the checkpoint.
+        // The restore record must come first. The promise contains a commit index, which must not
+        // be applied to stale slots below the checkpoint.
         if core::mem::take(&mut self.state.restore_unwritten) {
             self.state.written = out.write(Write::Restore { place: self.log.base(), keep: true });
         }
@@ -210,8 +229,9 @@ impl Core {
         }
     }
 
-    /// This node's lowest ballot above all that it has seen. Rounds are assigned round-robin, so a round identifies
-    /// its owner unless the membership changes.
+    /// Returns this node's lowest ballot that is above every ballot it has seen. Rounds are
+    /// assigned to the voters round-robin, so each round has a single owner unless the membership
+    /// changes.
     pub(super) fn next_ballot(&self) -> Ballot {
         let all = self.members().voters();
         let voters = all.len().max(1) as u64;
@@ -221,23 +241,31 @@ impl Core {
         Ballot::new(least + ahead, self.me)
     }
 
-    /// The last index of which this replica has anything.
+    /// Returns the highest index at which this replica has a chosen or accepted entry.
     pub(super) fn end(&self) -> Index {
         self.state.window.end().max(self.log.commit())
     }
 
-    /// The entry at `index`, chosen or accepted, if it is in memory.
+    /// Returns the entry at `index` if it is in memory, whether it is chosen or only accepted.
     pub(super) fn entry(&self, index: Index) -> Option<&Entry> {
         self.log.entry(index).or_else(|| self.state.window.get(index).map(|slot| &slot.entry))
     }
 
-    /// Accepts `entry` under the promised ballot (phase 2b); it must be durable before it is acknowledged. A ballot
-    /// has only one entry per slot. An entry already present from an earlier ballot is not rewritten: a few bytes
-    /// re-accept a whole range, which spares a slow disk.
+    /// Accepts `entry` under the promised ballot (phase 2b). The caller must not acknowledge it
+    /// until the write is durable.
+    ///
+    /// A ballot proposes only one entry per slot, so an entry in the slot with the same original
+    /// ballot is the same entry. In that case it is not rewritten. A small record re-accepts a
+    /// whole range of slots instead, which matters on a slow disk.
     pub(super) fn accept(&mut self, entry: Entry, out: &mut Outbox) {
         let index = entry.index;
         let accepted = self.state.promised;
-        invariant!(I131, entry.ballot <= accepted, "{} under {accepted}", entry.ballot);
+        invariant!(
+            I131,
+            entry.ballot <= accepted,
+            "entry from ballot {} accepted under lower ballot {accepted}",
+            entry.ballot
+        );
         let chosen = self.log.commit();
         let is_present =
             self.state.window.get(index).is_some_and(|it| it.entry.ballot == entry.ballot);
@@ -260,7 +288,7 @@ impl Core {
         }
     }
 
-    /// Advances `held` to the next gap.
+    /// Advances `held` over consecutive slots that were accepted under the promised ballot.
     pub(super) fn advance_held(&mut self) {
         let here = |slot: &AcceptedSlot| slot.accepted == self.state.promised;
         while self.state.window.get(self.state.held.next()).is_some_and(here) {
@@ -268,11 +296,16 @@ impl Core {
         }
     }
 
-    /// Marks the local entries up to `index` as chosen.
+    /// Marks the slots up to `index` as chosen, and moves their entries from the window to the log.
     pub(super) fn learn(&mut self, index: Index, out: &mut Outbox) {
         while self.log.last().index < index {
             let Some(AcceptedSlot { entry, lsn, .. }) = self.state.window.pop() else {
-                invariant!(I132, false, "{index} is chosen, {} is here", self.log.last().index);
+                invariant!(
+                    I132,
+                    false,
+                    "{index} is chosen, but the log ends at {}",
+                    self.log.last().index
+                );
                 return;
             };
             self.log.learn(entry, Some(lsn).filter(|lsn| *lsn > self.durable));
@@ -284,10 +317,13 @@ impl Core {
             self.state.held = commit;
             self.advance_held();
         }
+        let held = self.state.held;
+        invariant!(I137, held <= self.end(), "accepted up to {held}, beyond the last slot");
+        invariant!(I137, self.state.durable_held <= held, "durable beyond accepted index {held}");
     }
 
-    /// Up to where everything is chosen or accepted under the promised ballot, and
-    /// on this disk.
+    /// Returns the index up to which every slot is durable and either chosen or accepted under the
+    /// promised ballot.
     pub(super) fn durable_held(&mut self) -> Index {
         let durable_held = self.compute_durable_held();
         if durable_held > self.log.commit() {
@@ -296,7 +332,7 @@ impl Core {
         durable_held
     }
 
-    /// Like `durable_held`, without caching the result.
+    /// Like `durable_held`, but does not cache the result.
     pub(super) fn compute_durable_held(&self) -> Index {
         if self.log.durable() < self.log.commit() {
             return self.log.durable();

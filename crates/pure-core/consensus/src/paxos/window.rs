@@ -1,9 +1,13 @@
-//! Holds an acceptor's slots above the commit index. They are filled in any order, each with its last accepted
-//! ballot.
+//! Stores an acceptor's slots above the commit index. Slots can be filled in any order, and each
+//! one records the ballot under which it was last accepted.
+//!
+//! In this example, the acceptor has promised ballot 7:
 //!
 //! ```text
-//!   chosen  |  b7   b7   --   b5   b7
-//!        before  held  ^ a hole       end
+//!   index      4    |  5    6    7    8    9
+//!   ballot   chosen |  b7   b7   --   b5   b7
+//!              ^            ^    ^         ^
+//!            before        held  gap      end
 //! ```
 
 use crate::entry::{Entry, EntryKind};
@@ -17,9 +21,10 @@ use base::{Ballot, Index, Lsn};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct AcceptedSlot {
     pub(super) entry: Entry,
-    /// The accepted ballot; never below the ballot that first proposed the entry.
+    /// The ballot under which the entry was last accepted. It is never below the ballot that first
+    /// proposed the entry (I131).
     pub(super) accepted: Ballot,
-    /// The write that holds it.
+    /// The LSN of the write that recorded the acceptance.
     pub(super) lsn: Lsn,
 }
 
@@ -28,21 +33,22 @@ pub(super) struct AcceptedSlot {
 pub(super) struct SlotWindow {
     /// The index before the first slot.
     before: Index,
-    /// The k-th has the index `before + 1 + k`. The last one is never a hole.
+    /// `slots[k]` has the index `before + 1 + k`, and `None` marks a gap. The last element is never
+    /// `None`.
     slots: VecDeque<Option<AcceptedSlot>>,
     bytes: usize,
-    /// The memberships in these slots, in index order.
+    /// The membership entries among these slots, in index order.
     named: Vec<(Index, Members)>,
     viewer: Viewer,
 }
 
 impl SlotWindow {
-    /// An empty window that starts after this index.
+    /// Creates an empty window whose first slot follows the index `before`.
     pub(super) fn behind(before: Index) -> Self {
         Self { before, ..Self::default() }
     }
 
-    /// Sets the replica from whose perspective memberships are read.
+    /// Sets the replica from whose point of view memberships are interpreted.
     pub(super) fn view_as(&mut self, viewer: Viewer) {
         self.viewer = viewer;
         let named =
@@ -52,12 +58,12 @@ impl SlotWindow {
         self.named = seen.into_iter().filter_map(|(at, it)| Some((at, it?))).collect();
     }
 
-    /// The highest index that was accepted, or the one before the window.
+    /// Returns the highest accepted index, or the index before the window if the window is empty.
     pub(super) fn end(&self) -> Index {
         Index(self.before.0 + self.slots.len() as u64)
     }
 
-    /// Bytes of its entries.
+    /// Returns the memory used by the entries, in bytes.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -66,7 +72,7 @@ impl SlotWindow {
         self.slots.get(self.offset(index)?)?.as_ref()
     }
 
-    /// Stores the slot, replacing any at its index.
+    /// Stores a slot, replacing any existing slot at the same index.
     pub(super) fn put(&mut self, slot: AcceptedSlot) {
         let Some(offset) = self.offset(slot.entry.index) else { return };
         self.bytes += slot.entry.cost();
@@ -91,7 +97,8 @@ impl SlotWindow {
         }
     }
 
-    /// Removes the first slot and returns its content.
+    /// Removes and returns the first slot. Returns `None` if that slot is a gap or the window is
+    /// empty.
     pub(super) fn pop(&mut self) -> Option<AcceptedSlot> {
         let slot = self.slots.pop_front()?;
         self.before = self.before.next();
@@ -100,12 +107,12 @@ impl SlotWindow {
         slot
     }
 
-    /// The memberships in the window, in ascending order.
+    /// Returns the membership entries in the window, in index order.
     pub(super) fn named(&self) -> &[(Index, Members)] {
         &self.named
     }
 
-    /// The last index before the first gap above `index`.
+    /// Returns the last index before the first gap above `index`.
     pub(super) fn dense_end(&self, mut index: Index) -> Index {
         while self.get(index.next()).is_some() {
             index = index.next();
@@ -123,7 +130,7 @@ impl SlotWindow {
         }
     }
 
-    /// Removes the slots up to `index`.
+    /// Removes the slots up to and including `index`.
     pub(super) fn skip_to(&mut self, index: Index) {
         while self.before < index && !self.slots.is_empty() {
             self.pop();
@@ -131,13 +138,14 @@ impl SlotWindow {
         self.before = self.before.max(index);
     }
 
-    /// What was accepted from `from` on, in order.
+    /// Returns the accepted slots at index `from` and above, in order.
     pub(super) fn from(&self, from: Index) -> impl Iterator<Item = &AcceptedSlot> {
         let start = self.offset(from).unwrap_or(0).min(self.slots.len());
         self.slots.range(start..).filter_map(Option::as_ref)
     }
 
-    /// The inclusive ranges above `held` that were accepted under `ballot`, at most `STRETCHES_MAX`.
+    /// Returns the inclusive ranges of slots above `held` that were accepted under `ballot`. At
+    /// most `STRETCHES_MAX` ranges are returned.
     pub(super) fn stretches(&self, held: Index, ballot: Ballot) -> Vec<(Index, Index)> {
         let mut stretches: Vec<(Index, Index)> = Vec::new();
         for slot in self.from(held.next()).filter(|slot| slot.accepted == ballot) {
@@ -152,7 +160,7 @@ impl SlotWindow {
         stretches
     }
 
-    /// Renumbers LSNs relative to `zero`, which is durable.
+    /// Renumbers the LSNs relative to `zero`, which must be durable.
     pub(super) fn count_from(&mut self, zero: Lsn) {
         for slot in self.slots.iter_mut().flatten() {
             slot.lsn = Lsn(slot.lsn.0.saturating_sub(zero.0));

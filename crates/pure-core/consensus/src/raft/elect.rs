@@ -1,5 +1,5 @@
-//! Handles pre-votes, votes and the four role changes (Raft, 5.2 and 5.4.1; dissertation, 9.6). Pre-vote and
-//! check-quorum are always on.
+//! Raft leader election: pre-votes, votes and role changes (Raft, 5.2 and 5.4.1; Ongaro's
+//! dissertation, 9.6). Pre-vote and check-quorum are always enabled.
 
 use super::Raft;
 use super::state::{Candidate, Core, Leader, PreCandidate, Role};
@@ -14,7 +14,8 @@ use crate::replica::role::Roles;
 use base::{Ballot, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Elect for Raft {
-    /// A candidate without rejections only resends its requests.
+    /// Starts a new election. A candidate that no voter has rejected keeps its term and resends its
+    /// vote requests instead.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
         match &mut self.role {
@@ -22,7 +23,7 @@ impl Elect for Raft {
                 catching_up.deadline = now + self.core.retry_timeout();
                 return;
             }
-            // The entries may take longer on their link than it has waited.
+            // The link may be too slow to deliver the entries within the timeout, so back off.
             Role::CatchingUp(_) => self.core.backoff.on_failure(),
             Role::Candidate(candidate) if promising || !candidate.tally.is_refused() => {
                 if !promising {
@@ -51,14 +52,16 @@ impl Elect for Raft {
 
     fn maybe_campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         match &self.role {
-            _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
+            _ if self.core.is_promising() => {
+                out.drop_message("previous promise is still being synced")
+            }
             _ if !claims => self.campaign(now, false, out),
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
                 self.campaign(now, true, out);
             }
-            // The vote is split.
+            // The vote may be split, so start over.
             Role::Candidate(it) if it.tally.is_refused() => self.campaign(now, false, out),
-            _ => out.drop_message("it claims already"),
+            _ => out.drop_message("already campaigning"),
         }
     }
 
@@ -83,11 +86,13 @@ impl Elect for Raft {
                 catching_up.deadline = now + core.retry_timeout();
                 return;
             }
-            // A replica that abandoned its own election has no candidate to wait for.
+            // If the vote was for this replica's own abandoned election, there is no candidate to
+            // wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.state.vote != Some(core.me) =>
             {
-                // The candidate waits for others' votes, which may take as long as this one.
+                // Give the candidate time to collect the other votes, which may take as long to
+                // sync as this one did.
                 let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
@@ -108,9 +113,12 @@ impl Elect for Raft {
         }
     }
 
-    /// The only lost promise that could still be broken is a vote in the current term, so this votes for the term's
-    /// leader, which has already won. It is a second safeguard: a repaired replica has the leader's first entry and
-    /// would reject any other candidate of the term for lacking it.
+    /// Votes for the current leader before a repaired replica becomes a voter again.
+    ///
+    /// The only lost promise that the replica could still break is a vote in the current term.
+    /// Voting for the leader, which has already won, rules that out. This is a second line of
+    /// defense: a repaired replica has the leader's first entry, so it would reject any other
+    /// candidate in this term as not up to date.
     fn persist_vote(&mut self, out: &mut Outbox) {
         let led =
             self.core.state.led.filter(|_| self.core.non_voting && self.core.state.vote.is_none());
@@ -121,16 +129,17 @@ impl Elect for Raft {
 }
 
 impl Raft {
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
+    /// Shortens a candidate's retry timeout after a heartbeat from a leader of an earlier term.
+    /// That leader's followers have been ignoring the candidate, but the leader will step down when
+    /// its heartbeat is rejected, so a prompt retry can succeed.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
             *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
-    /// Handles a leadership transfer: an ordinary election, except that it skips the pre-vote and overrides leader
-    /// stickiness.
+    /// Starts an election as the transferee of a leadership transfer. This skips the pre-vote and
+    /// overrides leader stickiness.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
         if self.on_leader(now, from, out).is_none() {
             return;
@@ -143,8 +152,9 @@ impl Raft {
         self.become_candidate(now, true, out);
     }
 
-    /// Follower -> `PreCandidate`: asks whether an election could be won. The term is unchanged, so a node that
-    /// cannot win is not disruptive. With `claims`, it may fetch missing entries.
+    /// Becomes a pre-candidate and checks whether it could win an election. The term does not
+    /// change yet, so a node that cannot win does not disrupt the group. If `claims` is true, the
+    /// replica may fetch missing entries when it is rejected.
     pub(super) fn campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         if matches!(self.role, Role::Leader(_)) {
             return;
@@ -174,20 +184,23 @@ impl Raft {
             sometimes!(PreVoteRefused);
         }
         let mine = self.core.log.last();
-        // The candidate that has this replica's vote may still win, and a new vote would queue behind that one.
+        // A candidate that already has this replica's vote may still win, and a new vote would have
+        // to wait for that one to sync.
         let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
         let granted = !alive && !busy && term > self.core.state.term && last >= mine;
         let term = if granted { term } else { self.core.state.term };
         if mutant!(PreVoteRaisesTerm, false, term > self.core.state.term) {
             self.core.promise(term, None, out);
         }
-        // While a leader is alive or being elected, the candidate must not pull entries.
+        // Hide the end of the local log while a leader is alive or being elected, so that the
+        // candidate does not start pulling entries.
         let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
         let content = Content::PreVoteResponse { granted, last };
         self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
-            // Of two candidates, the one with the longer log goes first, then the lower id.
+            // If both replicas are pre-candidates, the one with the more up-to-date log goes first.
+            // Ties go to the lower ID.
             let withdraws =
                 (longer || from < self.core.me) && matches!(self.role, Role::PreCandidate(_));
             self.yield_to(now, from, withdraws, out);
@@ -204,10 +217,10 @@ impl Raft {
         out: &mut Outbox,
     ) {
         let Role::PreCandidate(candidate) = &mut self.role else {
-            return out.drop_message("no pre-vote is open");
+            return out.drop_message("no pre-vote in progress");
         };
         if granted && term != self.core.state.term + 1 {
-            return out.drop_message("a pre-vote for another term");
+            return out.drop_message("pre-vote response is for a different term");
         }
         candidate.tally.note(from, granted);
         if candidate.claims && !granted && last > self.core.log.last() {
@@ -216,8 +229,9 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// Acts on the election result, if there is one. A loser waits for its deadline or for the winner, unless it can
-    /// fetch the entries it lacks.
+    /// Moves to the next role if the election or pre-vote has been decided. After a loss, the
+    /// replica fetches its missing entries if it is allowed to. Otherwise it waits until its
+    /// deadline expires or a leader makes contact.
     pub(super) fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let vote_result = |tally: &Tally| self.core.members().vote_result(tally);
         match &self.role {
@@ -238,8 +252,8 @@ impl Raft {
         }
     }
 
-    /// `PreCandidate` -> Candidate: starts a new term and votes for itself. It counts that vote and requests others
-    /// once the vote is durable. `forced` is set by a leadership transfer.
+    /// Becomes a candidate, starts a new term and votes for itself. That vote is counted, and the
+    /// vote requests are sent, only once it is durable. `forced` is true for a leadership transfer.
     pub(super) fn become_candidate(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let me = self.core.me;
         self.core.promise(self.core.state.term + 1, Some(me), out);
@@ -251,8 +265,9 @@ impl Raft {
         self.role = Role::Candidate(candidate);
     }
 
-    /// Grants one vote per term, first come first served, and only to a log at least as up to date as this one (Raft,
-    /// 5.2 and 5.4.1). The vote is durable before it is sent.
+    /// Handles a vote request. A replica grants one vote per term on a first-come, first-served
+    /// basis, and only if the candidate's log is at least as up to date as its own (Raft, 5.2 and
+    /// 5.4.1). The response waits until the vote is durable.
     pub(super) fn on_vote(
         &mut self,
         now: Time,
@@ -265,7 +280,7 @@ impl Raft {
         let newer = term > self.core.state.term;
         let vote = self.core.state.vote.filter(|_| !newer);
         if vote == Some(from) && self.core.is_promising() {
-            return out.drop_message("the vote for it is being written");
+            return out.drop_message("requested vote is still being synced");
         }
         let free = mutant!(VoteTwice, vote.is_none_or(|voted| voted == from), true);
         let granted = free && mutant!(VoteIgnoresLog, last >= mine, true);
@@ -288,7 +303,7 @@ impl Raft {
         granted: bool,
         out: &mut Outbox,
     ) {
-        let Some(votes) = self.votes() else { return out.drop_message("no vote is open") };
+        let Some(votes) = self.votes() else { return out.drop_message("no election in progress") };
         votes.note(from, granted);
         if !granted {
             self.core.backoff.end_grace(self.core.me);
@@ -296,7 +311,7 @@ impl Raft {
         self.conclude(now, out);
     }
 
-    /// The tally, if this replica has requested votes in this term.
+    /// Returns the vote tally, if this replica has requested votes in the current term.
     const fn votes(&mut self) -> Option<&mut Tally> {
         match &mut self.role {
             Role::Candidate(candidate) => Some(&mut candidate.tally),
@@ -305,14 +320,14 @@ impl Raft {
         }
     }
 
-    /// Candidate -> Leader. Appends an entry of its own term, which it needs to commit inherited entries (Raft, 5.4.2
-    /// and 8).
+    /// Becomes the leader and appends an entry in the new term. Inherited entries can only be
+    /// committed through such an entry (Raft, 5.4.2 and 8).
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         sometimes!(ElectionWon);
         invariant!(
             I10,
             self.core.state.led.is_none(),
-            "two leaders in term {}",
+            "term {} already has a leader",
             self.core.state.term
         );
         self.core.state.led = Some(self.core.me);
@@ -325,12 +340,14 @@ impl Raft {
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 
-    /// Responds to a message of an old term with the current term (Raft, 5.1), so that no node stays stuck behind or
-    /// ahead. Drops it while a promise is pending, because a leader that is transferring leadership is needed until
-    /// then.
+    /// Responds to a request from an earlier term with the current term, so that the sender can
+    /// catch up (Raft, 5.1).
+    ///
+    /// The request is dropped instead if a promise is still being written. During a leadership
+    /// transfer, the old leader is needed until that promise is durable.
     pub(super) fn on_old_term(&self, from: NodeId, content: &Content, out: &mut Outbox) {
         if self.core.is_promising() {
-            return out.drop_message("from a term that will be over");
+            return out.drop_message("message is from an earlier term");
         }
         let content = match content {
             Content::Vote { .. } | Content::VoteForced { .. } => {
@@ -340,14 +357,15 @@ impl Raft {
                 Content::TermOver
             }
             Content::ReadRequest { .. } | Content::TimeoutNow => Content::TermOver,
-            _ => return out.drop_message("an answer from a term that is over"),
+            _ => return out.drop_message("response is from an earlier term"),
         };
         self.core.send(from, content, Lsn::ZERO, out);
     }
 }
 
 impl Candidate {
-    /// Requests votes from the selected peers that have not responded, once the local vote is durable.
+    /// Requests votes from the selected peers that have not responded yet. The requests wait until
+    /// the candidate's own vote is durable.
     fn request_votes(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let last = core.log.last();
         for peer in

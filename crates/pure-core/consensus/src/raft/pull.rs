@@ -1,14 +1,19 @@
-//! Lets a replica fetch missing entries before it campaigns, when no other replica can be elected. A new leader in
-//! Omni-Paxos does the same; the adaptation to Raft is our own, and model-checked for small configurations.
+//! Lets a Raft replica fetch missing entries before it campaigns, for when no other replica can be
+//! elected.
 //!
-//! Safety: the pulled entries are a prefix of some leader's log, as every log is. A suffix is truncated only if it
-//! ends in a lower term than the other log. The leader of that later term was elected without it, so it was not
-//! committed. The replica first persists a term above all that it knows, so its acknowledgements belong to earlier
-//! terms and no leader of its term relies on its log. It acknowledges no pulled entry, and the voting rule is
-//! unchanged.
+//! A new leader in Omni-Paxos catches up in a similar way. The adaptation to Raft is our own, and
+//! has been model-checked for small configurations. It is safe for these reasons:
 //!
-//! If the source has evicted the entries, it offers a checkpoint. That holds only committed entries, so it is
-//! restored as usual and removes nothing committed. The rest is then pulled.
+//! - The resulting log is a prefix of some leader's log, just like any other Raft log.
+//! - A suffix is truncated only if it ends in a lower term than the source's log. The leader of
+//!   that later term was elected without the suffix, so the suffix cannot have been committed.
+//! - The replica first persists a term above any that it knows. Its earlier acknowledgements
+//!   therefore belong to earlier terms, and no leader of its current term relies on its log.
+//! - The replica never acknowledges a pulled entry, and the voting rule is unchanged.
+//!
+//! If the source has evicted the entries, it offers a checkpoint instead. A checkpoint contains
+//! only committed entries, so restoring it cannot remove anything that was committed. The replica
+//! then pulls the remaining entries.
 
 use super::Raft;
 use super::state::{CatchingUp, Core, PreCandidate, Role};
@@ -22,13 +27,15 @@ use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Raft {
-    /// `PreCandidate` -> `CatchingUp`, if a peer with a newer log rejected it. Returns whether the role changed.
+    /// Starts catching up if a peer with a more up-to-date log rejected the pre-vote. Returns true
+    /// if the replica is now `CatchingUp`.
     pub(super) fn maybe_pull(&mut self, now: Time, out: &mut Outbox) -> bool {
         let Role::PreCandidate(PreCandidate { ahead: Some((_, from)), .. }) = self.role else {
             return false;
         };
         sometimes!(LogPulled);
-        // The new term is written before any truncation, and durable before the first request.
+        // The new term must be written before any truncation, and must be durable before the first
+        // request is sent.
         let term = self.core.state.term + 1;
         mutant!(PullKeepsTerm, self.core.promise(term, None, out), ());
         self.role =
@@ -37,8 +44,9 @@ impl Raft {
         true
     }
 
-    /// Responds with the entries after the last position that both logs may share, or offers a checkpoint. Ignored
-    /// while a leader is alive, because the leader will send the entries.
+    /// Responds with the entries after the last position at which the two logs might match, or
+    /// offers a checkpoint if those entries have been evicted. The request is ignored while a
+    /// leader is alive, because the leader will replicate the entries itself.
     pub(super) fn on_pull(
         &mut self,
         now: Time,
@@ -51,12 +59,13 @@ impl Raft {
             return self.core.send(from, Content::TermOver, Lsn::ZERO, out);
         }
         if self.has_live_leader(now) {
-            return out.drop_message("a leader is alive");
+            return out.drop_message("current leader is still active");
         }
         let log = &self.core.log;
         let Some(prev) = log.at_or_below(near) else {
             sometimes!(CatchingUpBehind);
-            // Its log may differ from the committed one, so none of it is assumed to match.
+            // The requester's log may conflict with the committed entries, so assume that none of
+            // it matches.
             return out.behind.push((from, Index::ZERO));
         };
         let (entries, _) =
@@ -65,8 +74,8 @@ impl Raft {
         self.core.send_in(term, from, content, Lsn::ZERO, out);
     }
 
-    /// Keeps matching entries, and truncates a conflicting suffix if it ends in a lower term than the source's log.
-    /// Acknowledges nothing.
+    /// Appends pulled entries without acknowledging them. A conflicting suffix of the local log is
+    /// truncated if it ends in a lower term than the source's log.
     pub(super) fn on_pulled(
         &mut self,
         now: Time,
@@ -78,13 +87,17 @@ impl Raft {
         let requested =
             matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
         if !requested || term != self.core.state.term {
-            return out.drop_message("nothing was asked for");
+            return out.drop_message("unexpected pull response");
         }
         let PulledEntries { prev, last, entries } = piece;
         let core = &mut self.core;
-        invariant!(I120, core.state.led.is_none(), "pulls in term {term}, which has a leader");
+        invariant!(
+            I120,
+            core.state.led.is_none(),
+            "pulled entries in term {term}, which already has a leader"
+        );
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
-            return out.drop_message("contradicts a checkpoint");
+            return out.drop_message("entry conflicts with the checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
@@ -101,7 +114,7 @@ impl Raft {
         self.continue_pulling(now, from, last, out);
     }
 
-    /// Requests the entries after a checkpoint that was just restored.
+    /// Resumes pulling after a checkpoint has been restored.
     pub(super) fn pull_after_checkpoint(&mut self, now: Time, out: &mut Outbox) {
         let deadline = now + self.core.retry_timeout();
         let Role::CatchingUp(catching_up) = &mut self.role else { return };
@@ -110,7 +123,8 @@ impl Raft {
         self.core.send_pull(from, self.core.log.last(), out);
     }
 
-    /// Campaigns if the log has caught up, and requests more entries otherwise.
+    /// Campaigns again if the log has caught up with `last`. Otherwise requests the next batch of
+    /// entries.
     fn continue_pulling(&mut self, now: Time, from: NodeId, last: Place, out: &mut Outbox) {
         let mine = self.core.log.last();
         if mutant!(PulledEntriesAcknowledged, false, true) {
@@ -136,7 +150,8 @@ impl Core {
         self.send(to, Content::Pull { near }, self.promise_lsn, out);
     }
 
-    /// Takes entries of a log that ends at `last`.
+    /// Appends entries pulled from a log that ends at `last`. Fails if that would truncate a log
+    /// that does not end in a lower term.
     fn take(
         &mut self,
         last: Place,
@@ -150,7 +165,7 @@ impl Core {
             }
             let older = self.log.last().ballot.round < last.ballot.round;
             if mine.is_some() && !mutant!(PullTruncatesNewerLog, older, true) {
-                return Err("would cut what another log does not replace");
+                return Err("pulled entries conflict with a log that is not older");
             }
             self.log.put(entry, out);
         }

@@ -1,4 +1,4 @@
-//! Rebuilds a replica from its persistent state.
+//! Recovers a Raft replica from its persistent state.
 
 use super::Raft;
 use super::state::{Core, Follower, Following, RaftState, Role};
@@ -9,15 +9,16 @@ use base::{Ballot, NodeId};
 use bytes::Bytes;
 
 impl Raft {
-    /// Opens the replica as a follower without a leader. The commit index need not be persistent (Raft, figure 2),
-    /// but the one recorded in the log is used immediately.
+    /// Opens the replica as a follower with no known leader. Raft does not require the commit index
+    /// to be persistent (figure 2), but using the one recorded in the log allows entries to be
+    /// applied before a leader is elected.
     pub(crate) fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
         check_voters(&setup)?;
         let (term, vote) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (0, None),
         };
-        // A replica that lost its promises adopts the ballot of its checkpoint.
+        // A replica that has lost its promises falls back to the term of its checkpoint.
         let promise_unwritten = setup.non_voting && stable.base.ballot.round > term;
         let (term, vote) =
             if promise_unwritten { (stable.base.ballot.round, None) } else { (term, vote) };
@@ -28,13 +29,15 @@ impl Raft {
         Ok(Self { core, role: Role::Follower(Follower { state, ..Follower::default() }) })
     }
 
-    /// The ballot and promise for bootstrapping a group: the first term, which has no votes and no leader.
+    /// Returns the ballot and the encoded promise with which to bootstrap a group. They represent
+    /// the first term, which has no votes and no leader.
     pub(crate) fn bootstrap() -> (Ballot, Bytes) {
         (Ballot::new(BOOTSTRAP_TERM, NodeId::ZERO), vote_body(BOOTSTRAP_TERM, NodeId::ZERO))
     }
 }
 
-/// Every leader has a later term.
+/// The term in which a group is bootstrapped from existing data. Every real leader has a higher
+/// term.
 const BOOTSTRAP_TERM: u64 = 1;
 
 fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {

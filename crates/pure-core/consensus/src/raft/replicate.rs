@@ -1,4 +1,4 @@
-//! Replicates the leader's log and advances the commit index (Raft, 5.3 and 5.4.2).
+//! Raft log replication and commitment (Raft, 5.3 and 5.4.2).
 
 use super::Raft;
 use super::state::{Core, Follower, Following, Leader, Role};
@@ -19,17 +19,22 @@ use bytes::Bytes;
 impl Replicate for Raft {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
-        invariant!(I106, leader.transfer.is_none(), "appends while it hands over");
+        invariant!(
+            I106,
+            leader.transfer.is_none(),
+            "appended an entry during a leadership transfer"
+        );
         let log = &mut self.core.log;
         let log_time = leader.log_time(now, log.log_time());
         let ballot = Ballot::new(self.core.state.term, self.core.me);
         let index = log.last().index.next();
         let cut = log.put(Entry { index, ballot, kind, log_time, body }, out);
-        invariant!(I22, !cut, "a leader rewrote {index}");
+        invariant!(I22, !cut, "leader overwrote its own entry at {index}");
     }
 
-    /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
-    /// entry of the current term (Raft, 5.4.2, figure 8).
+    /// Commits the highest index that is durable on a quorum, provided that the entry there is from
+    /// the current term (Raft, 5.4.2, figure 8). The leader's own copy counts like any follower's,
+    /// once it is durable.
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let own = mutant!(LeaderCountsUnsyncedCopy, core.log.durable(), core.log.last().index);
         let matched = |id| leader.peers.get(&id).map_or(own, |it| it.acks().matched);
@@ -71,7 +76,8 @@ impl Replicate for Raft {
 }
 
 impl Raft {
-    /// Follows the leader of this term and resets the election timer.
+    /// Follows `from` as the leader of the current term and resets the election timer. Returns
+    /// `None` if the term already has a different leader.
     pub(super) fn on_leader(
         &mut self,
         now: Time,
@@ -79,7 +85,7 @@ impl Raft {
         out: &mut Outbox,
     ) -> Option<&mut Follower> {
         if self.core.state.led.is_some_and(|led| led != from) {
-            out.drop_message("a second leader of the term");
+            out.drop_message("term already has a different leader");
             return None;
         }
         self.core.state.led = Some(from);
@@ -88,9 +94,13 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role { Some(follower) } else { None }
     }
 
-    /// Truncates only at a conflicting entry, because a delayed message may be shorter than the log (Raft, figure 2,
-    /// `AppendEntries` 3 and 4). The response asserts durability, so it waits for the write of these entries, even an
-    /// earlier one. Entries below the base are committed, so they match the leader's.
+    /// Appends the leader's entries if the log contains `prev`, and rejects them otherwise. Entries
+    /// below the base are committed, so they are assumed to match.
+    ///
+    /// The log is truncated only at an actual conflict, because a delayed message may end before
+    /// entries that were appended since (Raft, figure 2, `AppendEntries` steps 3 and 4). The
+    /// response claims that the entries are durable, so it waits for their write even if an earlier
+    /// message delivered them.
     pub(super) fn on_append(
         &mut self,
         now: Time,
@@ -105,7 +115,7 @@ impl Raft {
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
-            return out.drop_message("contradicts a checkpoint");
+            return out.drop_message("entry conflicts with the checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
@@ -125,13 +135,17 @@ impl Raft {
             let known = mutant!(AppendTruncatesMatchingLog, known, false);
             if !known && core.log.put(entry, out) {
                 sometimes!(LogTruncated);
-                invariant!(I23, index > held, "cut at {index}, agreed up to {held}");
+                invariant!(
+                    I23,
+                    index > held,
+                    "truncated at {index}, but the log matched the leader up to {held}"
+                );
             }
         }
         invariant!(
             I24,
             core.log.last().ballot.round <= core.state.term,
-            "in term {}",
+            "log has an entry above the current term {}",
             core.state.term
         );
         follower.state.held = follower.state.held.max(matched);
@@ -143,7 +157,8 @@ impl Raft {
         core.send(from, Content::AppendResponse { matched }, after, out);
     }
 
-    /// A commit index may overtake the entries it covers.
+    /// Handles a commit position from the leader, which may arrive before the entries that it
+    /// covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, place: Place, out: &mut Outbox) {
         if let Some(follower) = self.on_leader(now, from, out) {
             follower.state.pending_commit = follower.state.pending_commit.max(place);
@@ -153,7 +168,8 @@ impl Raft {
         }
     }
 
-    /// A heartbeat's commit index never exceeds what this node has acknowledged.
+    /// Handles a heartbeat. The leader caps the commit index in a heartbeat at what this follower
+    /// has acknowledged.
     pub(super) fn on_heartbeat(
         &mut self,
         now: Time,
@@ -166,9 +182,10 @@ impl Raft {
             return;
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
-        // A non-voting replica has lost entries that it acknowledged before its restart.
+        // A non-voting replica may have lost entries that it acknowledged before it restarted.
         let commit = if core.non_voting { commit.min(follower.state.held) } else { commit };
-        // A log that went back unnoticed may hold other entries there, unless it ends in this term.
+        // If the disk was rolled back without being detected, the log may have different entries at
+        // those indexes. A log that ends in the current term is known to match.
         let last = core.log.last();
         let agrees = commit <= follower.state.held || last.ballot.round == core.state.term;
         if commit <= last.index && mutant!(HeartbeatCommitsAll, agrees, true) {
@@ -183,8 +200,8 @@ impl Raft {
 }
 
 impl Following {
-    /// Commits up to the announced position if the log contains it. An equal index and ballot imply an equal prefix
-    /// (Raft, 5.3, log matching).
+    /// Commits up to the announced position, if the log contains it. Two logs with the same ballot
+    /// at the same index are identical up to that index (the Log Matching Property, Raft, 5.3).
     fn apply_pending_commit(&mut self, log: &mut Log, out: &mut Outbox) {
         let pending_commit = self.pending_commit;
         let here = log.place(pending_commit.index) == Some(pending_commit);
@@ -198,10 +215,15 @@ impl Following {
     }
 }
 
-/// Sends one message to a follower: the next entries, or an empty probe.
+/// Sends a follower its next batch of entries, or an empty probe if there are none.
 fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
-    invariant!(I105, prev.is_some(), "{peer} is tried at {}", progress.next());
+    invariant!(
+        I105,
+        prev.is_some(),
+        "next index of {peer} is outside the log: {}",
+        progress.next()
+    );
     let Some(prev) = prev else { return };
     let (entries, bytes) =
         core.log.batch(progress.next(), MESSAGE_ENTRIES_MAX, progress.message_bytes());

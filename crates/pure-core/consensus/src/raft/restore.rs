@@ -1,4 +1,5 @@
-//! Replaces the log with a checkpoint (Raft, 7). The checkpoint itself is transferred outside this crate.
+//! Replaces a Raft log with a checkpoint (Raft, 7). The checkpoint itself is transferred outside
+//! this crate.
 
 use super::Raft;
 use super::state::Role;
@@ -9,7 +10,8 @@ use crate::replica::restore::{Restore, RestorePoint};
 use base::{Time, invariant};
 
 impl Restore for Raft {
-    /// The checkpoint's term must be on disk, or a later one.
+    /// Accepts a checkpoint only if it is compatible with the log, and this replica has persisted
+    /// the checkpoint's term or a later one.
     fn takes(&self, place: Place) -> bool {
         place.ballot.round <= self.core.state.durable_term && self.core.log.takes(place)
     }
@@ -19,9 +21,14 @@ impl Restore for Raft {
         let before = self.core.log.last();
         let lsn = self.restore_log(now, checkpoint, out);
         let core = &self.core;
-        // The log must not regress, because votes are granted by comparison with it (Raft, 5.4.1).
+        // The log must not become less up to date, because votes are granted by comparing logs
+        // (Raft, 5.4.1).
         let last = core.log.last();
-        invariant!(I29, last >= before, "{last:?} after {before:?}");
+        invariant!(
+            I29,
+            last >= before,
+            "restore moved the end of the log back to {last} from {before}"
+        );
         let Role::Follower(follower) = &mut self.role else {
             return self.pull_after_checkpoint(now, out);
         };

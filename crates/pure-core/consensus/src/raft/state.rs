@@ -1,4 +1,4 @@
-//! Defines a replica's state: the part common to all roles, and that of each role.
+//! The state of a Raft replica, both role-independent and role-specific.
 
 use crate::contract::{Outbox, Write};
 use crate::entry::Place;
@@ -12,16 +12,18 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 
 pub(super) type Core = crate::replica::state::Core<RaftState>;
 
-/// The persistent state of Raft (figure 2) beside the log, and what is known of the term.
+/// Raft's persistent state apart from the log (figure 2), along with volatile state about the
+/// current term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct RaftState {
-    /// Never decreases. No entry in the log has a higher term.
+    /// The current term. It never decreases (I11), and no entry in the log has a higher term (I24).
     pub(super) term: u64,
-    /// This node's vote in `term`. Once set, it does not change.
+    /// The candidate that this replica voted for in `term`. Once set, it does not change within the
+    /// term (I12).
     pub(super) vote: Option<NodeId>,
-    /// The newest term whose promise is durable. durable_term <= term.
+    /// The highest term that has been synced to disk. It never exceeds `term`.
     pub(super) durable_term: u64,
-    /// The leader seen in `term`; there is at most one.
+    /// The leader of `term`, if one has been seen. There is at most one (I10).
     pub(super) led: Option<NodeId>,
 }
 
@@ -37,21 +39,22 @@ pub(super) enum Role {
 
 pub(super) type Follower = crate::replica::role::Follower<Following>;
 
-/// What a follower knows of its leader's log.
+/// A follower's knowledge of the leader's log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Following {
-    /// The log agrees with that of the term's leader up to here. commit <= held <= last.
+    /// The index up to which the log is known to match the current leader's log. It lies between
+    /// the commit index and the last index.
     pub(super) held: Index,
-    /// A commit position announced by the leader, whose entry has not arrived yet.
+    /// A commit position that the leader has announced, but whose entry has not arrived yet.
     pub(super) pending_commit: Place,
 }
 
-/// A replica that requests votes in its term. It keeps this role until a voter rejects it, since a missing vote is
-/// still being written or in flight.
+/// A replica that is requesting votes. It keeps its term until a voter rejects it, on the
+/// assumption that a missing vote is still being synced or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Candidate {
     pub(super) tally: Tally,
-    /// Whether a leadership transfer started this election.
+    /// True if a leadership transfer started this election.
     pub(super) forced: bool,
     pub(super) deadline: Time,
 }
@@ -61,23 +64,26 @@ pub(super) struct Candidate {
 pub(super) struct PreCandidate {
     pub(super) tally: Tally,
     pub(super) deadline: Time,
-    /// Whether it may fetch missing entries, because no other replica can campaign.
+    /// True if the election coordinator picked this replica, which allows it to fetch missing
+    /// entries.
     pub(super) claims: bool,
-    /// The votes of its current term, if it requested any. Late votes still count.
+    /// The tally of the replica's previous election, if that was in the current term. Late votes
+    /// can still win it.
     pub(super) votes: Option<Tally>,
-    /// The rejecting peer whose log is furthest ahead.
+    /// The log end and ID of the most up-to-date peer that rejected the pre-vote.
     pub(super) ahead: Option<(Place, NodeId)>,
 }
 
-/// A replica that fetches missing entries, in a term in which it follows no leader.
+/// A replica that is fetching missing entries before it campaigns. It does not follow any leader in
+/// its current term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct CatchingUp {
-    /// The source of the entries.
+    /// The peer from which the entries are fetched.
     pub(super) from: NodeId,
     pub(super) deadline: Time,
 }
 
-/// A leader, whose first entry is the no-op that makes it serve (Raft, 8).
+/// The state of a Raft leader. It serves reads once its initial no-op entry is committed (Raft, 8).
 pub(super) type Leader = crate::replica::leader::Leader<Progress>;
 
 impl crate::replica::leader::PeerState for Progress {}
@@ -109,7 +115,7 @@ impl Core {
         self.send_in(self.state.term, to, content, after, out);
     }
 
-    /// Like `send`, with another term: for pre-votes and pull responses.
+    /// Like `send`, but with the given term. Used for pre-votes and pull responses.
     pub(super) fn send_in(
         &self,
         term: u64,
@@ -118,29 +124,45 @@ impl Core {
         after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
+        invariant!(
+            I25,
+            after <= out.lsn,
+            "message waits for {after}, but the last write is {}",
+            out.lsn
+        );
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Raft(Message { term, non_voting, content }), after);
     }
 
-    /// Adopts a later term without writing it. A crash may lose the term as long as nothing was done in it, and a
-    /// write would delay the vote that is about to be requested.
+    /// Adopts a higher term without persisting it. It is safe to lose the term in a crash as long
+    /// as the replica has not acted on it, and an extra write would delay the vote that is likely
+    /// to be requested next.
     pub(super) fn observe_term(&mut self, term: u64) {
-        invariant!(I11, term > self.state.term, "{term} after {}", self.state.term);
+        invariant!(
+            I11,
+            term > self.state.term,
+            "observed term {term} is not above the current term {}",
+            self.state.term
+        );
         self.state.term = term;
         self.state.vote = None;
         self.state.led = None;
         self.promise_unwritten = true;
     }
 
-    /// Writes down the term and the vote in it (Raft, figure 2: persistent state).
+    /// Sets the term and vote, and writes them to disk (Raft, figure 2, persistent state).
     pub(super) fn promise(&mut self, term: u64, vote: Option<NodeId>, out: &mut Outbox) {
-        invariant!(I11, term >= self.state.term, "{term} after {}", self.state.term);
+        invariant!(
+            I11,
+            term >= self.state.term,
+            "term decreased to {term} from {}",
+            self.state.term
+        );
         let persist_vote = vote == self.state.led && term == self.state.term;
         invariant!(
             I107,
             vote.is_none() || !self.non_voting || persist_vote,
-            "a non-voting replica votes in {term}"
+            "non-voting replica voted in term {term}"
         );
         if term > self.state.term {
             self.state.led = None;
@@ -148,7 +170,7 @@ impl Core {
             invariant!(
                 I12,
                 self.state.vote.is_none() || self.state.vote == vote,
-                "two votes in {term}"
+                "voted twice in term {term}"
             );
         }
         self.state.term = term;
@@ -159,14 +181,14 @@ impl Core {
         self.promise_lsn = out.write(Write::Vote { ballot, body: vote_body(term, ballot.node) });
     }
 
-    /// Persists the term if that is still pending.
+    /// Persists the current term if it has not been written yet.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         if self.promise_unwritten {
             self.promise(self.state.term, self.state.vote, out);
         }
     }
 
-    /// The write that a granted vote or a request for one must not overtake.
+    /// Returns the LSN that must be durable before a vote or a vote request is sent.
     pub(super) fn after_promise(&self) -> Lsn {
         mutant!(VoteBeforeSync, self.promise_lsn, Lsn::ZERO)
     }

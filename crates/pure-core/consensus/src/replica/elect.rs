@@ -1,5 +1,8 @@
-//! Decides when a replica campaigns, yields and steps down, for all protocols. Pre-vote and check-quorum are always on
-//! (Ongaro's dissertation, 9.6). The `elect` of each protocol has the election itself.
+//! Election logic that is common to all protocols: when a replica campaigns, yields to another
+//! candidate, or steps down.
+//!
+//! Pre-vote and check-quorum are always enabled (Ongaro's dissertation, 9.6). The voting itself is
+//! in each protocol's `elect` module.
 
 use crate::contract::Outbox;
 use crate::election::handover;
@@ -10,32 +13,38 @@ use core::time::Duration;
 
 /// A replica that takes part in elections.
 pub(crate) trait Elect: Roles {
-    /// Handles the election timeout of a replica that could win. It does not campaign while its last promise is not
-    /// durable, since a new one would queue behind it.
+    /// Handles an election timeout on a replica that is eligible to lead. The replica must not
+    /// campaign while its last promise is still being synced, because the new promise would have to
+    /// wait for it.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox);
 
-    /// Campaigns on request, unless an election is in progress. `claims`: the election coordinator asks for it.
+    /// Starts a campaign on request, unless an election is already in progress. `claims` is true if
+    /// the request came from the election coordinator.
     fn maybe_campaign(&mut self, now: Time, claims: bool, out: &mut Outbox);
 
-    /// The last promise is durable. If it is for this replica's own ballot, it counts from now on, and the peers start
-    /// writing theirs.
+    /// Called when the last promise becomes durable. If the promise is for this replica's own
+    /// ballot, it now counts toward the quorum, and the requests to the peers are released.
     fn on_promised(&mut self, now: Time, out: &mut Outbox);
 
-    /// A candidate repeats the requests that the connection to `peer` may have lost.
+    /// Resends a candidate's requests to `peer`, in case the connection lost them.
     fn resend_requests(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox);
 
     /// See `Protocol::is_candidate`.
     fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool;
 
-    /// See `Input::PersistVote`. Nothing is to be done if a follower has already promised the ballot to its leader.
+    /// See `Input::PersistVote`. The default does nothing, which is correct for protocols in which
+    /// a follower has already promised the ballot to its leader.
     fn persist_vote(&mut self, _out: &mut Outbox) {}
 
-    /// What the protocol adds to `on_link` for a link that has closed.
+    /// A protocol-specific hook that `on_link` calls when a connection closes.
     fn on_link_closed(&mut self, _now: Time, _peer: NodeId) {}
 
-    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
-    /// two ticks, so a pre-vote after that is not disruptive, and a cluster that starts together is available soon. A
-    /// single voter does not wait.
+    /// Sets the initial election deadline, which cannot be done until the first step provides the
+    /// time.
+    ///
+    /// The deadline is short so that a cluster whose nodes start together becomes available
+    /// quickly. This does not disrupt an existing leader, because a live leader makes contact
+    /// within two ticks. A sole voter does not wait at all.
     fn arm_timer(&mut self, now: Time) {
         if let (RoleView::Follower(Follower { deadline: deadline @ None, .. }), core) = self.parts()
         {
@@ -51,7 +60,8 @@ pub(crate) trait Elect: Roles {
         }
         let (role, core) = self.parts();
         let RoleView::Leader(leader) = role else {
-            // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
+            // Do not give up while a promise is being synced. The quorum may be reachable again by
+            // the time it is durable, and starting over would cost another sync.
             let isolated = core.isolated && !core.is_promising();
             if isolated || core.check_eligible().is_err() {
                 return self.follow(now, None, out);
@@ -67,7 +77,7 @@ pub(crate) trait Elect: Roles {
         }
     }
 
-    /// Handles `Input::Campaign` and, with `claims`, `Input::Claim`.
+    /// Handles `Input::Campaign`, or `Input::Claim` if `claims` is true.
     fn on_campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         if let Err(why) = self.core().check_eligible() {
             return out.drop_message(why);
@@ -79,8 +89,8 @@ pub(crate) trait Elect: Roles {
         self.maybe_campaign(now, claims, out);
     }
 
-    /// Leaves the role for a pre-vote, and returns its tally and deadline. Follows instead while another replica is
-    /// being elected.
+    /// Leaves the current role to start a pre-vote, and returns the initial tally and the deadline.
+    /// If another replica's election is in progress, becomes a follower and returns `None` instead.
     fn begin_pre_vote(&mut self, now: Time, out: &mut Outbox) -> Option<(Tally, Time)> {
         if self.core().backoff.defers {
             self.follow(now, None, out);
@@ -93,8 +103,9 @@ pub(crate) trait Elect: Roles {
         Some((tally, now + core.random(core.timing.heartbeat)))
     }
 
-    /// Gives `to`, which got this replica's pre-vote, time to win. Two simultaneous candidates would both win the
-    /// pre-vote and split the vote, so one of them `withdraws`.
+    /// Gives `to`, which received this replica's pre-vote, time to win. If `withdraws` is true,
+    /// this replica also abandons its own pre-vote. Otherwise both candidates could pass the
+    /// pre-vote and then split the vote.
     fn yield_to(&mut self, now: Time, to: NodeId, withdraws: bool, out: &mut Outbox) {
         let until = now + self.core_mut().retry_timeout();
         if withdraws {
@@ -107,8 +118,9 @@ pub(crate) trait Elect: Roles {
         }
     }
 
-    /// If the link to the leader closed, forgets the leader and campaigns when it is this replica's turn.
-    /// Only a hint: the leader is followed again if it makes contact.
+    /// Handles a change in the connection to `peer`. If the connection to the leader closed, the
+    /// replica forgets the leader and schedules an early campaign. It follows the leader again if
+    /// the leader makes contact.
     fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
         let (role, core) = self.parts();
         let gone = !up && core.backoff.end_grace(peer);
@@ -135,10 +147,11 @@ pub(crate) trait Elect: Roles {
         }
     }
 
-    /// Becomes an ordinary voter. The node has established that no promise was lost, or that all are restored.
+    /// Makes this replica an ordinary voter again. The node must have established that no promise
+    /// was lost, or that the repair is complete.
     fn regain_vote(&mut self, out: &mut Outbox) {
         if !core::mem::take(&mut self.core_mut().non_voting) {
-            out.drop_message("this replica votes already");
+            out.drop_message("this replica is already a voter");
         }
     }
 }

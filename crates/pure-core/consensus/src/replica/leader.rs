@@ -1,4 +1,4 @@
-//! Holds the leader state and logic that all protocols share.
+//! Leader state and logic that is common to all protocols.
 
 use crate::contract::{InputResponse, Outbox, Timing};
 use crate::election::handover::Transfer;
@@ -12,9 +12,9 @@ use crate::replica::state::{CommonMessage, Core, ProtocolState};
 use base::time::earliest;
 use base::{Index, NodeId, Time, invariant, mutant, sometimes};
 
-/// A leader's state for another member.
+/// The leader's replication state for another member.
 pub(crate) trait PeerState: From<Progress> + AsRef<Progress> + AsMut<Progress> {
-    /// Whether it could lead with the log that it has, once that is complete.
+    /// Returns true if the peer will be able to lead once it has received the rest of the log.
     fn is_in_sync(&self) -> bool {
         self.as_ref().pin().is_none()
     }
@@ -24,7 +24,7 @@ pub(crate) trait PeerState: From<Progress> + AsRef<Progress> + AsMut<Progress> {
         self.as_mut().on_tick(now, timing);
     }
 
-    /// Messages in flight on one of the connections may be lost.
+    /// Called when messages in flight on one of the peer's connections may have been lost.
     fn on_lost(&mut self, bulk: bool) {
         self.as_mut().on_lost(bulk);
     }
@@ -33,25 +33,28 @@ pub(crate) trait PeerState: From<Progress> + AsRef<Progress> + AsMut<Progress> {
 /// The state of a leader. `P` is the protocol's per-peer state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader<P> {
-    /// All other voters and learners.
+    /// The replication state of every other voter and learner.
     pub(crate) peers: PeerMap<P>,
-    /// An upper bound on what earlier leaders committed: this leader's first entry (Raft, 8, and Multi-Paxos), or the
-    /// end of its inherited history (Zab). Once it is committed, the leader's commit index is current.
+    /// An upper bound on what earlier leaders can have committed. Under Raft (section 8) and
+    /// Multi-Paxos, this is the leader's first entry. Under Zab, it is the end of the inherited
+    /// history. Once this position is committed, the leader's commit index is up to date.
     pub(crate) opening: Place,
-    /// Whether it may propose; under Zab not before a quorum has accepted what it inherited.
+    /// True if the leader may append entries. Under Zab, this requires a quorum to have accepted
+    /// the inherited history.
     pub(crate) established: bool,
-    /// The log time at which this leadership began; `since` is the local time.
+    /// The log time at which this leadership began. `since` is the local time of the same moment.
     log_time: u64,
     since: Time,
     pub(crate) rounds: Rounds,
-    /// Proposals are rejected during a transfer.
+    /// The leadership transfer in progress, if any. Proposals are rejected while this is set.
     pub(crate) transfer: Option<Transfer>,
-    /// The index of the membership that `peers` reflects, and whether it was committed then.
+    /// The index of the membership that `peers` was last built from, and whether it was committed
+    /// at that time.
     synced_members: (Index, bool),
 }
 
 impl<P: PeerState> Leader<P> {
-    /// A leader that begins `now`, at the log time `log_time`.
+    /// Creates the state for a leadership that begins at local time `now` and log time `log_time`.
     pub(crate) fn new(
         peers: PeerMap<P>,
         opening: Place,
@@ -71,30 +74,31 @@ impl<P: PeerState> Leader<P> {
         }
     }
 
-    /// Whether it takes proposals.
+    /// Returns true if the leader is accepting proposals.
     pub(crate) const fn proposes(&self) -> bool {
         self.established && self.transfer.is_none()
     }
 
-    /// Whether it knows what is committed.
+    /// Returns true if all inherited entries are committed, so that the leader's commit index is up
+    /// to date.
     pub(crate) fn serves(&self, log: &Log) -> bool {
         self.established && self.opening.index <= log.commit()
     }
 
-    /// The log time for the entry after one with the time `before`. It never decreases, whatever the nodes' clocks
-    /// show.
+    /// Returns the log time for a new entry, given the log time `before` of the preceding entry.
+    /// Log time never decreases, even if the nodes' clocks disagree.
     pub(crate) fn log_time(&self, now: Time, before: u64) -> u64 {
         before.max(self.log_time.saturating_add(now.millis_since(self.since)))
     }
 
-    /// The earlier of the check-quorum and transfer deadlines.
+    /// Returns the check-quorum deadline or the transfer deadline, whichever is earlier.
     pub(crate) fn deadline(&self, core: &Core<impl ProtocolState>) -> Option<Time> {
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
         earliest(self.quorum_deadline(core), transfer)
     }
 
-    /// The time at which a quorum will have been silent for an election timeout. The leader always counts itself, so
-    /// a single voter has no deadline.
+    /// Returns the time at which the leader must step down unless it hears from a quorum. The
+    /// leader always counts itself, so a sole voter has no deadline.
     pub(crate) fn quorum_deadline(&self, core: &Core<impl ProtocolState>) -> Option<Time> {
         let forever = Time(u64::MAX);
         let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().acks().heard);
@@ -102,7 +106,8 @@ impl<P: PeerState> Leader<P> {
         (heard < forever).then(|| heard + core.timing.election)
     }
 
-    /// The members that a change leads to, if it may be made now.
+    /// Returns the membership that would result from `change`, or the reason why the change is not
+    /// allowed now.
     pub(crate) fn changed(
         &self,
         now: Time,
@@ -127,7 +132,8 @@ impl<P: PeerState> Leader<P> {
         }
     }
 
-    /// Handles a read. `follower` is the requester, if it counts towards a quorum.
+    /// Handles a read index request. `follower` is the requesting replica, if it counts toward a
+    /// quorum.
     pub(crate) fn read(
         &mut self,
         reader: ReadRequester,
@@ -146,8 +152,11 @@ impl<P: PeerState> Leader<P> {
         self.rounds.wait(reader, out);
     }
 
-    /// Starts a round for all waiting reads, if one is due. Earlier leaders committed nothing above `opening`, so it
-    /// is the read index until it is committed. Returns whether heartbeats must be sent.
+    /// Starts a confirmation round for the waiting reads, if one is due. Returns true if heartbeats
+    /// must be sent.
+    ///
+    /// The read index is never below `opening`, because earlier leaders may have committed anything
+    /// up to that position.
     pub(crate) fn begin_round(
         &mut self,
         now: Time,
@@ -162,8 +171,8 @@ impl<P: PeerState> Leader<P> {
         begun && self.rounds.any()
     }
 
-    /// Answers the readers of all rounds that a majority has answered, once this leader knows
-    /// what is committed.
+    /// Responds to the reads in every round that a quorum has confirmed. Does nothing until the
+    /// inherited entries are committed.
     pub(crate) fn end_rounds(&mut self, core: &Core<impl ProtocolState>, out: &mut Outbox) {
         let barred = mutant!(ReadBeforeFirstCommit, !self.serves(&core.log), false);
         if barred {
@@ -171,12 +180,17 @@ impl<P: PeerState> Leader<P> {
         }
         let opening = self.opening.index;
         self.rounds.end_answered(core.members(), &self.peers, |reader, index| {
-            invariant!(I26, opening <= index, "before {opening}");
+            invariant!(
+                I26,
+                opening <= index,
+                "read index is below the leader's opening index {opening}"
+            );
             answer(reader, index, core, out);
         });
     }
 
-    /// Starts a transfer to `to`, or to the most up-to-date live follower. Returns whether there is a valid target.
+    /// Starts a leadership transfer to `to`, or to the most up-to-date live follower if `to` is
+    /// `None`. Returns false if there is no suitable transferee.
     pub(crate) fn hand_over_to(
         &mut self,
         now: Time,
@@ -194,7 +208,8 @@ impl<P: PeerState> Leader<P> {
         self.transfer.is_some()
     }
 
-    /// Ends a turn: asks the transfer target to campaign once it has the whole log.
+    /// Samples the followers' lag at the end of a turn, and tells the transferee to campaign if it
+    /// has the entire log.
     pub(crate) fn end_turn(
         &mut self,
         now: Time,
@@ -206,8 +221,9 @@ impl<P: PeerState> Leader<P> {
         let Some(transfer) = &mut self.transfer else { return };
         let to = transfer.to;
         let target = self.peers.get(&to);
-        // A target that campaigns is silent until its promise is durable. A silent one that lacks entries is down, or
-        // its disk hangs.
+        // A transferee that is campaigning does not respond until its promise is durable, so being
+        // unresponsive is fine if it has the entire log. If it is still missing entries, it is down
+        // or its disk is hung.
         let keeps_up = |it: &Progress| it.lag().is_short(now);
         let live =
             target.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing) && keeps_up(it));
@@ -218,19 +234,19 @@ impl<P: PeerState> Leader<P> {
         }
     }
 
-    /// The replication progress of another member.
+    /// Returns the replication progress of `peer`.
     pub(crate) fn progress(&mut self, peer: NodeId) -> Option<&mut Progress> {
         self.peers.get_mut(&peer).map(P::as_mut)
     }
 
-    /// The connection to a peer was opened or closed.
+    /// Records that the connection to `peer` was opened or closed.
     pub(crate) fn on_link(&mut self, peer: NodeId, up: bool) {
         if let Some(progress) = self.progress(peer) {
             progress.on_link(up);
         }
     }
 
-    /// Messages in flight to the peer may be lost.
+    /// Records that messages in flight to `peer` may have been lost.
     pub(crate) fn on_lost(&mut self, peer: NodeId, bulk: bool) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.on_lost(bulk);

@@ -1,7 +1,10 @@
-//! Implements what all protocols share. `raft`, `paxos` and `zab` contain the parts in which their papers differ: each
-//! implements the traits of `elect`, `replicate` and `restore` in its files of those names, and the others in its `mod`.
+//! The replica logic that is common to all protocols.
 //!
-//! May use every folder but those three.
+//! The `raft`, `paxos` and `zab` modules contain only the parts in which the papers differ. Each of
+//! them implements the `Elect`, `Replicate` and `Restore` traits in a file of the same name, and
+//! `Roles` and `Replica` in its `mod.rs`.
+//!
+//! May use every module except those three.
 
 pub(crate) mod elect;
 pub(crate) mod leader;
@@ -26,16 +29,18 @@ use crate::replica::state::{Core, ProtocolState};
 use base::prng::Prng;
 use base::{Index, Lsn, NodeId, Time};
 
-/// One replica of a group.
+/// The top-level state machine of a replica, which dispatches inputs to the other traits.
 pub(crate) trait Replica: Elect + Replicate + Restore {
-    /// Writes the records that recovery left pending. A voter that restarts without its promise counts as having lost
-    /// promises.
+    /// Writes any records that recovery left pending. A voter that restarted without a promise on
+    /// disk would be treated as having lost its promises.
     fn write_recovered(&mut self, out: &mut Outbox);
 
-    /// Dispatches a message of another replica. The ballot rules come first, so that handlers see only the current one.
+    /// Dispatches a message from another replica. Implementations check the ballot first, so that
+    /// most handlers only see messages from the current ballot.
     fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox);
 
-    /// The part of `timeless` that only the protocol knows: its candidates, and its LSNs, which count from `zero`.
+    /// Performs the protocol-specific part of `timeless`: normalizes the candidate state, and
+    /// renumbers LSNs relative to `zero`.
     fn normalize(&mut self, now: Time, zero: Lsn);
 
     /// Processes one input.
@@ -48,7 +53,7 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
             Input::Timeout => self.on_timeout(now, out),
             Input::Tick => self.tick(now, out),
             Input::ProtocolMessage { from, .. } if from == self.core().me => {
-                out.drop_message("from this very node");
+                out.drop_message("message is from this node");
             }
             Input::ProtocolMessage { from, message } => self.on_message(now, from, message, out),
             Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
@@ -64,7 +69,9 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
             Input::Restore { place, log_time, members } if self.takes(place) => {
                 self.restore(now, RestorePoint { place, log_time, members }, out);
             }
-            Input::Restore { .. } => out.drop_message("a checkpoint that leads no further"),
+            Input::Restore { .. } => {
+                out.drop_message("checkpoint is stale or conflicts with the log")
+            }
             Input::Change { id, change } => self.change(now, id, change, out),
             Input::Transfer { to } => self.transfer(now, to, out),
             Input::PersistVote => self.persist_vote(out),
@@ -95,7 +102,7 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
         }
     }
 
-    /// Messages in flight to the peer may be lost.
+    /// Arranges for messages to `peer` to be resent, because those in flight may have been lost.
     fn on_lost(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
         match self.parts().0 {
             RoleView::Leader(leader) => leader.on_lost(peer, bulk),
@@ -105,7 +112,8 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
         }
     }
 
-    /// The status of a replica whose log is `confirmed` up to there.
+    /// Builds the protocol-independent part of the status. `confirmed` is the value for
+    /// `Status::confirmed`.
     fn common_status(&self, confirmed: Index) -> Status {
         let Core { state, log, non_voting, .. } = self.core();
         let leading = self.leading().filter(|leader| leader.established);

@@ -1,4 +1,4 @@
-//! Defines the startup checks and errors that all protocols share.
+//! Startup checks, startup errors and the vote record encoding, which are common to all protocols.
 
 use crate::contract::{Setup, Stable};
 use crate::entry::Place;
@@ -7,25 +7,28 @@ use base::codec::{CodecError, Fixed, Format, Read, Reader, invalid};
 use base::{Index, NodeId};
 use bytes::Bytes;
 
-/// Why a replica cannot start. Nothing was changed.
+/// The reason why a replica could not be opened. A failed attempt does not modify anything.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The voters are not ascending, or too many.
-    #[error("the voters must be ascending and few")]
+    /// There are too many voters, or their IDs are zero or not in ascending order.
+    #[error(
+        "the voter list is invalid: it is too long, is not sorted by ID, or contains an invalid \
+         ID"
+    )]
     Voters,
-    /// The vote record cannot be read.
+    /// The vote record could not be decoded.
     #[error("the vote record is damaged: {0}")]
     Vote(CodecError),
     /// The entry at this index is inconsistent with the rest of the log.
     #[error("the log is damaged at {0}")]
     Entry(Index),
-    /// A log or checkpoint exists, but the vote record is missing or from an earlier term. Promises were lost, so the
-    /// replica could vote twice in a term.
-    #[error("the vote record is older than the log")]
+    /// A log or checkpoint exists, but the vote record is missing or has an earlier term. The
+    /// replica has lost promises, so it could vote twice in the same term.
+    #[error("the vote record is missing or older than the log")]
     Amnesia,
 }
 
-/// Checks the number and order of voters.
+/// Checks that the voter IDs are valid, sorted and within the size limit.
 pub(crate) fn check_voters(setup: &Setup) -> Result<(), OpenError> {
     let members = &setup.members;
     let voters = members.voters();
@@ -36,8 +39,9 @@ pub(crate) fn check_voters(setup: &Setup) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Checks that entries are contiguous from the base, ballots and clocks never decrease, no round exceeds the promised
-/// one, and a log that lacks its restore record is empty.
+/// Validates a recovered Raft or Zab log. The entries must be contiguous from the base, their
+/// ballots and log times must not decrease, and no entry may have a round above the promised
+/// `round`. If the restore record is unwritten, the log must be empty.
 pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenError> {
     let mut before = stable.base;
     let mut log_time = stable.base_log_time;
@@ -52,10 +56,10 @@ pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenEr
     if before.ballot.round > round { Err(OpenError::Amnesia) } else { Ok(()) }
 }
 
-/// The version of the vote records that this code writes, and the only one it reads.
+/// The current version of the vote record. No other version can be decoded.
 const VOTE_VERSION: u8 = 1;
 
-/// Encodes a vote record. In each protocol it has two fields of fixed width.
+/// Encodes a vote record, which has two fixed-width fields in every protocol.
 pub(crate) fn vote_body<A, B>(first: A, second: B) -> Bytes
 where
     Fixed: Format<A> + Format<B>,
@@ -66,7 +70,7 @@ where
     body.into()
 }
 
-/// The inverse of [`vote_body`].
+/// Decodes a vote record that was encoded by [`vote_body`].
 pub(crate) fn vote_fields<A, B>(body: Bytes) -> Read<(A, B)>
 where
     Fixed: Format<A> + Format<B>,
@@ -74,7 +78,7 @@ where
     let mut reader = Reader::new(body);
     let version = reader.u8()?;
     if version != VOTE_VERSION {
-        return invalid("version of a vote record", version);
+        return invalid("vote record version", version);
     }
     let fields = (Fixed::take(&mut reader)?, Fixed::take(&mut reader)?);
     reader.finish().map(|()| fields)

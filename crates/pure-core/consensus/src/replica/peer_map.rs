@@ -1,5 +1,5 @@
-//! Stores a leader's per-peer state. Peers are few and every response scans them all, so a vector is cheaper than a
-//! tree.
+//! A small map for the leader's per-peer state. Groups have few peers and every response scans all
+//! of them, so a sorted vector is cheaper than a tree.
 
 use crate::contract::Timing;
 use crate::members::Fitness;
@@ -8,19 +8,20 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, Time};
 use core::cmp::Reverse;
 
-/// One value per peer, sorted by node id.
+/// A map from peer to `T`, sorted by node ID.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PeerMap<T>(Vec<(NodeId, T)>);
 
 impl<T> FromIterator<(NodeId, T)> for PeerMap<T> {
-    /// The ids must be in ascending order.
+    /// Collects the peers, which must be in ascending order of ID.
     fn from_iter<I: IntoIterator<Item = (NodeId, T)>>(others: I) -> Self {
         Self(others.into_iter().collect())
     }
 }
 
 impl<T> PeerMap<T> {
-    /// Removes the peers that are not in `ids` (ascending) and adds the missing ones.
+    /// Updates the map to contain exactly the peers in `ids`, calling `new` for each peer that is
+    /// added.
     pub(crate) fn sync_peers(&mut self, ids: &[NodeId], new: impl Fn() -> T) {
         self.0.retain(|(id, _)| ids.contains(id));
         for id in ids {
@@ -61,13 +62,13 @@ impl<T> PeerMap<T> {
 
 /// Queries on replication progress.
 impl<T: AsRef<Progress>> PeerMap<T> {
-    /// The peers that responded within an election timeout.
+    /// Returns the peers that have responded within the last election timeout.
     fn heard(&self, now: Time, timing: Timing) -> impl Iterator<Item = (NodeId, &T)> {
         let heard = move |known: &T| now.since(known.as_ref().heard) < timing.election;
         self.iter().filter(move |(_, known)| heard(known)).map(|(id, known)| (*id, known))
     }
 
-    /// The live peers that need a checkpoint, with their match indexes.
+    /// Returns the responsive peers that need a checkpoint, with their match indexes.
     pub(crate) fn behind(
         &self,
         now: Time,
@@ -77,29 +78,32 @@ impl<T: AsRef<Progress>> PeerMap<T> {
         behind.filter(|(_, it)| it.pin().is_some()).map(|(id, it)| (id, it.matched()))
     }
 
-    /// The highest log base that lets the peers receiving a checkpoint continue from it.
+    /// Returns the highest index up to which the log can be evicted, such that the peers that are
+    /// receiving a checkpoint can still continue from it. Returns `None` if there are no such
+    /// peers.
     pub(crate) fn pin(&self, now: Time, timing: Timing) -> Option<Index> {
         self.heard(now, timing).filter_map(|(_, known)| known.as_ref().pin()).min()
     }
 
-    /// The lowest match index.
+    /// Returns the lowest match index of any peer.
     pub(crate) fn min_matched(&self) -> Index {
         let matched = self.values().map(|known| known.as_ref().matched());
         matched.min().unwrap_or(Index(u64::MAX))
     }
 
-    /// The peers whose replication lag exceeds the limit.
+    /// Returns the peers whose replication lag exceeds the limit.
     pub(crate) fn late(&self, now: Time) -> Vec<NodeId> {
         let late = self.iter().filter(|(_, known)| known.as_ref().lag().is_behind(now));
         late.map(|(id, _)| *id).collect()
     }
 
-    /// The peers that count for no quorum.
+    /// Returns the peers that have reported that they are non-voting.
     pub(crate) fn non_voting(&self) -> Vec<NodeId> {
         self.iter().filter(|(_, known)| known.as_ref().is_non_voting()).map(|(id, _)| *id).collect()
     }
 
-    /// The most up-to-date peer that is live and `able`.
+    /// Returns the best transferee: the most up-to-date peer that is responsive, is keeping up, and
+    /// satisfies `able`.
     pub(crate) fn best_placed(
         &self,
         now: Time,
@@ -112,13 +116,14 @@ impl<T: AsRef<Progress>> PeerMap<T> {
         fit.max_by_key(|(id, it)| (it.matched(), Reverse(*id))).map(|(id, _)| id)
     }
 
-    /// The peer's match index, unless it is unknown or non-voting.
+    /// Returns the peer's match index, or `None` if the peer is unknown or non-voting.
     pub(crate) fn matched(&self, id: NodeId) -> Option<Index> {
         let progress = self.get(&id)?.as_ref();
         (!progress.is_non_voting()).then(|| progress.matched())
     }
 
-    /// The state that decides whether a peer may become a voter.
+    /// Returns the information needed to decide whether a membership change involving this peer is
+    /// safe.
     pub(crate) fn fitness(&self, id: NodeId, now: Time, timing: Timing) -> Option<Fitness> {
         let progress = self.get(&id)?.as_ref();
         let keeps_up = progress.agrees() && progress.lag().is_within(now, timing.election);

@@ -1,9 +1,12 @@
-//! Batches linearizable reads that wait for a read index, on leaders and followers of all protocols (Raft
-//! dissertation, 6.4).
+//! Batches linearizable reads while they wait for a read index (Ongaro's dissertation, 6.4). Used
+//! by the leaders and followers of all protocols.
 //!
-//! A read needs a leadership confirmation round that started after it arrived; a follower requests one from its
-//! leader. Rounds and requests are pipelined, and a response completes all earlier ones too. On a slow network no
-//! read waits for an earlier round to end; on a fast one, reads that arrive during a round share the next.
+//! A read must wait for a leadership confirmation round that started after the read arrived. The
+//! leader runs these rounds with heartbeats, and a follower sends the leader a request.
+//!
+//! Rounds and requests are pipelined, and a response also completes all earlier ones. On a fast
+//! network, the reads that arrive during one round share the next round. On a slow network, rounds
+//! overlap, so that a read does not have to wait for an earlier round to finish.
 
 use crate::contract::{InputResponse, Outbox, Refusal};
 use crate::members::Members;
@@ -15,28 +18,29 @@ use base::limits::READS_WAITING_MAX;
 use base::{Index, NodeId, RequestId, Time, invariant, mutant};
 use core::time::Duration;
 
-/// The minimum interval between overlapping rounds or requests. It exceeds the round trip of a fast network, so that
-/// reads share rounds there.
+/// The minimum interval between the starts of overlapping rounds or requests. It is longer than a
+/// round trip on a fast network, so reads are batched there.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
-/// On a slow network the interval is the age of the oldest batch divided by this. That keeps both the number of
-/// batches in flight and the batching delay small.
+/// On a slow network, the interval between batches is the age of the oldest batch divided by this
+/// number. This limits both the number of batches in flight and the delay that batching adds.
 const INTERVAL_DIVISOR: u32 = 16;
 
-/// A request is resent after this many ticks without a response, with exponential backoff. Only networks that lose
-/// single messages need this: `Input::Lost` reports connection losses, and slow links respond sooner.
+/// The number of ticks without a response after which a request is first resent. Later retries back
+/// off exponentially. This is only needed on networks that drop individual messages, because
+/// `Input::Lost` reports broken connections and even a slow link responds sooner.
 const TICKS_SILENT: u32 = 16;
 
-/// The origin of a read that waits for a read index.
+/// The origin of a read that is waiting for a read index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum ReadRequester {
-    /// A read of this node.
+    /// A read from the local node.
     Local(RequestId),
-    /// A follower, and the id of its request.
+    /// A request from a follower, with its request ID.
     Peer(NodeId, u64),
 }
 
-/// Reads that wait for the same response.
+/// A batch of reads that are waiting for the same response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct IndexBatch<N, R> {
     name: N,
@@ -44,10 +48,10 @@ struct IndexBatch<N, R> {
     readers: Vec<R>,
 }
 
-/// The batches in flight, and the reads waiting for the next one.
+/// The batches in flight, and the reads that are queued for the next batch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct IndexBatches<N, R> {
-    /// In the order in which they began.
+    /// The batches in flight, oldest first.
     running: VecDeque<IndexBatch<N, R>>,
     waiting: Vec<R>,
 }
@@ -64,7 +68,8 @@ impl<N, R: Ord> IndexBatches<N, R> {
         running + self.waiting.len() >= READS_WAITING_MAX
     }
 
-    /// When the next batch of waiting reads may start, if there is one.
+    /// Returns the earliest time at which the next batch may start, or `None` if no reads are
+    /// queued.
     fn due(&self) -> Option<Time> {
         let (oldest, newest) = match (self.running.front(), self.running.back()) {
             _ if self.waiting.is_empty() => return None,
@@ -74,7 +79,8 @@ impl<N, R: Ord> IndexBatches<N, R> {
         Some(newest + INTERVAL_MIN.max(newest.since(oldest) / INTERVAL_DIVISOR))
     }
 
-    /// Starts the next batch if it is due. Calls `name` only then.
+    /// Starts the next batch if it is due, and returns its name. `name` is only called if a batch
+    /// starts.
     fn begin(&mut self, now: Time, name: impl FnOnce() -> N) -> Option<&N> {
         self.due().filter(|due| *due <= now)?;
         let name = name();
@@ -88,7 +94,7 @@ impl<N, R: Ord> IndexBatches<N, R> {
         running.flat_map(|batch| batch.readers).chain(core::mem::take(&mut self.waiting))
     }
 
-    /// Erases start times, arrival order and duplicates.
+    /// Normalizes start times, arrival order and duplicates. See `Protocol::timeless`.
     fn timeless(&mut self) {
         for batch in &mut self.running {
             batch.began = Time::ZERO;
@@ -101,26 +107,28 @@ impl<N, R: Ord> IndexBatches<N, R> {
     }
 }
 
-/// A leader's confirmation rounds. Round numbers are never reused.
+/// The rounds in which a leader confirms that it is still the leader. Round numbers are never
+/// reused.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Rounds {
     number: u64,
-    /// Keyed by round number and read index.
+    /// The batches of reads, each named by its round number and read index.
     batches: IndexBatches<(u64, Index), ReadRequester>,
 }
 
 impl Rounds {
-    /// The newest round.
+    /// Returns the number of the most recently started round.
     pub(crate) const fn newest(&self) -> u64 {
         self.number
     }
 
-    /// Whether a round is in flight.
+    /// Returns true if a round is in flight.
     pub(crate) fn any(&self) -> bool {
         !self.batches.running.is_empty()
     }
 
-    /// When the next round may start, if reads are waiting.
+    /// Returns the earliest time at which the next round may start, or `None` if no reads are
+    /// queued.
     pub(crate) fn due(&self) -> Option<Time> {
         self.batches.due()
     }
@@ -138,7 +146,7 @@ impl Rounds {
         self.batches.waiting.push(reader);
     }
 
-    /// Starts a round with the read index `index`, if one is due. Returns whether it did.
+    /// Starts a round with the read index `index`, if one is due. Returns true if a round started.
     pub(crate) fn begin(&mut self, now: Time, index: Index) -> bool {
         let next = self.number + mutant!(ReadRoundReused, 1, u64::from(self.number == 0));
         let begun = self.batches.begin(now, || (next, index)).is_some();
@@ -166,11 +174,15 @@ impl Rounds {
         }
     }
 
-    /// Completes the oldest round if it is at most `reached`, the newest one that a quorum confirmed. Returns its
-    /// read index and reads.
+    /// Completes the oldest round if its number is at most `reached`, the latest round that a
+    /// quorum has confirmed. Returns the round's read index and its reads.
     fn end(&mut self, reached: u64) -> Option<(Index, Vec<ReadRequester>)> {
         let own = self.number;
-        invariant!(I27, reached <= own, "round {reached} of {own}");
+        invariant!(
+            I27,
+            reached <= own,
+            "round {reached} was confirmed, but only {own} have started"
+        );
         let (number, index) = self.batches.running.front()?.name;
         let over = number <= reached;
         let batch = if over { self.batches.running.pop_front() } else { None };
@@ -183,16 +195,17 @@ impl Rounds {
     }
 }
 
-/// A follower's read index requests to its leader.
+/// The read index requests that a follower has sent, or is about to send, to its leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct ReadRequests {
     batches: IndexBatches<u64, RequestId>,
-    /// Ticks spent waiting since the last response.
+    /// The number of ticks spent waiting since the last response.
     silent: u32,
 }
 
 impl ReadRequests {
-    /// When the next request may be sent, if reads are waiting.
+    /// Returns the earliest time at which the next request may be sent, or `None` if no reads are
+    /// queued.
     pub(crate) fn due(&self) -> Option<Time> {
         self.batches.due()
     }
@@ -210,29 +223,30 @@ impl ReadRequests {
         self.batches.waiting.push(id);
     }
 
-    /// Starts the next request if it is due. Calls `name` only then.
+    /// Starts the next request if it is due, and returns its ID. `name` is only called if a request
+    /// starts.
     pub(crate) fn next(&mut self, now: Time, name: impl FnOnce() -> u64) -> Option<u64> {
         self.batches.begin(now, name).copied()
     }
 
-    /// The newest request in flight. Its response completes all others, so only this one is resent after a loss, with
-    /// the same id.
+    /// Returns the ID of the most recent request in flight. Its response also completes all earlier
+    /// requests, so it is the only one that needs to be resent after a loss.
     pub(crate) fn newest(&self) -> Option<u64> {
         self.batches.running.back().map(|batch| batch.name)
     }
 
-    /// Handles a tick and returns the request to resend, if any.
+    /// Counts a tick, and returns the ID of the request to resend if a response is overdue.
     pub(crate) fn on_tick(&mut self) -> Option<u64> {
         let newest = self.newest();
         self.silent = if newest.is_some() { self.silent.saturating_add(1) } else { 0 };
         newest.filter(|_| self.silent >= TICKS_SILENT && self.silent.is_power_of_two())
     }
 
-    /// Completes the request `ctx`, if it is pending, and all earlier ones.
+    /// Completes the request `ctx` and all earlier requests with the read index `index`.
     pub(crate) fn answer(&mut self, ctx: u64, index: Index, out: &mut Outbox) {
         let running = &mut self.batches.running;
         let Some(at) = running.iter().position(|batch| batch.name == ctx) else {
-            return out.drop_message("no such question is open");
+            return out.drop_message("unknown read request ID");
         };
         self.silent = 0;
         let ids = running.drain(..=at).flat_map(|batch| batch.readers);
@@ -246,13 +260,15 @@ impl ReadRequests {
     }
 }
 
-/// Whether a read at the leader `me` needs no round. A requesting `follower` had supported no other leader when it
-/// sent the request, which counts as confirming a round that started then.
+/// Returns true if the leader `me` can serve a read without a confirmation round, because it forms
+/// a quorum by itself or together with the requesting `follower`. The follower had not supported
+/// any other leader when it sent the request, so the request counts as its confirmation.
 pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<NodeId>) -> bool {
     members.are_enough(|id| id == me || Some(id) == follower)
 }
 
-/// A follower gets no error: it retries, or learns of the next leader.
+/// Rejects a read. Only local reads get an error response. A follower either retries its request or
+/// learns about the new leader.
 pub(crate) fn refuse(reader: ReadRequester, why: Refusal, out: &mut Outbox) {
     if let ReadRequester::Local(id) = reader {
         out.responses.push(InputResponse::Error { id, why });

@@ -1,5 +1,5 @@
-//! Implements what all protocols share once a leader is elected: proposals, acknowledgements, membership changes,
-//! linearizable reads, leadership transfer and log eviction.
+//! The steady-state logic that is common to all protocols: proposals, acknowledgements, membership
+//! changes, linearizable reads, leadership transfer and log eviction.
 
 use crate::contract::{InputResponse, Outbox, Refusal};
 use crate::election::handover;
@@ -17,26 +17,27 @@ use bytes::Bytes;
 
 /// A replica that replicates a log.
 pub(crate) trait Replicate: Roles {
-    /// A leader adds an entry to its log.
+    /// Appends a new entry to the leader's log.
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox);
-    /// A leader sends heartbeats with its current round.
+    /// Sends heartbeats with the current confirmation round to the peers selected by `to`.
     fn send_ticks(
         leader: &mut Leader<Self::Peer>,
         core: &Core<Self::State>,
         to: impl Fn(NodeId) -> bool,
         out: &mut Outbox,
     );
-    /// A leader sends the others what they lack.
+    /// Sends each peer the entries that it is missing, as far as flow control allows.
     fn send_entries(leader: &mut Leader<Self::Peer>, core: &Core<Self::State>, out: &mut Outbox);
 
-    /// A leader commits what a quorum has on disk.
+    /// Advances the commit index over the entries that are durable on a quorum.
     fn maybe_commit(
         leader: &mut Leader<Self::Peer>,
         core: &mut Core<Self::State>,
         out: &mut Outbox,
     );
 
-    /// Rejects a body as busy if it exceeds the entry size limit or the limit on uncommitted data.
+    /// Handles a proposal. It is rejected with `Busy` if it exceeds the entry size limit, or if the
+    /// log has too much uncommitted data.
     fn propose(
         &mut self,
         now: Time,
@@ -55,7 +56,7 @@ pub(crate) trait Replicate: Roles {
         out.responses.push(InputResponse::Error { id, why });
     }
 
-    /// A change of members, which goes through the log.
+    /// Handles a membership change by proposing the new membership as a log entry.
     fn change(&mut self, now: Time, id: RequestId, change: Change, out: &mut Outbox) {
         let why = match self.leading() {
             Some(leader) if leader.transfer.is_some() => Refusal::NotLeader(None),
@@ -76,13 +77,13 @@ pub(crate) trait Replicate: Roles {
         out.responses.push(InputResponse::Accepted { id, index, ballot });
     }
 
-    /// Whether this leader would take that change now.
+    /// Checks whether this leader would accept `change` now, without proposing it.
     fn would(&self, now: Time, change: Change) -> Result<(), ChangeError> {
         let leader = self.leading().ok_or(ChangeError::UnderWay)?;
         leader.changed(now, self.core(), change).map(drop)
     }
 
-    /// The followers whose replication lag exceeds the limit.
+    /// Returns the followers whose replication lag exceeds the limit.
     fn behind(&self, now: Time) -> Vec<NodeId> {
         self.leading().map_or_else(Vec::new, |leader| leader.peers.late(now))
     }
@@ -94,13 +95,15 @@ pub(crate) trait Replicate: Roles {
 
     /// See `Protocol::acknowledged`.
     fn acknowledged(&self, peer: NodeId) -> Option<Place> {
-        // What it acknowledged during a repair counts for no quorum, but the leader relies on it all the same.
+        // Include entries that the peer acknowledged while it was non-voting. They do not count
+        // toward a quorum, but the leader still assumes that the peer has them.
         let progress = self.leading()?.peers.get(&peer)?.as_ref();
         let index = progress.matched().max(progress.acks().matched);
         Some(self.core().log.place(index).unwrap_or(Place { index, ..Place::default() }))
     }
 
-    /// Completes a committed membership change.
+    /// Takes the next step of a membership change once the previous one is committed: leaves the
+    /// joint configuration, or transfers leadership if this leader was removed.
     fn follow_members(&mut self, now: Time, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else { return };
         leader.sync_peers(now, core);
@@ -117,13 +120,15 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// Ends a turn and sends the messages that its inputs caused.
+    /// Ends a turn by sending the entries, heartbeats and read index requests that have
+    /// accumulated.
     fn flush(&mut self, now: Time, out: &mut Outbox) {
         self.follow_members(now, out);
         match self.parts() {
             (RoleView::Leader(leader), core) => {
                 if leader.begin_round(now, core, out) {
-                    // Only voters can confirm a round, and there may be a thousand learners that each ask for one.
+                    // Skip the learners. They cannot confirm a round, and there may be a thousand
+                    // of them, each triggering rounds with its own reads.
                     Self::send_ticks(leader, core, |peer| !core.members().learns(peer), out);
                 }
                 Self::send_entries(leader, core, out);
@@ -137,7 +142,8 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// Handles a heartbeat tick. Also retries read index requests, in case the network loses single messages.
+    /// Handles a heartbeat tick. A leader sends heartbeats, and a follower retries overdue read
+    /// index requests in case the network dropped them.
     fn tick(&mut self, now: Time, out: &mut Outbox) {
         match self.parts() {
             (RoleView::Leader(leader), core) => {
@@ -154,14 +160,14 @@ pub(crate) trait Replicate: Roles {
         self.trim(now, None);
     }
 
-    /// A follower has the leader's log on disk up to `matched`.
+    /// Handles a follower's acknowledgement that it has the leader's log on disk up to `matched`.
     fn on_append_response(&mut self, heard: ResponseOrigin, matched: Index, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
-            return out.drop_message("not leading");
+            return out.drop_message("not the leader");
         };
         let Some(progress) = leader.progress(heard.from) else { return };
         if matched > core.newest_place().index {
-            return out.drop_message("matched beyond the log");
+            return out.drop_message("acknowledged index is beyond the end of the log");
         }
         progress.hear(heard.at, heard.non_voting);
         if progress.on_matched(matched) {
@@ -169,10 +175,11 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// A follower's log does not contain `tried`; the logs may agree at `near`.
+    /// Handles a follower's report that it does not have the leader's entry at `tried`. `near` is
+    /// the last position at which the logs might match.
     fn on_reject(&mut self, heard: ResponseOrigin, tried: Index, near: Place, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
-            return out.drop_message("not leading");
+            return out.drop_message("not the leader");
         };
         let Some(progress) = leader.progress(heard.from) else { return };
         progress.hear(heard.at, heard.non_voting);
@@ -188,7 +195,8 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// A follower confirms a round. It has the leader's log up to `held`, and on disk up to `matched`.
+    /// Handles a heartbeat response, which confirms `round`. The follower has the leader's log up
+    /// to `held`, and has synced it up to `matched`.
     fn on_heartbeat_response(
         &mut self,
         heard: ResponseOrigin,
@@ -198,12 +206,12 @@ pub(crate) trait Replicate: Roles {
         out: &mut Outbox,
     ) {
         let (RoleView::Leader(leader), core) = self.parts() else {
-            return out.drop_message("not leading");
+            return out.drop_message("not the leader");
         };
         let newest_round = leader.rounds.newest();
         let Some(progress) = leader.progress(heard.from) else { return };
         if held.max(matched) > core.newest_place().index || round > newest_round {
-            return out.drop_message("an answer beyond the question");
+            return out.drop_message("heartbeat response has an invalid index or round");
         }
         progress.hear(heard.at, heard.non_voting);
         progress.on_round(round);
@@ -214,7 +222,8 @@ pub(crate) trait Replicate: Roles {
         leader.end_rounds(core, out);
     }
 
-    /// When the next batch of waiting reads may start, if there is one.
+    /// Returns the earliest time at which the next batch of reads may start, or `None` if no reads
+    /// are queued.
     fn read_due(&self) -> Option<Time> {
         match self.role() {
             RoleView::Leader(leader) => leader.rounds.due().filter(|_| leader.established),
@@ -223,7 +232,7 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// A linearizable read of this node.
+    /// Handles a linearizable read from the local node.
     fn read(&mut self, id: RequestId, out: &mut Outbox) {
         match self.parts() {
             (RoleView::Leader(leader), core) => {
@@ -239,7 +248,7 @@ pub(crate) trait Replicate: Roles {
         let ResponseOrigin { from, non_voting, .. } = heard;
         let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
         let (RoleView::Leader(leader), core) = self.parts() else {
-            return out.drop_message("not leading");
+            return out.drop_message("not the leader");
         };
         leader.read(ReadRequester::Peer(from, ctx), follower, core, out);
     }
@@ -247,11 +256,12 @@ pub(crate) trait Replicate: Roles {
     fn on_read_response(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {
         match self.parts().0 {
             RoleView::Follower(it) if it.leader == Some(from) => it.reads.answer(ctx, index, out),
-            _ => out.drop_message("not following"),
+            _ => out.drop_message("sender is not the current leader"),
         }
     }
 
-    /// Retries read index requests that the connection to the leader may have lost.
+    /// Resends the latest read index request if `peer` is the leader, in case the connection lost
+    /// it.
     fn resend_read_request(&self, peer: NodeId, out: &mut Outbox) {
         if let RoleView::Follower(follower) = self.role()
             && follower.leader == Some(peer)
@@ -260,21 +270,23 @@ pub(crate) trait Replicate: Roles {
         }
     }
 
-    /// Transfers leadership: proposals stop, the target catches up, and then it campaigns immediately (Ongaro's
-    /// dissertation, 3.10). Reads stay safe because they never assume that a live leader cannot be replaced.
+    /// Starts a leadership transfer. The leader stops accepting proposals, waits for the transferee
+    /// to catch up, and then tells it to campaign immediately (Ongaro's dissertation, 3.10). This
+    /// is safe for reads because they do not rely on a leader lease.
     fn transfer(&mut self, now: Time, to: Option<NodeId>, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
-            return out.drop_message("only a leader hands over");
+            return out.drop_message("only the leader can transfer leadership");
         };
         if !leader.proposes() {
-            return out.drop_message("a transfer is under way, or nothing to hand over yet");
+            return out.drop_message("leader is not ready or is already transferring leadership");
         }
         if !leader.hand_over_to(now, to, core) {
-            out.drop_message("no target for the leadership transfer");
+            out.drop_message("no suitable transferee");
         }
     }
 
-    /// Evicts entries that are no longer needed. `checkpoint` is the index of a new one on this disk.
+    /// Evicts the entries that are no longer needed. `checkpoint` is the index of a newly completed
+    /// local checkpoint, if there is one.
     fn trim(&mut self, now: Time, checkpoint: Option<Index>) {
         let (role, core) = self.parts();
         let followers =

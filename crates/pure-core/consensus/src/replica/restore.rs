@@ -6,7 +6,7 @@ use crate::members::Members;
 use crate::replica::role::Roles;
 use base::{Lsn, Time, sometimes};
 
-/// The position of a checkpoint that was restored, with the log time and the membership there.
+/// The log position of a restored checkpoint, with the log time and membership at that position.
 pub(crate) struct RestorePoint {
     pub(crate) place: Place,
     pub(crate) log_time: u64,
@@ -18,11 +18,13 @@ pub(crate) trait Restore: Roles {
     /// See `Protocol::takes`.
     fn takes(&self, place: Place) -> bool;
 
-    /// The state machine is now at a checkpoint that this replica takes.
+    /// Updates the replica after the state machine has been restored from a checkpoint for which
+    /// `takes` returned true.
     fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox);
 
-    /// Replaces a log without gaps by a checkpoint, and returns the write that records it. A leader whose log lacks
-    /// that position has been deposed without knowing it.
+    /// Replaces a Raft or Zab log with a checkpoint, and returns the LSN of the restore record. A
+    /// leader whose log does not contain the checkpoint's position must have been deposed, so it
+    /// steps down.
     fn restore_log(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) -> Lsn {
         let RestorePoint { place, log_time, members } = checkpoint;
         if self.core().log.place(place.index) == Some(place) {

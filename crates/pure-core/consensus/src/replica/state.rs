@@ -1,4 +1,4 @@
-//! Defines the state that a replica has in every role and under every protocol.
+//! The replica state that is common to all roles and protocols.
 
 use crate::contract::{Lead, Outbox, Setup, Stable, Timing};
 use crate::election::backoff::ElectionBackoff;
@@ -14,76 +14,81 @@ use base::{Ballot, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use core::time::Duration;
 
-/// The replica state that exists in every role. `S` holds the variables of the protocol's paper.
+/// The replica state that exists in every role. `S` holds the protocol-specific state, such as the
+/// term and vote.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Core<S> {
     pub(crate) me: NodeId,
     pub(crate) state: S,
-    /// The write that holds the promise in `state`.
+    /// The LSN of the most recently written promise.
     pub(crate) promise_lsn: Lsn,
-    /// The promise came from a non-voting replica's checkpoint or, under Raft, is a term seen in a message. It is
-    /// written before this replica acts on it.
+    /// True if the current ballot has not been written yet. This happens when a non-voting replica
+    /// takes its ballot from a checkpoint, or when a Raft replica sees a higher term in a message.
+    /// The ballot is written before the replica acts on it.
     pub(crate) promise_unwritten: bool,
-    /// Whether its promises are lost. If so, it makes none and counts towards no quorum.
+    /// True if the replica has lost its promises. It then does not vote, and does not count toward
+    /// any quorum.
     pub(crate) non_voting: bool,
-    /// Whether the node reported that no majority is reachable.
+    /// True if the node has reported that it cannot reach a majority.
     pub(crate) isolated: bool,
     pub(crate) timing: Timing,
     pub(crate) prng: Prng,
     pub(crate) backoff: ElectionBackoff,
-    /// Writes up to here are durable.
+    /// All writes up to this LSN are durable.
     pub(crate) durable: Lsn,
-    /// Under Multi-Paxos this is the learner's log: all of it is committed.
+    /// The in-memory log. Under Multi-Paxos, it contains only chosen entries.
     pub(crate) log: Log,
     pub(crate) trim: Trim,
-    /// The id of the last read index request.
+    /// The ID of the last read index request.
     read_ctx: Option<u64>,
-    /// The value last reported in the outbox.
+    /// The ballot and leader that were last reported in the outbox.
     pub(crate) lead: Lead,
     /// See `Protocol::set_opening_body`.
     pub(crate) opening_body: Bytes,
 }
 
-/// Messages that every protocol has, each in its own encoding.
+/// The messages that exist in every protocol. Each protocol maps them to its own message type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CommonMessage {
     /// A follower requests a read index.
     ReadRequest { ctx: u64 },
     /// The leader returns the read index.
     ReadResponse { ctx: u64, index: Index },
-    /// The leader asks the transfer target to campaign.
+    /// The leader tells the transferee to campaign.
     HandOver,
 }
 
-/// What the shared code needs of a protocol's own state. The defaults fit a protocol whose entries are all in the log.
+/// The interface through which the shared code accesses protocol-specific state. The default
+/// methods are correct for protocols that keep all of their entries in `Core::log`.
 pub(crate) trait ProtocolState: Sized {
-    /// The current ballot.
+    /// Returns the current ballot.
     fn ballot(&self) -> Ballot;
 
-    /// Sends the protocol's form of a common message once the write `after` is durable.
+    /// Converts a common message to the protocol's own type, and sends it once the write `after` is
+    /// durable.
     fn send(core: &Core<Self>, to: NodeId, message: CommonMessage, after: Lsn, out: &mut Outbox);
 
-    /// The last promise is durable.
+    /// Called when the most recent promise is durable.
     fn on_promise_durable(core: &mut Core<Self>);
 
-    /// The memberships that are accepted above the log, in ascending order.
+    /// Returns the membership entries that are accepted but not in `Core::log` yet, in index order.
     fn members_above_log(&self) -> &[(Index, Members)] {
         &[]
     }
 
-    /// The position of the newest entry, committed or not.
+    /// Returns the position of the last entry, whether or not it is committed.
     fn newest_place(core: &Core<Self>) -> Place {
         core.log.last()
     }
 
-    /// Whether an entry of this size would exceed the limit on uncommitted data.
+    /// Returns true if an entry of this size would exceed the limit on uncommitted data.
     fn is_full(core: &Core<Self>, bytes: usize) -> bool {
         core.log.uncommitted_bytes() + bytes > UNCOMMITTED_BYTES_MAX
     }
 }
 
 impl<S: ProtocolState> Core<S> {
-    /// Builds the log of `stable`. The commit index recorded there is used immediately.
+    /// Builds the core from the recovered state, including the commit index recorded on disk.
     pub(crate) fn new(setup: Setup, stable: Stable, state: S, promise_unwritten: bool) -> Self {
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
         let Stable { base, base_log_time, restore_unwritten, entries, committed, durable, .. } =
@@ -99,7 +104,7 @@ impl<S: ProtocolState> Core<S> {
             non_voting,
             isolated: false,
             timing,
-            // Nodes with the same seed must not draw the same timeouts.
+            // Mix in the node ID, so that nodes with the same seed get different timeouts.
             prng: Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             backoff: ElectionBackoff::default(),
             durable,
@@ -110,7 +115,7 @@ impl<S: ProtocolState> Core<S> {
         }
     }
 
-    /// The latest membership, committed or not, and its index.
+    /// Returns the latest membership and its index, whether or not it is committed.
     pub(crate) fn named(&self) -> LatestMembers<'_> {
         let roster = self.log.roster();
         match self.state.members_above_log().last() {
@@ -123,7 +128,8 @@ impl<S: ProtocolState> Core<S> {
         self.named().members
     }
 
-    /// The other members, including those whose removal is not committed yet, in ascending order.
+    /// Returns the other members in ascending order, including those whose removal is not committed
+    /// yet.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         let mut all = self.log.roster().all_since(self.log.commit());
         all.extend(self.state.members_above_log().iter().flat_map(|(_, members)| members.all()));
@@ -137,31 +143,36 @@ impl<S: ProtocolState> Core<S> {
         S::newest_place(self)
     }
 
-    /// Whether this replica may become leader: it is a voter, or its removal is not committed yet.
+    /// Returns true if this replica may become the leader, because it is a voter or its removal is
+    /// not committed yet.
     pub(crate) fn may_lead(&self) -> bool {
         self.log.roster().votes_since(self.log.commit(), self.me)
             || self.state.members_above_log().iter().any(|(_, members)| members.votes(self.me))
     }
 
-    /// Says why this replica must not campaign. A non-voting one never does, because a winner counts its own vote.
+    /// Checks whether this replica may campaign, and returns the reason if not. A non-voting
+    /// replica never may, because a candidate counts its own vote.
     pub(crate) fn check_eligible(&self) -> Result<(), &'static str> {
         if self.non_voting {
             return Err("this replica is non-voting");
         }
-        if self.may_lead() { Ok(()) } else { Err("it has no vote") }
+        if self.may_lead() { Ok(()) } else { Err("this replica is not a voter") }
     }
 
-    /// Whether the votes so far, and those that may still come from the nodes that it `reaches`, would elect it.
+    /// Returns true if this replica can still win, assuming that every reachable voter that has not
+    /// responded yet grants its vote.
     pub(crate) fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
         let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me || reaches(id));
         self.members().are_enough(may)
     }
 
-    /// How long this replica waits before it campaigns when its connection to the leader `lost` has closed: between a
-    /// tenth and half of a heartbeat, in the order of the voters' ids, beginning after `lost`.
+    /// Returns how long to wait before campaigning after the connection to the leader `lost` has
+    /// closed. The delay is between a tenth and a half of the heartbeat interval. The voters are
+    /// staggered in ID order, starting with the one after `lost`.
     ///
-    /// A random delay would sometimes split the vote, which costs two syncs. It would also start the elections of a
-    /// node's groups at different times, so that on a slow disk each waits for the sync of another.
+    /// A random delay would sometimes split the vote, which costs two extra syncs. It would also
+    /// make the groups on one node start their elections at different times, so that on a slow disk
+    /// each group would wait for another group's sync.
     pub(crate) fn succession_delay(&self, lost: NodeId) -> Duration {
         let order = |id: NodeId| (id < lost, id);
         let mut before_me = 0;
@@ -174,23 +185,27 @@ impl<S: ProtocolState> Core<S> {
         heartbeat / 10 + heartbeat * 2 / 5 * before_me / u32::max(others, 1)
     }
 
-    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
+    /// Returns true if the most recent promise is still being synced. Until it is durable, the
+    /// replica does not support any other candidate.
     pub(crate) fn is_promising(&self) -> bool {
         self.promise_lsn > self.durable
     }
 
-    /// How long a candidate waits before it asks again.
+    /// Returns how long a candidate should wait before it retries.
     pub(crate) fn retry_timeout(&mut self) -> Duration {
         self.backoff.draw(self.timing, &mut self.prng)
     }
 
-    /// A random duration between `least` and twice that.
+    /// Returns a random duration between `least` and `2 * least`.
     pub(crate) fn random(&mut self, least: Duration) -> Duration {
         self.prng.span(least, least * 2)
     }
 
-    /// The id for the next read index request. A late response from before a restart must not match it. A node can
-    /// restart with the same ballot and seed, but not at the same time, so the first id derives from the time.
+    /// Returns the ID for the next read index request.
+    ///
+    /// A delayed response from before a restart must not match a new request. A node can restart
+    /// with the same ballot and seed, but not at the same time, so the first ID is derived from the
+    /// current time.
     pub(crate) fn next_read_ctx(&mut self, now: Time) -> u64 {
         let round = self.state.ballot().round;
         let ctx = match self.read_ctx {
@@ -200,7 +215,8 @@ impl<S: ProtocolState> Core<S> {
         *self.read_ctx.insert(ctx)
     }
 
-    /// Only a transfer relies on the promise, and so waits for its write.
+    /// Sends a common message. Only `HandOver` depends on the promise, so it is the only one that
+    /// waits for a write.
     pub(crate) fn send_common(&self, to: NodeId, message: CommonMessage, out: &mut Outbox) {
         let after = if message == CommonMessage::HandOver { self.promise_lsn } else { Lsn::ZERO };
         S::send(self, to, message, after, out);

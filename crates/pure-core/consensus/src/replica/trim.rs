@@ -1,4 +1,4 @@
-//! Decides which log entries to evict from memory after a checkpoint, for all protocols.
+//! Decides which log entries to evict from memory. Used by all protocols.
 
 use crate::contract::{Retention, Timing};
 use crate::log::Log;
@@ -10,32 +10,33 @@ use base::{Index, Time, mutant, sometimes};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Trim {
     limits: Retention,
-    /// The index of the newest checkpoint on this disk.
+    /// The index of the latest local checkpoint.
     checkpoint: Index,
-    /// Entries up to here may be evicted unless a follower needs them.
+    /// Entries up to this index may be evicted, unless a follower needs them.
     evictable: Index,
     /// See [`crate::protocol::Protocol::keep_backlog`].
     pub(crate) backlog_after: Option<Index>,
 }
 
 impl Trim {
-    /// `base` is the index of the checkpoint at which the log starts.
+    /// Creates the eviction state for a log that starts at the checkpoint index `base`.
     pub(crate) const fn new(limits: Retention, base: Index) -> Self {
         Self { limits, checkpoint: base, evictable: base, backlog_after: None }
     }
 
-    /// The index of the newest checkpoint on this disk.
+    /// Returns the index of the latest local checkpoint.
     pub(crate) const fn checkpoint(&self) -> Index {
         self.checkpoint
     }
 
-    /// A checkpoint from another node was restored.
+    /// Records that a checkpoint from another node was restored at `index`.
     pub(crate) fn on_restored(&mut self, index: Index) {
         self.checkpoint = self.checkpoint.max(index);
     }
 
-    /// Records a local checkpoint at `upto`. While a follower receives a checkpoint, the entries after it are kept,
-    /// up to a size limit. Only a leader has `followers`.
+    /// Records a new local checkpoint at `upto` and evicts the entries that it covers. If a
+    /// follower is receiving an older checkpoint, the entries after that one are kept, up to a size
+    /// limit. `followers` is `None` unless this replica is the leader.
     pub(crate) fn on_checkpoint<T: AsRef<Progress>>(
         &mut self,
         now: Time,
@@ -56,8 +57,11 @@ impl Trim {
         self.forget(now, timing, followers, log);
     }
 
-    /// Evicts unneeded entries and, above the size limit, those that are probably unneeded. Call it only in a step
-    /// that commits nothing, so that the caller has taken all committed entries.
+    /// Evicts the entries that are no longer needed. If the log is over its size limit, also evicts
+    /// committed entries that no follower is known to need.
+    ///
+    /// This must only be called in a step that commits nothing, so that the caller has already
+    /// received every committed entry.
     pub(crate) fn forget<T: AsRef<Progress>>(
         &self,
         now: Time,
@@ -70,11 +74,13 @@ impl Trim {
         let pin = followers.and_then(|all| all.pin(now, timing));
         let upto = pin.map_or(evictable, |pin| pin.min(evictable));
         let backlog_after = self.backlog_after.filter(|_| upto >= log.first());
-        // The tail below `end` stays too: a crash may have cost the member its last entries, or a new leader replaces them.
+        // Keep the usual tail below `end` too. The member may lose its last entries in a crash, or
+        // a new leader may overwrite them.
         if log.forget(backlog_after.map_or(upto, |end| upto.min(log.evictable(end, self.limits)))) {
             sometimes!(LogTrimmed);
         }
-        // This copies the entries, so it comes after the eviction. Under load, every heartbeat shows a shorter log.
+        // Extend the backlog after evicting, because extending it copies the entries. Under load,
+        // every heartbeat from a member reports a log that is slightly behind.
         if backlog_after.is_some() {
             log.extend_backlog(upto);
         }

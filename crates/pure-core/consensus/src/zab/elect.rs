@@ -1,12 +1,14 @@
-//! Determines the leader of the next epoch and its initial history (DSN 2011, phase 1).
+//! Zab's discovery phase, which determines the leader of the next epoch and its initial history
+//! (DSN 2011, phase 1).
 //!
-//! Any replica may be a prospective leader, however old its log. It adopts the best history of a quorum: the longest
-//! of those accepted in the latest epoch. `ZooKeeper` elects the node that already has that history; this code
-//! fetches it, as in the paper (`pull`).
+//! Any voter can be a prospective leader, however outdated its log is. It adopts the best history
+//! in a quorum, which is the longest of those accepted in the latest epoch. `ZooKeeper` elects the
+//! node that already has that history. This implementation follows the paper and fetches it instead
+//! (see `pull`).
 //!
-//! An epoch has at most one leader. A leader needs a quorum of promises for (epoch, owner), each durable before it is
-//! sent. Two quorums share a replica, and a replica promises an epoch to one owner only: it rejects another claim for
-//! the same epoch.
+//! An epoch has at most one leader. A leader needs durable promises from a quorum for its (epoch,
+//! owner) pair. Any two quorums share a replica, and a replica that has promised an epoch to one
+//! candidate rejects all other candidates for that epoch.
 
 use super::Zab;
 use super::state::{Candidate, Core, EpochPromises, Leader, Phase, Role};
@@ -22,7 +24,8 @@ use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
 
 impl Elect for Zab {
-    /// A candidate whose epoch was not rejected only resends its requests.
+    /// Starts a new election. A candidate that no voter has rejected keeps its epoch and resends
+    /// its requests instead.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
         match &mut self.role {
@@ -40,7 +43,8 @@ impl Elect for Zab {
                 self.core.backoff.on_failure();
                 return self.campaign(now, out);
             }
-            // Its source is gone, or has promised another epoch.
+            // The peer with the best history is unreachable or has promised another epoch, so give
+            // up.
             Role::Candidate(Candidate { phase: Phase::Pulling { .. }, .. }) => {}
             _ if !promising => return self.campaign(now, out),
             _ => {}
@@ -50,11 +54,13 @@ impl Elect for Zab {
 
     fn maybe_campaign(&mut self, now: Time, _: bool, out: &mut Outbox) {
         match &self.role {
-            _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
+            _ if self.core.is_promising() => {
+                out.drop_message("previous promise is still being synced")
+            }
             Role::Follower(_) => self.campaign(now, out),
-            // The promises are split.
+            // The promises may be split between candidates, so start over.
             Role::Candidate(candidate) if candidate.phase.is_refused() => self.campaign(now, out),
-            Role::Candidate(_) | Role::Leader(_) => out.drop_message("it claims already"),
+            Role::Candidate(_) | Role::Leader(_) => out.drop_message("already campaigning"),
         }
     }
 
@@ -72,7 +78,7 @@ impl Elect for Zab {
             Role::Follower(follower) if follower.leader.is_none() => {
                 follower.state.up_to_date = false
             }
-            // Its source is gone.
+            // The peer that the history is being fetched from is unreachable, so time out now.
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, deadline })
                 if *from == peer =>
             {
@@ -90,11 +96,13 @@ impl Elect for Zab {
                 *deadline = now + core.retry_timeout() + core.backoff.slack(now);
                 *deadline
             }
-            // A replica that abandoned its own election has no candidate to wait for.
+            // If the promise was for this replica's own abandoned election, there is no candidate
+            // to wait for.
             Role::Follower(follower)
                 if follower.leader.is_none() && core.state.promised.node != core.me =>
             {
-                // The candidate waits for others' promises, which may take as long as this one.
+                // Give the candidate time to collect the other promises, which may take as long to
+                // sync as this one did.
                 let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
                 follower.deadline = Some(until);
                 until
@@ -116,8 +124,9 @@ impl Elect for Zab {
 }
 
 impl Zab {
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
+    /// Shortens a candidate's retry timeout after a message from a leader of an earlier epoch. That
+    /// leader's followers have been ignoring the candidate, but the leader will step down when its
+    /// message is rejected, so a prompt retry can succeed.
     pub(super) fn on_old_leader(&mut self, now: Time) {
         if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
             &mut self.role
@@ -126,18 +135,19 @@ impl Zab {
         }
     }
 
-    /// Handles a leadership transfer: an ordinary claim of a new epoch, except that it overrides leader stickiness.
+    /// Claims the next epoch as the transferee of a leadership transfer. This skips the pre-vote
+    /// and overrides leader stickiness.
     pub(super) fn on_hand_over(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting || !self.core.in_sync() {
-            return out.drop_message("this replica is non-voting, or not in sync");
+            return out.drop_message("this replica is non-voting or not in sync");
         }
         sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.claim(now, self.core.state.promised.round, true, out);
     }
 
-    /// Follower -> Candidate: asks the peers that have no leader for their promised epochs (Z1). No promise changes,
-    /// so a node that cannot win is not disruptive.
+    /// Becomes a candidate and requests the peers' promised epochs. Only peers without a leader
+    /// respond, and no promises are made yet, so a node that cannot win does not disrupt the group.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
         let Some((tally, deadline)) = self.begin_pre_vote(now, out) else { return };
         let claimed = self.claimed().map(core::mem::take);
@@ -150,27 +160,30 @@ impl Zab {
         self.conclude(now, out);
     }
 
-    /// A replica with a live leader does not respond.
+    /// Responds to a candidate with this replica's promised epoch. A replica that has a live leader
+    /// does not respond.
     pub(super) fn on_claim(&mut self, now: Time, from: NodeId, history: History, out: &mut Outbox) {
         if self.core.non_voting {
             return out.drop_message("this replica is non-voting");
         }
         if self.has_live_leader(now) {
             sometimes!(PreVoteRefused);
-            return out.drop_message("a leader is alive");
+            return out.drop_message("current leader is still active");
         }
         if self.core.is_promising() || self.core.backoff.is_bound(now, from) {
-            // The candidate that has this replica's promise may still win, and a new promise would queue behind that
-            // one.
-            return out.drop_message("another one has its promise");
+            // A candidate that already has this replica's promise may still win, and a new promise
+            // would have to wait for that one to sync.
+            return out.drop_message("already promised to another candidate");
         }
         if self.core.is_far_ahead(&history) && self.core.backoff.refuse_lagging() {
-            // The candidate would have to fetch its backlog first, while the group is unavailable.
-            out.drop_message("its log is too old");
+            // The group would be unavailable while the candidate fetched its missing entries, so
+            // this replica campaigns instead.
+            out.drop_message("candidate is too far behind");
             return self.on_campaign(now, true, out);
         }
         self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
-        // Of two candidates, the one with the better history goes first, then the lower id.
+        // If both replicas are candidates, the one with the better history goes first. Ties go to
+        // the lower ID.
         let withdraws =
             matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
                 && (history, Reverse(from)) > (self.core.history(), Reverse(self.core.me));
@@ -187,14 +200,15 @@ impl Zab {
         let Role::Candidate(Candidate { phase: Phase::Asking { tally, highest, .. }, .. }) =
             &mut self.role
         else {
-            return out.drop_message("nothing was asked");
+            return out.drop_message("no claim in progress");
         };
         tally.note(from, true);
         *highest = promised.round.max(*highest);
         self.conclude(now, out);
     }
 
-    /// The responses, if this replica has requested promises for its epoch.
+    /// Returns the promises collected so far, if this replica has requested promises for its
+    /// current epoch.
     const fn claimed(&mut self) -> Option<&mut EpochPromises> {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return None };
         match phase {
@@ -224,8 +238,9 @@ impl Zab {
         }
     }
 
-    /// Asking -> Claiming: picks an epoch above all that a quorum has promised (Z1). It counts its own promise and
-    /// requests others once that is durable. `forced` is set by a leadership transfer.
+    /// Picks an epoch above any that the quorum has promised, and enters the `Claiming` phase. The
+    /// candidate's own promise is counted, and the requests are sent, only once that promise is
+    /// durable. `forced` is true for a leadership transfer.
     pub(super) fn claim(&mut self, now: Time, highest: u64, forced: bool, out: &mut Outbox) {
         let epoch = highest.max(self.core.state.promised.round).max(self.core.state.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
@@ -235,7 +250,8 @@ impl Zab {
         self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry_timeout() });
     }
 
-    /// Grants one promise per epoch, first come first served (Z2). The promise is durable before it is sent.
+    /// Handles NEWEPOCH. A replica promises each epoch to one candidate on a first-come,
+    /// first-served basis. The response waits until the promise is durable.
     pub(super) fn on_new_epoch(
         &mut self,
         now: Time,
@@ -245,17 +261,18 @@ impl Zab {
         out: &mut Outbox,
     ) {
         if self.core.non_voting || ballot.node != from {
-            return out.drop_message("no promise is given");
+            return out
+                .drop_message("this replica is non-voting or the sender does not own the epoch");
         }
         let promised = self.core.state.promised;
         if ballot == promised && self.core.is_promising() {
-            return out.drop_message("the promise of it is being written");
+            return out.drop_message("requested promise is still being synced");
         }
         if ballot == promised && !self.core.in_sync() {
             return self.core.ack_epoch(from, out);
         }
         if self.has_live_leader(now) && !forced {
-            return out.drop_message("a leader is alive");
+            return out.drop_message("current leader is still active");
         }
         let twice = ballot.round == promised.round && ballot != promised;
         let twice = mutant!(ZabEqualEpochTwice, false, twice && !self.core.in_sync());
@@ -288,11 +305,11 @@ impl Zab {
             Role::Candidate(Candidate { phase: Phase::Pulling { joined, .. }, .. }) => {
                 joined.insert(heard.from, history);
             }
-            _ => out.drop_message("no epoch is claimed"),
+            _ => out.drop_message("no election in progress"),
         }
     }
 
-    /// A peer rejected a message's epoch and reported its own.
+    /// Handles a peer's rejection, which reports the epoch that the peer has promised.
     pub(super) fn on_epoch_over(
         &mut self,
         now: Time,
@@ -312,17 +329,18 @@ impl Zab {
                 claimed.tally.note(from, false);
                 self.core.backoff.end_grace(self.core.me);
             }
-            // It could never follow this leader; both will follow the next.
+            // The peer can never follow this leader, so step down and let both of them join a later
+            // epoch.
             Role::Leader(_) if later => self.follow(now, None, out),
-            _ => out.drop_message("nothing is over here"),
+            _ => out.drop_message("stale rejection"),
         }
     }
 
-    /// Candidate -> Leader: accepts its log as the epoch's initial history. It serves once a quorum has accepted that
-    /// too.
+    /// Becomes the leader and accepts the local log as the epoch's initial history. The leader
+    /// starts serving once a quorum has accepted the history too.
     ///
-    /// The history may contain a membership in which the promises are no quorum. The replica then campaigns among
-    /// those members in a new epoch.
+    /// The history may contain a new membership in which the replicas that promised are not a
+    /// quorum. In that case, the replica campaigns again under that membership.
     pub(super) fn lead(&mut self, now: Time, joined: BTreeMap<NodeId, History>, out: &mut Outbox) {
         let promised = |id| id == self.core.me || joined.contains_key(&id);
         if !self.core.members().are_enough(promised) {
@@ -339,24 +357,26 @@ impl Zab {
         let mut leader = Leader::new(peers, history, false, core.log.log_time(), now);
         for (from, history) in joined {
             leader.join(ResponseOrigin { from, at: now, non_voting: false }, history, core, out);
-            // The promise may be old.
+            // The promise may have arrived a while ago, so it does not prove that the peer is still
+            // live.
             if let Some(peer) = leader.peers.get_mut(&from) {
                 peer.progress.mark_unheard();
             }
         }
-        // Peers that have not promised learn of the leader and join.
+        // Ping the peers that have not promised, so that they learn about the leader and join.
         leader.send_pings(core, out);
         self.role = Role::Leader(leader);
     }
 }
 
 impl Phase {
-    /// Whether a peer has promised the claimed epoch, or a later one, to another node.
+    /// Returns true if a peer has promised the claimed epoch, or a later one, to another node.
     const fn is_refused(&self) -> bool {
         matches!(self, Self::Claiming { claimed, .. } if claimed.tally.is_refused())
     }
 
-    /// Requests promises from the selected peers that have not responded, once the local promise is durable.
+    /// Requests promises from the selected peers that have not responded yet. The requests wait
+    /// until the candidate's own promise is durable.
     fn request_promises(&self, core: &Core, selected: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let Self::Claiming { claimed, forced } = self else { return };
         for peer in core
@@ -370,7 +390,8 @@ impl Phase {
 }
 
 impl Core {
-    /// Whether this replica may lead, and a log with the history `other` lacks much of this one.
+    /// Returns true if this replica is able to lead and its log is far ahead of the history
+    /// `other`.
     fn is_far_ahead(&self, other: &History) -> bool {
         if self.isolated || !self.may_lead() || self.history() <= *other {
             return false;
@@ -378,12 +399,14 @@ impl Core {
         self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))
     }
 
-    /// Sends the promise to `to`, with the local history, which was written before the promise.
+    /// Sends ACKEPOCH to `to`, with the local history. The message waits until both the promise and
+    /// the log are durable.
     pub(super) fn ack_epoch(&self, to: NodeId, out: &mut Outbox) {
         self.send(to, Content::AckEpoch { history: self.history() }, self.after_history(), out);
     }
 
-    /// The write that a report of the history waits for. It covers both the promise and the log.
+    /// Returns the LSN that must be durable before the history is reported. It covers both the
+    /// promise and the log.
     pub(super) fn after_history(&self) -> Lsn {
         self.after_promise().max(self.log.written(self.log.last().index))
     }

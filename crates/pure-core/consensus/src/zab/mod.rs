@@ -1,15 +1,95 @@
-//! Implements Zab as published (Junqueira, Reed and Serafini, "Zab: high-performance broadcast for primary-backup
-//! systems", DSN 2011). This file dispatches inputs to the handlers in the submodules.
+//! Zab, the protocol behind `ZooKeeper` (Junqueira, Reed and Serafini, "Zab: high-performance
+//! broadcast for primary-backup systems", DSN 2011).
+//!
+//! Each leader owns a numbered *epoch*. Zab treats a replica's log, called its *history*, as a
+//! single unit: a new leader picks the best history in a quorum, copies it to its followers, and
+//! commits all of it before proposing anything new. In contrast, [Raft](crate::raft) fixes up
+//! followers' logs while it is already accepting writes, and [Multi-Paxos](crate::paxos) recovers
+//! each slot separately.
+//!
+//! Besides its log, a replica persists two epochs:
+//!
+//! - The *promised* epoch (f.p in the paper, `acceptedEpoch` in `ZooKeeper`). The replica rejects
+//!   leaders of earlier epochs.
+//! - The *accepted* epoch (f.a in the paper, `currentEpoch` in `ZooKeeper`). This is the last epoch
+//!   whose leader's history the replica adopted. Updating it re-accepts the entire log with one
+//!   small write.
+//!
+//! A replica is *in sync* when the two are equal. Its log is then a prefix of the leader's. The
+//! zxid of an entry is its index together with the epoch in which it was proposed, and never
+//! changes.
 //!
 //! ```text
-//!               discovery                                    synchronization, broadcast
-//!   Follower --deadline-> Candidate: Asking -> Claiming -> Pulling --> Leader
-//!      ^                   CEPOCH       NEWEPOCH, ACKEPOCH  (the best history)  |
-//!      |------ a leader is heard, or a higher epoch is promised, or no quorum is heard --|
+//!                         Candidate (discovery)
+//!   Follower --timeout--> Asking --> Claiming --> Pulling --> Leader
+//!      ^                                                      (synchronization, broadcast)
+//!      |                                                        |
+//!      +--------------------------------------------------------+
+//!        hears from a leader, sees a higher epoch, or loses its quorum
 //! ```
 //!
-//! A zxid is the epoch of an entry's ballot and its index; neither ever changes. One write of f.a retags the whole
-//! log (see `Core::accepted`).
+//! # Phase 1: discovery
+//!
+//! 1. A follower that has lost contact with the leader sends `Claim`. Peers that have no live
+//!    leader respond with `CEpoch`, which reports their promised epoch. Nothing is written, so this
+//!    serves as a pre-vote. To keep elections short, a peer whose log is far ahead of the
+//!    candidate's campaigns instead of responding.
+//! 2. With a quorum of responses, the candidate picks an epoch above all of them, syncs its own
+//!    promise, and sends `NewEpoch`.
+//! 3. Each voter promises an epoch to at most one candidate. It syncs the promise and responds with
+//!    `AckEpoch`, which reports its accepted epoch and the end of its log.
+//! 4. With a quorum of promises, the candidate picks the best history: the one with the highest
+//!    accepted epoch, and among those the longest. If that is not its own, it fetches the
+//!    difference with `Pull`.
+//!
+//! The best history contains every committed entry, because the quorum that promised overlaps with
+//! every quorum that committed one. Length alone is not enough, as this example shows:
+//!
+//! ```text
+//!         accepted epoch     epoch of each entry
+//!   n1    1                  1  1  1  1
+//!   n2    2                  1  1  2
+//! ```
+//!
+//! If n1 wins epoch 3 with a promise from n2, it adopts the shorter log of n2. The last two entries
+//! on n1 cannot have been committed, or the leader of epoch 2 would have inherited them. The third
+//! entry on n2 may have been.
+//!
+//! `ZooKeeper` itself avoids step 4 by electing the node that already has the best history. This
+//! implementation follows the paper.
+//!
+//! # Phase 2: synchronization
+//!
+//! 1. The leader sends each follower the entries that it is missing (`Diff`), followed by
+//!    `NewLeader`. A follower that needs evicted entries restores a checkpoint first.
+//! 2. The follower truncates anything beyond the leader's history, sets its accepted epoch to the
+//!    new epoch, and responds with `AckNewLeader` once all of that is on disk.
+//! 3. When a quorum has done so, the entire history is committed. The leader announces this with
+//!    `UpToDate` and starts accepting proposals.
+//!
+//! A follower that joins later goes through the same steps while the leader keeps serving.
+//!
+//! # Phase 3: broadcast
+//!
+//! 1. The leader appends a new entry to its log, and sends `Proposal` to the followers that are in
+//!    sync while its own write is in progress.
+//! 2. A follower appends the entry and responds with `Ack` once it is on disk. A follower that is
+//!    in sync never has a conflicting entry, so it never truncates.
+//! 3. The entry is committed when it is on disk on a quorum, and the leader announces this with
+//!    `Commit`.
+//!
+//! Unlike Raft, the leader does not need to check an entry's epoch before committing it, because
+//! all inherited entries were committed in phase 2.
+//!
+//! # Invariants
+//!
+//! - A replica's promised epoch never decreases (I140).
+//! - The accepted epoch only increases, and never exceeds the promised epoch (I141).
+//! - The inherited history is committed as a whole (I142), before the leader proposes anything
+//!   (I144).
+//! - A replica that is in sync only appends to its log (I143).
+//!
+//! The messages are defined in [`crate::message::zab`].
 
 mod elect;
 mod pull;
@@ -30,7 +110,7 @@ use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
 use base::{Ballot, Lsn, NodeId, Time};
 use state::{Core, Follower, Following, PeerProgress, Phase, Role, SyncStage, ZabState};
 
-/// A Zab replica.
+/// A Zab replica. Use it through [`Protocol`](crate::protocol::Protocol).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Zab {
     core: Core,
@@ -84,7 +164,7 @@ impl Replica for Zab {
 
     fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox) {
         let ProtocolMessage::Zab(Message { ballot, non_voting, content }) = message else {
-            return out.drop_message("of another protocol");
+            return out.drop_message("message is for a different protocol");
         };
         let heard = ResponseOrigin { from, at: now, non_voting };
         match content {
@@ -150,23 +230,26 @@ impl Replica for Zab {
 }
 
 impl Zab {
-    /// Until its history is committed, a leader reports itself as `leader` but not `leads`.
+    /// Returns the replica's status. Until its history is committed, a leader reports itself as
+    /// `leader` but does not set `leads`.
     pub(crate) fn status(&self) -> Status {
         let log = &self.core.log;
         let accepted = self.core.accepted_here();
-        // A log that is in sync is a prefix of the leader's.
+        // A log that is in sync is a prefix of the leader's log, so all of its durable entries are
+        // confirmed.
         let confirmed = if accepted { log.durable() } else { log.commit().min(log.durable()) };
         let status = self.common_status(confirmed);
         Status { serves: status.leads, synchronizing: !accepted, ..status }
     }
 
-    /// Where the log ends, in the order in which histories are compared: all of it
-    /// was accepted in one epoch.
+    /// Returns the accepted epoch and the last index, as a position that sorts in the order in
+    /// which histories are compared.
     pub(crate) fn last(&self) -> Place {
         Place { ballot: self.core.state.accepted, index: self.core.log.last().index }
     }
 
-    /// What a follower has acknowledged, once it has accepted this leader's history, in the order of [`Self::last`].
+    /// Returns the position that `peer` has acknowledged, in a form that can be compared with
+    /// [`Self::last`]. Returns `None` until the peer has accepted this leader's history.
     pub(crate) fn accepted_by(&self, peer: NodeId) -> Option<Place> {
         let known = self.leading()?.peers.get(&peer)?;
         let has_accepted = known.counts || known.stage == SyncStage::Synced;
@@ -174,9 +257,11 @@ impl Zab {
         Some(Place { ballot: self.core.state.promised, ..place })
     }
 
-    /// Checks the epoch of a message from a leader, which has a quorum of promises. Promises the epoch if it is
-    /// later, or if it was promised to a candidate that can no longer win it. Returns whether the message belongs to
-    /// the epoch that this replica was already in.
+    /// Checks the epoch of a message that only a leader can send. Returns true if the message
+    /// belongs to this replica's current epoch and should be processed.
+    ///
+    /// The sender already has a quorum of promises. This replica therefore promises the epoch to
+    /// the sender if the epoch is new, or if it had promised the epoch to a candidate that lost.
     fn on_epoch(
         &mut self,
         now: Time,
@@ -187,7 +272,7 @@ impl Zab {
     ) -> bool {
         let promised = self.core.state.promised;
         if ballot.node != from {
-            out.drop_message("not the leader of its epoch");
+            out.drop_message("sender does not own the epoch");
             return false;
         }
         if ballot.round < promised.round {
@@ -200,10 +285,10 @@ impl Zab {
         }
         if ballot != promised {
             if ballot.round == promised.round && self.core.in_sync() {
-                out.drop_message("a second leader of the epoch");
+                out.drop_message("epoch already has a different leader");
                 return false;
             }
-            // A follower that comes late passes through all phases (step f.1).
+            // A follower that joins late still goes through all of the phases (step f.1).
             self.core.promise(ballot, true, out);
             self.follow(now, Some(from), out);
             self.core.ack_epoch(from, out);
@@ -213,20 +298,21 @@ impl Zab {
         true
     }
 
-    /// Handles a message of an epoch that is over, was promised to another node (Z2: an equal epoch never counts
-    /// twice), or is not promised here.
+    /// Handles a message whose ballot differs from the promised one. Its epoch is either older,
+    /// promised to another node, or not promised yet.
     fn on_other_epoch(&self, from: NodeId, ballot: Ballot, content: &Content, out: &mut Outbox) {
         if ballot.round > self.core.state.promised.round {
-            return out.drop_message("of an epoch that was not promised");
+            return out.drop_message("message is from an epoch that has not been promised");
         }
         match content {
             Content::ReadRequest { .. } => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
-            content if content.counts() => out.drop_message("an answer from an epoch that is over"),
+            content if content.counts() => out.drop_message("response is from an earlier epoch"),
             Content::Pulled { .. } | Content::ReadResponse { .. } => {
-                out.drop_message("an answer from an epoch that is over");
+                out.drop_message("response is from an earlier epoch");
             }
-            // Until the promise is on disk, a leader that hands over is needed.
-            _ if self.core.is_promising() => out.drop_message("of an epoch that will be over"),
+            // Do not depose the old leader until the new promise is durable. During a leadership
+            // transfer, it is still needed until then.
+            _ if self.core.is_promising() => out.drop_message("message is from an earlier epoch"),
             _ => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
         }
     }

@@ -1,5 +1,5 @@
-//! Fetches a prospective leader's initial history from the peer with the best one. Only the missing suffix is
-//! transferred (DSN 2011, step l.1.2).
+//! Fetches a prospective leader's initial history from the peer that has the best one (DSN 2011,
+//! step l.1.2). Only the missing suffix is transferred.
 
 use super::Zab;
 use super::state::{Candidate, Phase, Role};
@@ -12,14 +12,17 @@ use alloc::collections::BTreeMap;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Ballot, NodeId, Time, mutant, sometimes};
 
-/// The link may be slow, and a retry in a new epoch would only queue a second copy. Other replicas may campaign
-/// meanwhile; one that has the history needs no extra time.
+/// How long a candidate waits for pulled entries, in retry timeouts. The wait is long because the
+/// link may be slow, and retrying in a new epoch would only queue a second copy of the entries.
+/// This does not hold up the group, since other replicas can campaign in the meantime.
 const PULL_RETRIES: u32 = 8;
 
 impl Zab {
-    /// Claiming -> Leader, or Pulling first: the epoch starts with the quorum's best history (step l.1.2). `mine` is
-    /// the current log. Runs again after each fetch, because the history may change the membership and hence the
-    /// quorum.
+    /// Becomes the leader if the local history `mine` is the best in the quorum, and otherwise
+    /// starts fetching the best one (step l.1.2).
+    ///
+    /// This runs again after each fetch, because the fetched history may change the membership and
+    /// therefore the quorum.
     pub(super) fn reconcile(
         &mut self,
         now: Time,
@@ -42,7 +45,8 @@ impl Zab {
         }
     }
 
-    /// Truncates after the history if it is complete, and requests more entries otherwise.
+    /// Requests the entries after `near` if the history is still incomplete. Otherwise truncates
+    /// any entries beyond the history and tries to become the leader.
     fn continue_pulling(&mut self, now: Time, near: Place, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase: Phase::Pulling { from, goal, joined }, .. }) =
             &mut self.role
@@ -64,23 +68,23 @@ impl Zab {
         self.reconcile(now, goal, joined, out);
     }
 
-    /// Resumes the fetch after a checkpoint was restored or messages may have been lost.
+    /// Resumes fetching after a checkpoint was restored or messages may have been lost.
     pub(super) fn pull_again(&mut self, now: Time, out: &mut Outbox) {
         let near = self.core.log.last();
         self.continue_pulling(now, near, out);
     }
 
-    /// Responds with the entries after the last position that both logs may share. No other node can change this log
-    /// while the promise holds.
+    /// Responds with the entries after the last position at which the two logs might match. No
+    /// other node can modify this log while the promise to the requester is in force.
     pub(super) fn on_pull(&self, from: NodeId, near: Place, out: &mut Outbox) {
         if self.core.state.promised.node != from {
-            return out.drop_message("nothing was promised to it");
+            return out.drop_message("epoch was not promised to the sender");
         }
         let log = &self.core.log;
         let Some(prev) = log.at_or_below(near) else {
             sometimes!(CatchingUpBehind);
             out.behind.push((from, near.index));
-            return out.drop_message("what is asked for is only in a checkpoint");
+            return out.drop_message("requested entries have been evicted");
         };
         let (entries, _) =
             log.batch(prev.index.next(), MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX);
@@ -88,7 +92,8 @@ impl Zab {
         self.core.send(from, content, self.core.after_promise(), out);
     }
 
-    /// Keeps matching entries and truncates conflicting ones. Acknowledges nothing.
+    /// Appends pulled entries without acknowledging them, truncating the local log where it
+    /// conflicts.
     pub(super) fn on_pulled(
         &mut self,
         now: Time,
@@ -98,18 +103,18 @@ impl Zab {
     ) {
         let until = now + self.core.retry_timeout() * PULL_RETRIES;
         let Role::Candidate(candidate) = &mut self.role else {
-            return out.drop_message("nothing was asked for");
+            return out.drop_message("unexpected pull response");
         };
         let Phase::Pulling { from: source, goal, .. } = &mut candidate.phase else {
-            return out.drop_message("nothing was asked for");
+            return out.drop_message("unexpected pull response");
         };
         if *source != from {
-            return out.drop_message("nothing was asked for");
+            return out.drop_message("unexpected pull response");
         }
         let PulledEntries { prev, last, entries } = piece;
         let core = &mut self.core;
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
-            return out.drop_message("contradicts a checkpoint");
+            return out.drop_message("entry conflicts with the checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
@@ -124,7 +129,7 @@ impl Zab {
         candidate.deadline = until;
         let end = entries.last().map_or(prev, |it| Place { ballot: it.ballot, index: it.index });
         if end == prev && end != last {
-            return out.drop_message("a history that does not go on");
+            return out.drop_message("pull response has no entries");
         }
         core.take(entries, out);
         self.continue_pulling(now, end, out);

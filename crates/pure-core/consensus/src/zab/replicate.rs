@@ -1,8 +1,10 @@
-//! Broadcasts the leader's proposals in order and commits them (DSN 2011, phase 3).
+//! Zab's broadcast phase, in which the leader replicates proposals in order and commits them (DSN
+//! 2011, phase 3).
 //!
-//! Only followers in sync get proposals, and their logs are prefixes of the leader's. They therefore only append, and
-//! the leader's commit index is always valid for their entries. Unlike Raft, primary order needs no epoch check at
-//! commit.
+//! Proposals are only sent to followers that are in sync, whose logs are prefixes of the leader's
+//! log. These followers only ever append, and the leader's commit index is always valid for their
+//! entries. Unlike in Raft, the leader does not need to check an entry's epoch before committing
+//! it.
 
 use super::Zab;
 use super::state::{Core, Leader, PeerProgress, Role, SyncStage};
@@ -22,17 +24,23 @@ use bytes::Bytes;
 impl Replicate for Zab {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
-        invariant!(I144, leader.established, "proposes before its history is committed");
+        invariant!(I144, leader.established, "appended an entry before the history was committed");
+        invariant!(
+            I106,
+            leader.transfer.is_none(),
+            "appended an entry during a leadership transfer"
+        );
         let log = &mut self.core.log;
         let log_time = leader.log_time(now, log.log_time());
         let ballot = self.core.state.promised;
         let index = log.last().index.next();
         let cut = log.put(Entry { index, ballot, kind, log_time, body }, out);
-        invariant!(I143, !cut, "a leader rewrote {index}");
+        invariant!(I143, !cut, "leader overwrote its own entry at {index}");
     }
 
-    /// Commits what is durable on a majority in this epoch, with the leader's disk counting like any other. The
-    /// inherited history is committed first, once a majority has accepted it (Z4).
+    /// Commits the entries that are durable on a quorum in this epoch. The leader's own copy counts
+    /// like any follower's, once it is durable. Nothing is committed until a quorum has accepted
+    /// the inherited history.
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
         let matched = |id| leader.peers.get(&id).map_or(own, PeerProgress::matched);
@@ -72,8 +80,11 @@ impl Replicate for Zab {
 }
 
 impl Zab {
-    /// Z5. The response asserts durability, so it waits for the write of these entries, even an earlier one. Entries
-    /// below the base are committed, so they match the leader's.
+    /// Appends the leader's proposals in order. Entries below the base are committed, so they are
+    /// assumed to match.
+    ///
+    /// The response claims that the entries are durable, so it waits for their write even if an
+    /// earlier message delivered them.
     pub(super) fn on_proposal(
         &mut self,
         from: NodeId,
@@ -84,10 +95,10 @@ impl Zab {
     ) {
         let core = &mut self.core;
         if !core.in_sync() {
-            return out.drop_message("the log is not in sync yet");
+            return out.drop_message("log is not in sync with the leader yet");
         }
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
-            return out.drop_message("contradicts a checkpoint");
+            return out.drop_message("entry conflicts with the checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
             return core.reject(from, prev, out);
@@ -96,7 +107,7 @@ impl Zab {
         let epoch = core.state.promised;
         let own = |entry: &Entry| entry.ballot.round < epoch.round || entry.ballot == epoch;
         if !entries.iter().all(own) {
-            return out.drop_message("an entry of another leader of the epoch");
+            return out.drop_message("entry is from a different leader or a later epoch");
         }
         if let Err(why) = check_entries(&core.log, last, epoch.round, prev, &entries) {
             return out.drop_message(why);
@@ -105,7 +116,7 @@ impl Zab {
         for entry in entries {
             if entry.index > core.log.last().index {
                 let cut = core.log.put(entry, out);
-                invariant!(I143, !cut, "a follower in sync cuts its log");
+                invariant!(I143, !cut, "follower truncated its log while in sync");
             }
         }
         self.on_commit(commit, out);
@@ -115,22 +126,24 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Only an established leader sends COMMIT, and only to followers in sync.
+    /// Handles a commit index from the leader. Only an established leader sends one, and only to
+    /// followers that are in sync.
     pub(super) fn on_commit(&mut self, commit: Index, out: &mut Outbox) {
         if !self.core.in_sync() {
-            return out.drop_message("the log is not in sync yet");
+            return out.drop_message("log is not in sync with the leader yet");
         }
         let core = &mut self.core;
         let commit = commit.max(core.state.pending_commit);
         core.log.commit_to(commit.min(core.log.last().index), out);
-        // The commit index may have overtaken the entries it covers.
+        // The commit index may have arrived before the entries that it covers, so remember it.
         core.state.pending_commit = if commit > core.log.commit() { commit } else { Index::ZERO };
         if let Role::Follower(follower) = &mut self.role {
             follower.state.up_to_date = true;
         }
     }
 
-    /// The follower's clients may be served.
+    /// Handles UPTODATE, which carries the commit index and allows the follower to serve its
+    /// clients.
     pub(super) fn on_up_to_date(
         &mut self,
         from: NodeId,
@@ -144,8 +157,9 @@ impl Zab {
         self.on_ping(from, round, out);
     }
 
-    /// A follower that is not in sync resends its history, which the leader may not have. It signals liveness without
-    /// waiting for its disk, or a new leader would step down.
+    /// Responds to a heartbeat. A follower that is not in sync resends its history, in case the
+    /// leader has not received it. If a write is pending, the follower sends an empty
+    /// acknowledgement right away, so that a new leader does not step down for lack of a quorum.
     pub(super) fn on_ping(&self, from: NodeId, round: u64, out: &mut Outbox) {
         let core = &self.core;
         let synced = mutant!(ZabPongUnsynced, core.in_sync(), true);
@@ -169,14 +183,16 @@ impl Zab {
         round: u64,
         out: &mut Outbox,
     ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
+        let Role::Leader(leader) = &mut self.role else {
+            return out.drop_message("not the leader");
+        };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if held.max(matched) > self.core.log.last().index || round > leader.rounds.newest() {
-            return out.drop_message("an answer beyond the question");
+            return out.drop_message("heartbeat response has an invalid index or round");
         }
         peer.progress.hear(heard.at, heard.non_voting);
         if matched >= leader.opening.index {
-            // As good as an acknowledgement of NEWLEADER, which may have been lost.
+            // This is equivalent to an acknowledgement of NEWLEADER, which may have been lost.
             peer.on_synced(heard);
         }
         if peer.stage == SyncStage::Synced {
@@ -195,7 +211,8 @@ impl Leader {
         unknown.for_each(|(to, _)| core.send(*to, Content::Ping, core.promise_lsn, out));
     }
 
-    /// The heartbeat is UPTODATE once both sides have finished phase 2.
+    /// Sends a heartbeat to `to`. It is UPTODATE if both the leader and the follower have completed
+    /// phase 2, and a plain ping otherwise.
     pub(super) fn send_tick(&mut self, to: NodeId, core: &Core, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let content = if self.established && peer.stage == SyncStage::Synced {
@@ -212,14 +229,15 @@ impl Leader {
 }
 
 impl PeerProgress {
-    /// The match index that counts towards quorums.
+    /// Returns the match index that counts toward quorums.
     const fn matched(&self) -> Index {
         if self.counts { self.progress.acks().matched } else { Index::ZERO }
     }
 }
 
-/// Sends the entries that a follower lacks; to an observer, only committed ones. Also sends a new commit index, so
-/// that the follower's clients need not wait for the next tick.
+/// Sends a follower the entries that it is missing. A non-voting follower only gets committed
+/// entries. Also sends the commit index if it has advanced, so that the follower's clients do not
+/// have to wait for the next tick.
 fn send_proposals(to: NodeId, peer: &mut PeerProgress, core: &Core, out: &mut Outbox) {
     let progress = &mut peer.progress;
     let commit = core.log.commit();
@@ -238,10 +256,10 @@ fn send_proposals(to: NodeId, peer: &mut PeerProgress, core: &Core, out: &mut Ou
     }
 }
 
-/// Sends one message: the next entries, or an empty probe.
+/// Sends a follower its next batch of entries, or an empty probe if there are none.
 fn send_entries(to: NodeId, progress: &mut Progress, last: Index, core: &Core, out: &mut Outbox) {
     let prev = core.log.place(progress.next().prev());
-    invariant!(I105, prev.is_some(), "{to} is tried at {}", progress.next());
+    invariant!(I105, prev.is_some(), "next index of {to} is outside the log: {}", progress.next());
     let Some(prev) = prev else { return };
     let (entries, bytes) = core.next_entries(progress, last);
     let end = entries.last().map_or(prev.index, |entry| entry.index);
@@ -268,7 +286,8 @@ fn send(
 }
 
 impl Core {
-    /// The entries for the next message to a follower, up to `last`.
+    /// Returns the next batch of entries for a follower, up to the index `last`, and the batch's
+    /// size in bytes.
     pub(super) fn next_entries(&self, progress: &Progress, last: Index) -> (Vec<Entry>, usize) {
         let left = (last.0 + 1).saturating_sub(progress.next().0);
         let count = usize::try_from(left).unwrap_or(usize::MAX).min(MESSAGE_ENTRIES_MAX);

@@ -1,4 +1,5 @@
-//! Replaces the log with a checkpoint (SNAP). The checkpoint itself is transferred outside this crate.
+//! Replaces a Zab log with a checkpoint (SNAP). The checkpoint itself is transferred outside this
+//! crate.
 
 use super::Zab;
 use super::state::{Candidate, Phase, Role};
@@ -9,8 +10,9 @@ use crate::replica::restore::{Restore, RestorePoint};
 use base::Time;
 
 impl Restore for Zab {
-    /// The checkpoint's epoch must be promised on disk, or a later one. A log that is not in sync may come from a
-    /// failed epoch, so committed state replaces it wherever it ends (SNAP).
+    /// Accepts a checkpoint only if this replica has durably promised the checkpoint's epoch or a
+    /// later one. A log that is not in sync may come from a failed epoch, so any checkpoint above
+    /// the commit index can replace it, even if the log is longer.
     fn takes(&self, place: Place) -> bool {
         let core = &self.core;
         let log = &self.core.log;
@@ -18,7 +20,8 @@ impl Restore for Zab {
         place.ballot.round <= self.core.state.durable_epoch && fits
     }
 
-    /// A follower reports its new position, and the leader continues from there.
+    /// Restores a checkpoint. A follower then reports its new position, so that the leader can
+    /// continue from there.
     fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
         let place = checkpoint.place;
         let lsn = self.restore_log(now, checkpoint, out);

@@ -1,4 +1,4 @@
-//! Defines a replica's state: the part common to all roles, and that of each role.
+//! The state of a Zab replica, both role-independent and role-specific.
 
 use crate::contract::{Outbox, Write};
 use crate::entry::Place;
@@ -14,22 +14,25 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 
 pub(super) type Core = crate::replica::state::Core<ZabState>;
 
-/// The persistent state of Zab beside the history, and what is known of the epoch.
+/// Zab's persistent state apart from the log, along with volatile state about the current epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ZabState {
-    /// f.p (`acceptedEpoch`): earlier epochs are rejected, as are other claims for this one. The epoch never
-    /// decreases.
+    /// The promised epoch and its owner (f.p, or `acceptedEpoch`). Earlier epochs are rejected, as
+    /// are other candidates for this epoch. The epoch never decreases (I140).
     pub(super) promised: Ballot,
-    /// f.a (`currentEpoch`): the epoch in which the whole log was last accepted. It retags every entry without
-    /// rewriting any. accepted <= promised. If they are equal, the log is a prefix of that epoch's leader's log.
+    /// The epoch in which the log was last accepted (f.a, or `currentEpoch`). It applies to the
+    /// whole log, so no entries need to be rewritten when it changes. It never exceeds `promised`
+    /// (I141). If the two are equal, the log is a prefix of the current leader's log.
     pub(super) accepted: Ballot,
-    /// The write that holds `accepted`. All that was accepted with it was written before.
+    /// The LSN of the write that recorded `accepted`. All of the accepted entries were written
+    /// before it.
     pub(super) accepted_by: Lsn,
-    /// The newest epoch whose promise is durable. `durable_epoch` <= promised.
+    /// The highest epoch whose promise has been synced to disk. It never exceeds `promised`.
     pub(super) durable_epoch: u64,
-    /// The highest epoch seen in a rejection; the next claim is above it. It is not a promise.
+    /// The highest epoch seen in a rejection. This is not a promise, and only ensures that the next
+    /// claim is high enough.
     pub(super) seen: u64,
-    /// A commit index announced by the leader while in sync. Zero once the local one has reached it.
+    /// A commit index that the leader has announced but this replica has not reached yet, or zero.
     pub(super) pending_commit: Index,
 }
 
@@ -43,10 +46,10 @@ pub(super) enum Role {
 
 pub(super) type Follower = crate::replica::role::Follower<Following>;
 
-/// What a follower knows of its leader.
+/// The Zab-specific state of a follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Following {
-    /// Whether the leader has announced that it serves (UPTODATE).
+    /// True once the leader has announced that it is serving requests (UPTODATE).
     pub(super) up_to_date: bool,
 }
 
@@ -59,22 +62,25 @@ pub(super) struct Candidate {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Phase {
-    /// Collects the promised epochs of potential followers (CEPOCH).
+    /// The candidate is collecting the promised epochs of its potential followers (CEPOCH).
     Asking {
         tally: Tally,
-        /// The highest epoch reported.
+        /// The highest epoch reported so far.
         highest: u64,
-        /// The promises for its current epoch, if it requested any. Late promises still count.
+        /// The promises from the candidate's previous attempt, if that was for its current epoch.
+        /// Late promises can still complete that quorum.
         claimed: Option<EpochPromises>,
     },
-    /// Requests promises for its epoch (NEWEPOCH). It continues until a voter rejects it, since a missing promise is
-    /// still being written or in flight.
+    /// The candidate is requesting promises for its epoch (NEWEPOCH). It keeps the epoch until a
+    /// voter rejects it, on the assumption that a missing promise is still being synced or in
+    /// flight.
     Claiming {
         claimed: EpochPromises,
-        /// Whether a leadership transfer started this election.
+        /// True if a leadership transfer started this election.
         forced: bool,
     },
-    /// A quorum has promised; it fetches the best of their histories.
+    /// A quorum has promised the epoch, and the candidate is fetching the best history in that
+    /// quorum.
     Pulling {
         from: NodeId,
         /// The history being fetched.
@@ -83,39 +89,39 @@ pub(super) enum Phase {
     },
 }
 
-/// The answers to NEWEPOCH.
+/// The responses to NEWEPOCH.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct EpochPromises {
     pub(super) tally: Tally,
     pub(super) joined: BTreeMap<NodeId, History>,
 }
 
-/// The leader of an epoch: a quorum has promised it, and the log is the history with which the
-/// epoch begins, up to its `opening`. It is `established` when a quorum has accepted that history
-/// (DSN 2011, phase 3).
+/// The state of a Zab leader. A quorum has promised its epoch, and its log up to `opening` is the
+/// epoch's initial history. It becomes `established` when a quorum has accepted that history (DSN
+/// 2011, phase 3).
 pub(super) type Leader = crate::replica::leader::Leader<PeerProgress>;
 
-/// A leader's state for one follower.
+/// The leader's replication state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PeerProgress {
     pub(super) progress: Progress,
     pub(super) stage: SyncStage,
-    /// Whether it acknowledged this epoch's history while it was not non-voting. Only then does its log count towards
-    /// quorums.
+    /// True if the follower acknowledged this epoch's history while it was a voter. Its log only
+    /// counts toward quorums after that.
     pub(super) counts: bool,
 }
 
 /// A follower's synchronization stage (DSN 2011, phases 1 to 3).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum SyncStage {
-    /// It has not promised this epoch, as far as is known.
+    /// The follower is not known to have promised this epoch.
     Unknown,
-    /// Its log is made equal to the leader's history.
+    /// The follower's log is being brought in line with the leader's history.
     Syncing {
-        /// The retry timer of NEWLEADER, once that was sent after the history.
+        /// The retry timer for NEWLEADER, or `None` if NEWLEADER has not been sent yet.
         new_leader_sent: Option<ProbeTimer>,
     },
-    /// Its log is a prefix of the leader's.
+    /// The follower's log is a prefix of the leader's log.
     Synced,
 }
 
@@ -157,9 +163,14 @@ impl ProtocolState for ZabState {
 }
 
 impl Core {
-    /// Sends a message of the promised epoch once the write `after` is durable.
+    /// Sends a message under the promised epoch, once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
-        invariant!(I25, after <= out.lsn, "{after} is not written, {} is", out.lsn);
+        invariant!(
+            I25,
+            after <= out.lsn,
+            "message waits for {after}, but the last write is {}",
+            out.lsn
+        );
         let non_voting = self.non_voting && content.counts();
         out.send(
             to,
@@ -168,45 +179,55 @@ impl Core {
         );
     }
 
-    /// The log and the epoch that it was accepted in.
+    /// Returns the accepted epoch and the end of the log.
     pub(super) fn history(&self) -> History {
         History { accepted: self.state.accepted, last: self.log.last() }
     }
 
-    /// Whether the log was accepted in the promised epoch, so that the leader's proposals extend it.
+    /// Returns true if the log was accepted in the promised epoch, so that the leader's proposals
+    /// can be appended to it.
     pub(super) fn in_sync(&self) -> bool {
         self.state.accepted == self.state.promised
     }
 
-    /// Whether the log is in sync and that fact is durable.
+    /// Returns true if the log is in sync and the accepted epoch is durable.
     pub(super) fn accepted_here(&self) -> bool {
         self.in_sync() && mutant!(ZabOwnSyncEarly, self.state.accepted_by <= self.durable, true)
     }
 
-    /// Persists the promise to reject earlier epochs (DSN 2011, step f.1.1). `settled` means that the ballot's owner
-    /// already has a quorum. No other candidate can win the epoch then, so a promise to one is no longer binding.
+    /// Promises to reject earlier epochs, and writes the promise (DSN 2011, step f.1.1).
+    ///
+    /// `settled` is true if the ballot's owner already has a quorum. No other candidate can win the
+    /// epoch in that case, so an earlier promise of the same epoch to another candidate no longer
+    /// binds this replica.
     pub(super) fn promise(&mut self, ballot: Ballot, settled: bool, out: &mut Outbox) {
         let newer = ballot.round > self.state.promised.round;
         let moved = settled && ballot.round == self.state.promised.round && !self.in_sync();
-        invariant!(I140, newer || moved, "{ballot} after {}", self.state.promised);
+        invariant!(
+            I140,
+            newer || moved,
+            "cannot promise {ballot} after promising {}",
+            self.state.promised
+        );
         self.state.promised = ballot;
         self.promise_lsn = self.write_vote(out);
     }
 
-    /// Accepts the current log in the promised epoch (step f.2.1). The entries were written earlier, so they are
-    /// durable before this record.
+    /// Accepts the current log in the promised epoch (step f.2.1). The entries were written
+    /// earlier, so they become durable no later than this record.
     pub(super) fn accept(&mut self, out: &mut Outbox) {
         invariant!(
             I141,
             self.state.accepted.round < self.state.promised.round,
-            "{}",
+            "the log is already accepted in epoch {}",
             self.state.accepted
         );
         self.state.accepted = self.state.promised;
         self.state.accepted_by = self.write_vote(out);
     }
 
-    /// Writes a pending promise: a voter that restarts without this record counts as having lost promises.
+    /// Writes the promise if recovery left it pending. A voter that restarted without this record
+    /// would be treated as having lost its promises.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.promise_unwritten) {
             self.promise_lsn = self.write_vote(out);
@@ -214,35 +235,39 @@ impl Core {
     }
 
     fn write_vote(&self, out: &mut Outbox) -> Lsn {
+        // `read_vote` checks the same condition when the record is read back.
+        let is_ordered = self.in_sync() || self.state.accepted.round < self.state.promised.round;
+        invariant!(I141, is_ordered, "accepted epoch {} was not promised", self.state.accepted);
         let promised = mutant!(ZabPromiseNotWritten, self.state.promised, self.state.accepted);
         let body = vote_body(promised, self.state.accepted);
         out.write(Write::Vote { ballot: self.state.promised, body })
     }
 
-    /// The write that a message asserting the promise waits for.
+    /// Returns the LSN that must be durable before a message that relies on the promise is sent.
     pub(super) fn after_promise(&self) -> Lsn {
         mutant!(ZabAckEpochBeforeSync, self.promise_lsn, Lsn::ZERO)
     }
 
-    /// The write that a message asserting acceptance waits for. It also covers the accepted log.
+    /// Returns the LSN that must be durable before a message that relies on the accepted epoch is
+    /// sent. It also covers the accepted entries.
     pub(super) fn after_accept(&self) -> Lsn {
         self.state.accepted_by.max(self.promise_lsn)
     }
 
-    /// Whether the log contains `place`, or a checkpoint covers it.
+    /// Returns true if the log contains `place` or a checkpoint covers it.
     pub(super) fn holds(&self, place: Place) -> bool {
         place.index < self.log.base().index || self.log.place(place.index) == Some(place)
     }
 
-    /// Makes the log end at `place`, which it holds, or where its checkpoint does
-    /// (TRUNC). Not if that would cut what is committed.
+    /// Truncates the log after `place`, or after the base if that is later (TRUNC). Fails if the
+    /// log does not contain `place`, or if committed entries would be removed.
     pub(super) fn end_at(&mut self, place: Place, out: &mut Outbox) -> Result<(), &'static str> {
         let end = place.index.max(self.log.base().index);
         if !self.holds(place) {
-            return Err("the history is not here yet");
+            return Err("leader's history has not been received yet");
         }
         if end < self.log.commit() {
-            return Err("would cut what was committed");
+            return Err("truncation would remove committed entries");
         }
         if mutant!(ZabNoTrunc, self.log.cut_above(end, out), false) {
             base::sometimes!(LogTruncated);

@@ -1,12 +1,15 @@
-//! Synchronizes followers with a new leader's history (DSN 2011, phase 2).
+//! Zab's synchronization phase, which brings the followers' logs in line with the new leader's
+//! history (DSN 2011, phase 2).
 //!
-//! The leader sends missing entries (DIFF), the follower truncates extra ones (TRUNC), and a checkpoint replaces
-//! entries that the leader has evicted (SNAP). The follower then accepts the history with one write of f.a. Writes
-//! are totally ordered, so if f.a survives a crash the entries do too. The response is sent once that write is
-//! durable. This rules out the `ZooKeeper` bugs -3911, -4643, -4646 and -4785.
+//! The leader sends the missing entries (DIFF), the follower truncates any extra ones (TRUNC), and
+//! a checkpoint replaces entries that the leader has evicted (SNAP). The follower then accepts the
+//! history with a single write of its accepted epoch, f.a, and responds once that write is durable.
+//! Writes are totally ordered, so if f.a survives a crash, the entries do too. This rules out the
+//! bugs reported as ZOOKEEPER-3911, -4643, -4646 and -4785.
 //!
-//! A crash in between is harmless. Until f.a is written, the log is either unchanged or a prefix of the new history
-//! that includes their common prefix. Every committed entry is in both, so the log remains valid for its old epoch.
+//! A crash during synchronization is harmless. Until f.a is written, the log is either unchanged,
+//! or is a prefix of the new history that includes everything the old log had in common with it.
+//! Every committed entry is in both, so the log remains valid for its old epoch.
 
 use super::Zab;
 use super::state::{Core, Leader, PeerProgress, Role, SyncStage};
@@ -21,8 +24,9 @@ use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
 impl Zab {
-    /// Appends entries of the leader's history. The acknowledgement is only for flow control; quorums count
-    /// acceptance of the history.
+    /// Appends entries from the leader's history. The acknowledgement is only used for flow
+    /// control, because a follower does not count toward a quorum until it has accepted the whole
+    /// history.
     pub(super) fn on_diff(
         &mut self,
         from: NodeId,
@@ -32,10 +36,10 @@ impl Zab {
     ) {
         let core = &mut self.core;
         if core.in_sync() {
-            return out.drop_message("the log is in sync already");
+            return out.drop_message("log is already in sync with the leader");
         }
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
-            return out.drop_message("contradicts a checkpoint");
+            return out.drop_message("entry conflicts with the checkpoint");
         };
         if core.log.place(prev.index) != Some(prev) {
             return core.reject(from, prev, out);
@@ -50,11 +54,12 @@ impl Zab {
         core.send(from, Content::Ack { matched }, after, out);
     }
 
-    /// Z3: makes the log equal to the leader's history, then writes f.a, then acknowledges.
+    /// Handles NEWLEADER. The follower truncates its log to the leader's history, then writes the
+    /// accepted epoch, and only then acknowledges.
     pub(super) fn on_new_leader(&mut self, from: NodeId, history: Place, out: &mut Outbox) {
         let core = &mut self.core;
         if core.in_sync() && core.state.accepted_by > core.durable {
-            return out.drop_message("that it is accepted is being written");
+            return out.drop_message("accepted epoch is still being synced");
         }
         if !core.in_sync() {
             let early = mutant!(ZabAcceptsBeforeLog, false, !core.holds(history));
@@ -64,7 +69,8 @@ impl Zab {
             let last = core.log.last();
             if last.ballot.round >= core.state.promised.round && last.index > core.log.base().index
             {
-                return out.drop_message("entries of the epoch before its history");
+                return out
+                    .drop_message("log has entries from an epoch that has not been accepted");
             }
             core.accept(out);
         }
@@ -80,15 +86,17 @@ impl Zab {
         matched: Index,
         out: &mut Outbox,
     ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
+        let Role::Leader(leader) = &mut self.role else {
+            return out.drop_message("not the leader");
+        };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index || matched < leader.opening.index {
-            return out.drop_message("matched beyond the log, or before its history ends");
+            return out.drop_message("acknowledged index is out of range");
         }
         peer.on_synced(heard);
         peer.progress.on_matched(matched);
         if leader.established {
-            // This follower is late; the others already got UPTODATE.
+            // The leader is already serving, so send this follower UPTODATE right away.
             leader.send_tick(heard.from, &self.core, out);
         }
         Self::maybe_commit(leader, &mut self.core, out);
@@ -96,7 +104,8 @@ impl Zab {
 }
 
 impl Core {
-    /// Appends validated entries from another log, truncating only at a conflicting entry.
+    /// Appends validated entries from another replica's log. The local log is truncated only if an
+    /// entry conflicts.
     pub(super) fn take(&mut self, entries: Vec<Entry>, out: &mut Outbox) {
         for entry in entries {
             let known = self.log.place(entry.index).is_some_and(|it| it.ballot == entry.ballot);
@@ -106,7 +115,8 @@ impl Core {
         }
     }
 
-    /// Responds with the last position at which the logs can still match.
+    /// Rejects a message whose `prev` position is not in the log, with a hint about where the logs
+    /// might match.
     pub(super) fn reject(&self, from: NodeId, prev: Place, out: &mut Outbox) {
         let near = self.log.at_or_below(prev).unwrap_or(self.log.base());
         self.send(from, Content::Reject { tried: prev.index, near }, Lsn::ZERO, out);
@@ -138,7 +148,7 @@ impl crate::replica::leader::PeerState for PeerProgress {
 }
 
 impl PeerProgress {
-    /// Its log is in sync with the leader's, on its disk.
+    /// Records that the follower has durably accepted the leader's history.
     pub(super) fn on_synced(&mut self, heard: ResponseOrigin) {
         self.progress.hear(heard.at, heard.non_voting);
         self.stage = SyncStage::Synced;
@@ -149,8 +159,9 @@ impl PeerProgress {
 }
 
 impl Leader {
-    /// Handles a follower's promise and history. If the leader's log contains the follower's last position, they
-    /// match up to there; otherwise it probes the last possible match.
+    /// Starts synchronizing a follower that has promised the epoch and reported its history. If the
+    /// leader's log contains the follower's last position, the logs match up to there. Otherwise
+    /// the leader probes the last position at which they might match.
     pub(super) fn join(
         &mut self,
         heard: ResponseOrigin,
@@ -163,7 +174,9 @@ impl Leader {
         let last = history.last;
         let agrees = core.log.place(last.index) == Some(last);
         match peer.stage {
-            SyncStage::Synced if !heard.non_voting => out.drop_message("it is in sync since"),
+            SyncStage::Synced if !heard.non_voting => {
+                out.drop_message("follower is already in sync")
+            }
             SyncStage::Syncing { .. } => {
                 peer.progress.on_held(if agrees { last.index } else { Index::ZERO });
             }
@@ -178,23 +191,27 @@ impl Leader {
         }
     }
 
-    /// Whether a quorum has accepted the history of this epoch, on its disks (Z4): then
-    /// all of it is committed, and the leader serves.
+    /// Returns true if a quorum has durably accepted this epoch's history, which commits all of it.
     pub(super) fn is_accepted(&self, core: &Core) -> bool {
         let has = |id| self.peers.get(&id).map_or_else(|| core.accepted_here(), |it| it.counts);
         mutant!(ZabServesUnaccepted, core.members().are_enough(has), true)
     }
 
-    /// Starts serving. The first commit must cover the whole inherited history.
+    /// Marks the leader as ready to serve. `reached` is the first commit index, which must cover
+    /// the whole inherited history.
     pub(super) fn establish(&mut self, reached: Index) {
         let whole = reached >= self.opening.index;
-        invariant!(I142, mutant!(ZabServesUnaccepted, whole, true), "{reached}");
+        invariant!(
+            I142,
+            mutant!(ZabServesUnaccepted, whole, true),
+            "first commit index {reached} does not cover the history"
+        );
         sometimes!(HistoryAccepted);
         self.established = true;
     }
 }
 
-/// Sends the part of the history that a follower lacks, then NEWLEADER.
+/// Sends a follower the part of the history that it is missing, followed by NEWLEADER.
 pub(super) fn send_history(
     to: NodeId,
     peer: &mut PeerProgress,
@@ -210,7 +227,12 @@ pub(super) fn send_history(
     }
     while progress.ready() && (progress.next() <= history.index || progress.unsure()) {
         let prev = core.log.place(progress.next().prev());
-        invariant!(I105, prev.is_some(), "{to} is tried at {}", progress.next());
+        invariant!(
+            I105,
+            prev.is_some(),
+            "next index of {to} is outside the log: {}",
+            progress.next()
+        );
         let Some(prev) = prev else { return };
         let (entries, bytes) = core.next_entries(progress, history.index);
         progress.on_sent(entries.last().map_or(prev.index, |entry| entry.index), bytes);
@@ -219,7 +241,8 @@ pub(super) fn send_history(
     if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
         core.send(to, Content::Diff { prev, entries: Vec::new() }, core.promise_lsn, out);
     }
-    // NEWLEADER follows the history on one connection, so its receiver has all of it unless messages were lost.
+    // NEWLEADER is sent after the history on the same connection, so the follower will have the
+    // whole history by then unless messages were lost.
     if !progress.agrees() || progress.next() <= history.index {
         *new_leader_sent = None;
     } else if new_leader_sent.as_mut().is_none_or(ProbeTimer::take_due) {

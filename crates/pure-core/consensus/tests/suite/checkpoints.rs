@@ -1,5 +1,5 @@
-//! A log that begins behind a checkpoint: what is forgotten and what is not,
-//! who is behind and how that ends, and what a crash in the middle leaves.
+//! Tests for checkpoints: log eviction, lagging followers, restoring a checkpoint, and crashes
+//! during a restore.
 
 use crate::world::{Checkpoint, Flight, Output, World};
 use base::{Ballot, Index, Lsn, NodeId};
@@ -10,10 +10,11 @@ use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
-/// What an entry takes whose body is one byte.
+/// The memory cost of an entry with a one-byte body.
 const SMALL: usize = ENTRY_COST + 1;
 
-/// Of three nodes the first leads; a log keeps `entries` below a checkpoint.
+/// Returns a three-node cluster led by n1, in which each log retains `entries` entries below a
+/// checkpoint.
 fn led(entries: usize) -> World {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     world.retain(Retention { entries, ..Retention::default() });
@@ -75,7 +76,8 @@ fn restores(seen: &[Output]) -> Vec<(Place, bool)> {
     seen.iter().filter_map(restore).collect()
 }
 
-/// The third is down while the others write and take checkpoints, and comes back.
+/// Returns a cluster in which n3 was down while the others wrote entries and took checkpoints, and
+/// has just restarted.
 fn one_behind() -> World {
     let mut world = led(0);
     world.settle();
@@ -88,7 +90,7 @@ fn one_behind() -> World {
     world
 }
 
-// What is forgotten.
+// Log eviction.
 
 #[test]
 fn log_retained_below_a_checkpoint_is_limited_by_count_and_bytes() {
@@ -104,8 +106,8 @@ fn log_retained_below_a_checkpoint_is_limited_by_count_and_bytes() {
     }
 }
 
-/// A follower keeps no more than it is told to, and who leads also what another
-/// one is known to lack.
+/// A follower stays within the memory limit. The leader also keeps the entries that a follower is
+/// known to be missing.
 #[test]
 fn log_over_the_memory_limit_is_trimmed_but_the_leader_keeps_unreplicated_entries() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
@@ -128,7 +130,8 @@ fn log_over_the_memory_limit_is_trimmed_but_the_leader_keeps_unreplicated_entrie
     assert_eq!(status(&mut world, 1).first, Index(14));
 }
 
-/// Under load a peer's last heartbeat is always behind, and every entry was copied for a backlog just before its eviction.
+/// Regression test: under load, a peer's last heartbeat is always slightly behind, so every entry
+/// was copied into the backlog just before it was evicted.
 #[test]
 fn log_keeps_a_few_mebibytes_and_copies_no_entry_that_it_evicts() {
     const ENTRY_BYTES: usize = 1_000_000;
@@ -151,7 +154,7 @@ fn trim_keeps_entries_above_the_checkpoint() {
     world.turn(1, Input::Trim { upto: Index(4) });
     assert_eq!(status(&mut world, 1).first, Index(5));
     world.turn(1, Input::Trim { upto: Index(3) });
-    assert_eq!(status(&mut world, 1).first, Index(5), "an older checkpoint says nothing new");
+    assert_eq!(status(&mut world, 1).first, Index(5), "an older checkpoint should have no effect");
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn follower_within_the_retained_log_needs_no_checkpoint() {
     assert!(world.node(1).behind.is_empty());
 }
 
-// Who is behind.
+// Lagging followers.
 
 #[test]
 fn lagging_follower_is_reported_on_every_tick_while_it_responds() {
@@ -195,14 +198,18 @@ fn lagging_follower_is_reported_on_every_tick_while_it_responds() {
     (0..15).for_each(|_| tick(&mut world));
     world.node(1).behind.clear();
     tick(&mut world);
-    assert!(world.node(1).behind.is_empty(), "nobody is there to take a checkpoint");
+    assert!(
+        world.node(1).behind.is_empty(),
+        "a follower that is down should not be offered a checkpoint"
+    );
     world.restart(3);
     (0..2).for_each(|_| tick(&mut world));
     assert_eq!(world.node(1).behind, [named]);
 }
 
-/// To be asked for what a log lacks does not mean that it is behind: a new
-/// leader knows nothing of its followers, and a link that closes loses messages.
+/// A follower does not need a checkpoint just because the leader's next index for it has been
+/// evicted. A new leader knows nothing about its followers, and a closed connection can lose
+/// acknowledgements.
 #[test]
 fn up_to_date_follower_is_never_reported_as_lagging() {
     let mut world = led(0);
@@ -226,7 +233,10 @@ fn lagging_follower_catches_up_after_installing_a_checkpoint() {
     let checkpoint = world.node(1).checkpoint.clone();
     let seen = world.install(3, checkpoint);
     assert_eq!(restores(&seen), [(place(6, 1), false)]);
-    assert!(!seen.iter().any(|output| matches!(output, Output::Commit(_))), "the node knows it");
+    assert!(
+        !seen.iter().any(|output| matches!(output, Output::Commit(_))),
+        "restored entries should not be reported as committed"
+    );
     world.settle();
     assert_eq!(world.node(3).log(), world.node(1).log());
     assert_eq!((status(&mut world, 3).first, status(&mut world, 3).commit), (Index(7), Index(8)));
@@ -249,8 +259,8 @@ fn follower_acknowledges_a_checkpoint_only_after_the_restore_is_durable() {
     assert_eq!(status(&mut world, 3).last, Index(7));
 }
 
-/// While a follower is given the checkpoint at 6 the leader takes others: the
-/// log goes on from 6 all the same.
+/// The leader takes more checkpoints while a follower is receiving the one at index 6, but still
+/// retains the log after index 6.
 #[test]
 fn leader_retains_its_log_for_a_follower_receiving_a_checkpoint() {
     let mut world = one_behind();
@@ -265,7 +275,7 @@ fn leader_retains_its_log_for_a_follower_receiving_a_checkpoint() {
     assert_eq!(status(&mut world, 3).last, Index(12));
     world.node(1).behind.clear();
     tick(&mut world);
-    assert_eq!(status(&mut world, 1).first, Index(13), "nobody needs it any more");
+    assert_eq!(status(&mut world, 1).first, Index(13), "the entries are no longer needed");
     assert!(world.node(1).behind.is_empty());
 }
 
@@ -279,7 +289,8 @@ fn leader_does_not_retain_its_log_for_an_unresponsive_follower() {
     assert_eq!(status(&mut world, 1).first, Index(9));
 }
 
-/// The wait is bounded; who is given a checkpoint for too long needs a newer one.
+/// The leader retains only a limited amount of log. A follower whose transfer takes too long needs
+/// a newer checkpoint.
 #[test]
 fn log_retained_for_a_checkpoint_transfer_is_bounded() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
@@ -307,9 +318,9 @@ fn log_retained_for_a_checkpoint_transfer_is_bounded() {
     assert_eq!(status(&mut world, 3).commit, Index(11));
 }
 
-// What a restore does to a log.
+// Restoring a checkpoint.
 
-/// A follower in term 2 with three entries of term 1, none of them known to be chosen.
+/// Returns a follower in term 2 that has three uncommitted entries from term 1.
 fn follower() -> World {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     let entries = (1..=3).map(|index| entry(index, 1)).collect();
@@ -358,7 +369,7 @@ fn restore_discards_the_log_if_it_does_not_match_the_checkpoint() {
             content: Content::Append { prev: at, commit: at.index, entries: vec![next.clone()] },
         });
         world.deliver(Flight { from: NodeId(3), to: NodeId(2), message });
-        assert_eq!(world.node(2).log(), [next], "and the log goes on behind it");
+        assert_eq!(world.node(2).log(), [next], "the log should continue after the checkpoint");
     }
 }
 
@@ -367,17 +378,18 @@ fn stale_or_conflicting_checkpoint_is_dropped_with_a_reason() {
     let mut world = follower();
     restore(&mut world, place(2, 1));
     let members = world.node(2).setup.members.clone();
-    // Old, the same, older than the log beyond it, and of a term never promised.
+    // The checkpoint is below the commit index, at the commit index, older than the log, or from a
+    // term that was never promised.
     for at in [place(1, 1), place(2, 1), place(3, 0), place(9, 3)] {
         assert!(!world.replica(2).takes(at));
         let seen =
             world.turn(2, Input::Restore { place: at, log_time: 0, members: members.clone() });
-        assert_eq!(dropped(&seen), ["a checkpoint that leads no further"]);
+        assert_eq!(dropped(&seen), ["checkpoint is stale or conflicts with the log"]);
         assert_eq!(seen.len(), 1);
     }
 }
 
-/// A crash would leave a checkpoint of a term that this replica never promised.
+/// Otherwise, a crash could leave the replica with a checkpoint from a term that it never promised.
 #[test]
 fn checkpoint_is_accepted_only_after_its_term_is_durable() {
     let mut world = follower();
@@ -390,8 +402,8 @@ fn checkpoint_is_accepted_only_after_its_term_is_durable() {
     assert!(world.replica(2).takes(place(9, 4)));
 }
 
-/// A checkpoint is on the disk and no record says so: the entries 1 to 3 are
-/// void, and stay void when others have been written.
+/// The node crashes after storing a checkpoint but before writing the restore record. Entries 1 to
+/// 3 must be discarded, and must not reappear after later entries have been written.
 #[test]
 fn restart_discards_stale_entries_left_by_an_interrupted_restore() {
     let mut world = follower();
@@ -407,11 +419,12 @@ fn restart_discards_stale_entries_left_by_an_interrupted_restore() {
     world.crash(2, 0);
     assert!(!world.node(2).stable().restore_unwritten);
     world.restart(2);
-    assert_eq!(world.node(2).log(), [entry(10, 2)], "what was acknowledged is there");
+    assert_eq!(world.node(2).log(), [entry(10, 2)], "the acknowledged entry should survive");
     assert_eq!(status(&mut world, 2).commit, Index(9));
 }
 
-/// The same crash, and the log has the place: nothing is void.
+/// The node crashes before writing the restore record, but the log contains the checkpoint's
+/// position, so no entries are discarded.
 #[test]
 fn restart_after_an_interrupted_restore_keeps_a_matching_log() {
     let mut world = follower();
@@ -422,7 +435,7 @@ fn restart_after_an_interrupted_restore_keeps_a_matching_log() {
     assert_eq!(world.node(2).log(), [entry(3, 1)]);
 }
 
-// Who begins behind a checkpoint and has nothing else.
+// Replicas that have a checkpoint and an empty log.
 
 #[test]
 fn replica_with_only_a_checkpoint_can_campaign_vote_and_lead() {
@@ -441,7 +454,7 @@ fn replica_with_only_a_checkpoint_can_campaign_vote_and_lead() {
     let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content: last });
     let seen = world.deliver(Flight { from: NodeId(2), to: NodeId(3), message });
     let no = Content::VoteResponse { granted: false, last: place(6, 1) };
-    assert_eq!(sent(&seen), [no], "its log ends at its checkpoint");
+    assert_eq!(sent(&seen), [no], "the log should end at the checkpoint");
     world.net.clear();
     world.elect(1);
     world.propose(1, "more");
@@ -451,7 +464,7 @@ fn replica_with_only_a_checkpoint_can_campaign_vote_and_lead() {
     }
 }
 
-/// What is below a checkpoint is chosen, so the leader's log has it too.
+/// Entries below a checkpoint are committed, so they must match the leader's log.
 #[test]
 fn append_below_the_checkpoint_is_acknowledged_unless_it_conflicts() {
     let mut world = follower();
@@ -465,13 +478,17 @@ fn append_below_the_checkpoint_is_acknowledged_unless_it_conflicts() {
     assert_eq!(append(3, 4..6), [Content::AppendResponse { matched: Index(9) }]);
     assert_eq!(append(3, 4..10), [Content::AppendResponse { matched: Index(9) }]);
     assert_eq!(append(3, 4..12), [Content::AppendResponse { matched: Index(11) }]);
-    assert_eq!(append(3, 4..4), [Content::AppendResponse { matched: Index(9) }], "a question");
+    assert_eq!(
+        append(3, 4..4),
+        [Content::AppendResponse { matched: Index(9) }],
+        "an empty probe should be acknowledged"
+    );
     let seen = {
         let entries = (8..=12).map(|index| entry(index, 2)).collect();
         let content = Content::Append { prev: place(7, 2), commit: Index(9), entries };
         let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content });
         world.deliver(Flight { from: NodeId(1), to: NodeId(2), message })
     };
-    assert_eq!(dropped(&seen), ["contradicts a checkpoint"]);
+    assert_eq!(dropped(&seen), ["entry conflicts with the checkpoint"]);
     assert_eq!(status(&mut world, 2).last, Index(11));
 }

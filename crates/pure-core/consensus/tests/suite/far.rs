@@ -1,5 +1,5 @@
-//! Far apart, over narrow connections and on slow disks: late is not lost, and nothing is sent
-//! twice while its connection lives. Under all protocols.
+//! Tests replication over high-latency, low-bandwidth links and slow disks, for all protocols. A
+//! late message must not be treated as lost, and nothing may be sent twice on a healthy connection.
 
 use crate::world::far::{Far, Links};
 use base::{Index, NodeId, Time};
@@ -15,7 +15,7 @@ fn far(kind: ProtocolKind, round_trip: u32, rate: u64, sync: u32) -> Far {
     Far::new(kind, Links { delay: MS * round_trip / 2, rate }, MS * sync)
 }
 
-/// The leader gets a command of so many bytes again and again.
+/// Proposes `count` commands of `bytes` bytes each, at the given interval.
 fn write(far: &mut Far, count: u32, bytes: usize, every: Duration) {
     let body = Bytes::from(vec![7; bytes]);
     for _ in 0..count {
@@ -30,7 +30,8 @@ fn commit(far: &mut Far, id: u64) -> Index {
     far.world.node(id).commit
 }
 
-/// Until everybody knows all to be chosen. Says when.
+/// Runs until every replica has committed the whole log, and returns the time at which that
+/// happened.
 fn settle(far: &mut Far) -> Time {
     let last = far.world.replica(1).status().last;
     for _ in 0..1_000 {
@@ -39,10 +40,11 @@ fn settle(far: &mut Far) -> Time {
         }
         far.run(MS * 100);
     }
-    panic!("{:?} of {last}", [1, 2, 3].map(|id| commit(far, id)))
+    panic!("commit indexes {:?} did not reach {last}", [1, 2, 3].map(|id| commit(far, id)))
 }
 
-/// Writes that need a quarter of what the link carries once filled it with their own copies.
+/// Regression test: writes that needed only a quarter of the link's bandwidth used to saturate it
+/// with retransmissions.
 #[test]
 fn ordinary_writes_over_a_narrow_link_are_sent_once() {
     for kind in ProtocolKind::ALL {
@@ -50,12 +52,15 @@ fn ordinary_writes_over_a_narrow_link_are_sent_once() {
         let count = 900;
         write(&mut far, count, 10_000, MS * 10 / 3);
         let behind = far.world.replica(1).status().last.0 - commit(&mut far, 1).0;
-        assert!(behind < 100, "{kind:?}: {behind} writes wait");
+        assert!(behind < 100, "{kind:?}: {behind} writes are still pending");
         settle(&mut far);
         let wanted = count as usize * 10_000;
         for to in [2, 3] {
             let bytes = far.bytes(1, to);
-            assert!(bytes < wanted + wanted / 20, "{kind:?}: {bytes} bytes for {wanted}");
+            assert!(
+                bytes < wanted + wanted / 20,
+                "{kind:?}: sent {bytes} bytes to replicate {wanted}"
+            );
         }
     }
 }
@@ -74,7 +79,8 @@ fn bytes_sent_per_write_do_not_depend_on_link_or_disk_latency() {
             let there = cost(round_trip, sync);
             assert!(
                 there * 10 < near * 11,
-                "{kind:?}: {there} bytes at {round_trip} ms, {near} near"
+                "{kind:?}: sent {there} bytes with a {round_trip} ms round trip, but {near} on \
+                 a fast link"
             );
         }
     }
@@ -96,13 +102,17 @@ fn lagging_follower_receives_missing_entries_once() {
         let end = settle(&mut far);
         let bytes = far.bytes(1, 3) - before;
         let wanted = 200 * 100_000;
-        assert!(bytes < wanted * 23 / 20, "{kind:?}: {bytes} bytes for {wanted}");
+        assert!(bytes < wanted * 23 / 20, "{kind:?}: sent {bytes} bytes to replicate {wanted}");
         let took = end.since(began);
-        assert!(took < Duration::from_secs(23), "{kind:?}: {took:?} for 20 s of bytes");
+        assert!(
+            took < Duration::from_secs(23),
+            "{kind:?}: took {took:?} to transfer 20 s worth of data"
+        );
     }
 }
 
-/// What waits for a narrow link waits in the log: little is lost with the connection.
+/// Entries that are waiting for a slow link stay in the log instead of in a send buffer, so little
+/// is lost when the connection breaks.
 #[test]
 fn reconnect_resends_only_the_entries_in_flight() {
     for kind in ProtocolKind::ALL {
@@ -113,11 +123,11 @@ fn reconnect_resends_only_the_entries_in_flight() {
         settle(&mut far);
         let bytes = far.bytes(1, 3);
         let wanted = 100 * 100_000;
-        assert!(bytes < wanted + (10 << 20), "{kind:?}: {bytes} bytes for {wanted}");
+        assert!(bytes < wanted + (10 << 20), "{kind:?}: sent {bytes} bytes to replicate {wanted}");
     }
 }
 
-/// Answers about what left before come late, and say nothing about what is on its way.
+/// Late responses to earlier messages must not cause the entries in flight to be resent.
 #[test]
 fn lost_entries_are_resent_once_with_slow_disks() {
     for kind in ProtocolKind::ALL {
@@ -128,11 +138,11 @@ fn lost_entries_are_resent_once_with_slow_disks() {
         settle(&mut far);
         let bytes = far.bytes(1, 3);
         let wanted = 20 * 10_000;
-        assert!(bytes < wanted + 100_000, "{kind:?}: {bytes} bytes for {wanted}");
+        assert!(bytes < wanted + 100_000, "{kind:?}: sent {bytes} bytes to replicate {wanted}");
     }
 }
 
-/// That it was replaced is told: nothing waits for a heartbeat.
+/// The node reports the reconnection, so the leader does not need to wait for a heartbeat.
 #[test]
 fn entries_lost_with_a_connection_are_resent_immediately() {
     for kind in ProtocolKind::ALL {
@@ -144,7 +154,8 @@ fn entries_lost_with_a_connection_are_resent_immediately() {
     }
 }
 
-/// No connection does that, but then nobody says so either.
+/// A real connection never drops individual messages. If one did, the loss would not be reported,
+/// so the leader has to detect it.
 #[test]
 fn dropped_message_is_detected_by_the_next_append_or_probe() {
     for kind in ProtocolKind::ALL {
@@ -152,21 +163,30 @@ fn dropped_message_is_detected_by_the_next_append_or_probe() {
         far.lose(1, 3, 1);
         write(&mut far, 1, 1_000, MS * 50);
         write(&mut far, 1, 1_000, MS * 150);
-        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}: by the next entries");
+        assert_eq!(
+            commit(&mut far, 3),
+            commit(&mut far, 1),
+            "{kind:?}: the next append should reveal the loss"
+        );
         far.lose(1, 3, 2);
         write(&mut far, 1, 1_000, MS * 50);
         far.run(MS * 2_000);
-        assert_eq!(commit(&mut far, 3), commit(&mut far, 1), "{kind:?}: by a question");
+        assert_eq!(
+            commit(&mut far, 3),
+            commit(&mut far, 1),
+            "{kind:?}: a probe should reveal the loss"
+        );
     }
 }
 
-/// The entries that a commit is about may come after it.
+/// A commit index can arrive before the entries that it covers.
 #[test]
 fn commit_index_is_not_delayed_behind_queued_entries() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 20, 1_000_000, 1);
         write(&mut far, 1, 10, MS * 100);
-        // n2 has a link of its own width: what it confirms is chosen long before n3 has it.
+        // Each follower has its own link, so n2's acknowledgements commit entries long before n3
+        // receives them.
         write(&mut far, 5, 100_000, MS);
         let held = |far: &mut Far| far.world.replica(3).status().last;
         let mut behind = 0;
@@ -176,12 +196,12 @@ fn commit_index_is_not_delayed_behind_queued_entries() {
             let last = held(&mut far);
             behind = behind.max(last.0 - commit.0);
         }
-        assert!(behind <= 1, "{kind:?}: {behind} entries are here and not known to be chosen");
+        assert!(behind <= 1, "{kind:?}: {behind} entries were received but not committed");
         settle(&mut far);
     }
 }
 
-/// The log keeps what a connection has no room for.
+/// Entries stay in the leader's log until the connection has capacity for them.
 #[test]
 fn peer_with_a_full_send_queue_gets_no_entries_until_it_drains() {
     for kind in ProtocolKind::ALL {
@@ -190,8 +210,12 @@ fn peer_with_a_full_send_queue_gets_no_entries_until_it_drains() {
         let before = far.bytes(1, 3);
         write(&mut far, 10, 10_000, MS * 20);
         far.run(MS * 100);
-        assert!(far.bytes(1, 3) - before < 10_000, "{kind:?}: nothing but heartbeats");
-        assert_eq!(commit(&mut far, 1), far.world.replica(1).status().last, "the others go on");
+        assert!(far.bytes(1, 3) - before < 10_000, "{kind:?}: only heartbeats should be sent");
+        assert_eq!(
+            commit(&mut far, 1),
+            far.world.replica(1).status().last,
+            "the other replicas should keep committing"
+        );
         far.world.node(1).full.clear();
         far.turn(1, Input::Flush);
         far.run(MS * 100);

@@ -1,4 +1,4 @@
-//! How much is on its way, how much waits, and what bounds it.
+//! Tests for batching and flow control.
 
 use crate::world::{Flight, World};
 use base::limits::{
@@ -30,11 +30,11 @@ fn propose(world: &mut World, count: usize, size: usize) {
     world.end_turn(1, &mut seen);
 }
 
-/// The entries of each message to `id`.
+/// Returns the entries in each append that is in flight to node `id`.
 fn appends(world: &World, id: u64) -> Vec<Vec<Entry>> {
     let entries = |flight: &Flight| {
         let ProtocolMessage::Raft(message) = &flight.message else {
-            unreachable!("Raft is spoken")
+            unreachable!("expected a Raft message")
         };
         match &message.content {
             Content::Append { entries, .. } if flight.to == NodeId(id) => Some(entries.clone()),
@@ -67,7 +67,7 @@ fn messages_are_split_by_count_and_by_bytes() {
     world.settle();
     propose(&mut world, 2, PROTOCOL_MESSAGE_BYTES_MAX + 1);
     let sizes: Vec<usize> = appends(&world, 2).iter().map(Vec::len).collect();
-    assert_eq!(sizes, [1, 1], "larger than a message, and goes alone");
+    assert_eq!(sizes, [1, 1], "an oversized entry should be sent in its own message");
 }
 
 #[test]
@@ -100,7 +100,11 @@ fn leader_rejects_proposals_as_busy_at_the_uncommitted_bytes_limit() {
     );
     let busy =
         |answer: &&InputResponse| matches!(answer, InputResponse::Error { why: Refusal::Busy, .. });
-    assert_eq!(world.node(1).responses.iter().filter(busy).count(), 1, "the last one");
+    assert_eq!(
+        world.node(1).responses.iter().filter(busy).count(),
+        1,
+        "only the last proposal should be rejected"
+    );
     world.settle();
     world.node(1).responses.clear();
     propose(&mut world, 1, PROTOCOL_MESSAGE_BYTES_MAX);
@@ -116,8 +120,8 @@ fn oversized_proposal_is_rejected() {
     assert!(busy && world.replica(1).status().last == Index(1));
 }
 
-/// The window is full of messages that are lost with the process that should have read them. The
-/// rest is not sent before the follower answers.
+/// The follower crashes with a full window of messages in flight. The leader must not send the
+/// remaining entries until the follower responds.
 #[test]
 fn lost_inflight_window_is_resent_after_the_follower_restarts() {
     let mut world = led();
@@ -133,7 +137,7 @@ fn lost_inflight_window_is_resent_after_the_follower_restarts() {
     assert_eq!(commits[0], commits[1]);
 }
 
-/// A connection is replaced: what was lost with it is sent at once.
+/// When a connection is replaced, the messages that were lost with it are resent immediately.
 #[test]
 fn reconnect_resends_lost_entries_without_a_tick() {
     let mut world = led();

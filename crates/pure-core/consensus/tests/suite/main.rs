@@ -1,6 +1,7 @@
-//! The integration tests of `consensus`, in one program so that they are compiled and linked once.
+//! Integration tests for `consensus`, combined into one binary so that they are only compiled and
+//! linked once.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
+#![allow(clippy::unwrap_used, reason = "panicking is how a test reports failure")]
 
 mod checkpoints;
 mod far;

@@ -1,4 +1,4 @@
-//! Nodes come and go while the group works, whichever protocol it speaks.
+//! Tests membership changes in a running group, for all protocols.
 
 use crate::world::{World, choose_mutant};
 use base::{Index, NodeId};
@@ -7,7 +7,7 @@ use consensus::members::{Change, ChangeError};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
-/// A group with a leader, for each protocol.
+/// Runs `scenario` once per protocol, on a group of `count` nodes that has a leader.
 fn each(count: u64, scenario: impl Fn(World)) {
     choose_mutant();
     for kind in ProtocolKind::ALL {
@@ -26,7 +26,7 @@ fn id(node: u64) -> NodeId {
     NodeId(node)
 }
 
-/// Ticks and messages until nothing changes any more.
+/// Ticks the replicas and delivers messages until the group is stable.
 fn calm(world: &mut World) {
     for _ in 0..6 {
         world.now += Duration::from_millis(100);
@@ -70,7 +70,7 @@ fn new_node_catches_up_as_learner_and_is_promoted_to_voter() {
             assert_eq!(voters(&mut world, node), [1, 2, 3, 4], "{kind:?}, n{node}");
             assert!(!world.replica(node).roster().newest().is_joint(), "{kind:?}, n{node}");
         }
-        // Three of four are needed now.
+        // The quorum is now three out of four.
         let before = world.node(1).commit;
         world.propose(1, "with four");
         world.settle_without(&[3, 4]);
@@ -95,7 +95,7 @@ fn removed_voter_no_longer_counts_for_the_quorum() {
         world.crash(2, 0);
         world.now += Duration::from_millis(1_100);
         let why = refused(world.change(1, Change::Remove(id(2))));
-        assert!(why.is_some(), "{kind:?}: the group would stand still");
+        assert!(why.is_some(), "{kind:?}: a change that loses the quorum should be rejected");
     });
 }
 
@@ -139,8 +139,8 @@ fn unsafe_or_invalid_membership_change_is_rejected_with_a_reason() {
     });
 }
 
-/// The leader is gone when only it knows that the voters are changing; or when the old and
-/// the new ones know. Whoever leads next ends what was begun, or nothing of it is left.
+/// The leader crashes during a membership change, either before or after replicating it. The next
+/// leader must either complete the change or discard it entirely.
 #[test]
 fn membership_change_completes_or_is_discarded_after_leader_crash() {
     for informed in [&[][..], &[2], &[2, 3], &[2, 3, 4]] {
@@ -161,23 +161,24 @@ fn membership_change_completes_or_is_discarded_after_leader_crash() {
                 world.settle();
             }
             let leader = world.leader().unwrap_or_default();
-            assert!(leader > 1, "{kind:?}, told {informed:?}: nobody leads");
+            assert!(leader > 1, "{kind:?}, replicated to {informed:?}: no new leader was elected");
             let now = voters(&mut world, leader);
             assert!(!world.replica(leader).roster().newest().is_joint(), "{kind:?}, {informed:?}");
             assert!(
                 now == [1, 2, 3] || now == [1, 2, 3, 4],
-                "{kind:?}, told {informed:?}: {now:?}"
+                "{kind:?}, replicated to {informed:?}: voters are {now:?}"
             );
             let before = world.node(leader).commit;
             world.propose(leader, "goes on");
             calm(&mut world);
-            assert!(world.node(leader).commit > before, "{kind:?}, told {informed:?}");
+            assert!(world.node(leader).commit > before, "{kind:?}, replicated to {informed:?}");
             assert!(world.node(2).commit > Index(1));
         });
     }
 }
 
-/// A Multi-Paxos proposer learns of the fourth voter only from a promise, after it has chosen whom to ask.
+/// A Multi-Paxos proposer only learns about the fourth voter from a promise, after it has already
+/// sent its `Prepare` requests.
 #[test]
 fn candidate_with_stale_membership_cannot_win_without_the_new_quorum() {
     each(3, |mut world| {
@@ -192,12 +193,12 @@ fn candidate_with_stale_membership_cannot_win_without_the_new_quorum() {
         }
         assert_eq!((voters(&mut world, 2).len(), voters(&mut world, 3).len()), (4, 3), "{kind:?}");
         world.crash(1, 0);
-        // n2 forgets what is committed, so that it has no reason to reject n3.
+        // Restart n2 so that it loses its commit index and has no reason to reject n3.
         world.crash(2, 0);
         world.restart(2);
         world.now += Duration::from_secs(1);
         world.turn(3, Input::Campaign);
         world.settle_without(&[4]);
-        assert!(!world.replica(3).status().leads, "{kind:?}: two of four are no quorum");
+        assert!(!world.replica(3).status().leads, "{kind:?}: two of four voters are not a quorum");
     });
 }

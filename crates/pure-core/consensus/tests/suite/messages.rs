@@ -1,5 +1,5 @@
-//! The bytes of messages: each kind to the byte and back, and nothing that a
-//! peer can send, by accident or on purpose, stops a replica.
+//! Tests the wire format of Raft messages, and that no malformed or malicious message can crash a
+//! replica.
 
 use crate::world::World;
 use base::codec::CodecError;
@@ -21,7 +21,8 @@ fn entry(index: u64, body: &[u8]) -> Entry {
     Entry { index: Index(index), ballot: BALLOT, kind: EntryKind::Command, log_time: 1, body }
 }
 
-/// Each kind of message and its bytes: protocol, version, kind, term, fields.
+/// Returns a sample of each message type with its expected encoding: protocol, version, tag, term
+/// and fields.
 fn samples() -> Vec<(Content, &'static [u8])> {
     let open = Entry { kind: EntryKind::Open, ..entry(301, b"") };
     let entries = vec![open, entry(302, b"xy")];
@@ -60,7 +61,8 @@ fn samples() -> Vec<(Content, &'static [u8])> {
     ]
 }
 
-/// A non-voting replica adds 128 to the tags of the messages that a leader counts.
+/// Returns samples of the messages that count toward a quorum. A non-voting replica adds 128 to
+/// their tags.
 fn non_voting_samples() -> Vec<(Content, &'static [u8])> {
     let tried = Index(9);
     let near = PLACE;
@@ -108,7 +110,7 @@ fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (content, expected) in samples().into_iter().chain(non_voting_samples()) {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(&expected[..cut]));
-            assert!(read.is_err(), "{content:?} cut at {cut}: {read:?}");
+            assert!(read.is_err(), "{content:?} truncated to {cut} bytes: {read:?}");
         }
         let longer = [expected, &[0]].concat();
         assert_eq!(ProtocolMessage::decode(longer.into()), Err(CodecError::Trailing { left: 1 }));
@@ -122,9 +124,9 @@ fn decoded_entry_bodies_share_the_frame_buffer() {
         bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries })).into();
     let frame = whole.as_ptr_range();
     let ProtocolMessage::Raft(message) = ProtocolMessage::decode(whole.clone()).unwrap() else {
-        unreachable!("Raft is spoken")
+        unreachable!("expected a Raft message")
     };
-    let Content::Append { entries, .. } = message.content else { panic!("an append") };
+    let Content::Append { entries, .. } = message.content else { panic!("expected an append") };
     assert!(frame.contains(&entries[0].body.as_ptr()));
 }
 
@@ -133,33 +135,33 @@ fn decoder_rejects_oversized_entry_counts_and_lengths() {
     let head = [1, 1, 5, 7, 5, 2, 1, 0];
     let count = |bytes: &[u8]| ProtocolMessage::decode([&head[..], bytes].concat().into());
     let invalid = |what, got| Err(CodecError::Invalid { what, got });
-    // A hundred entries in no bytes, more than a message has, more than memory has.
-    assert_eq!(count(&[100]), invalid("count of entries", 100));
+    // Try counts that exceed the remaining input, the per-message limit, and the available memory.
+    assert_eq!(count(&[100]), invalid("entry count", 100));
     let many = MESSAGE_ENTRIES_MAX + 1;
     let entries: Vec<Entry> = (0..many as u64).map(|k| entry(301 + k, b"")).collect();
     let long = bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries }));
-    assert_eq!(ProtocolMessage::decode(long.into()), invalid("count of entries", many as u64));
+    assert_eq!(ProtocolMessage::decode(long.into()), invalid("entry count", many as u64));
     let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-    assert_eq!(count(&huge), invalid("count of entries", u64::MAX));
+    assert_eq!(count(&huge), invalid("entry count", u64::MAX));
     let entries = vec![entry(301, &vec![0; ENTRY_BYTES_MAX + 1])];
     let large = bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries }));
     let got = ENTRY_BYTES_MAX as u64 + 1;
-    assert_eq!(ProtocolMessage::decode(large.into()), invalid("length of an entry", got));
+    assert_eq!(ProtocolMessage::decode(large.into()), invalid("entry length", got));
 }
 
 #[test]
 fn decoder_rejects_invalid_field_values() {
     let refused: [(&[u8], &str); 11] = [
-        (&[4, 1, 12, 7], "protocol of a message"),
-        (&[2, 2, 5, 7, 1], "version of a message"),
-        (&[2, 1, 17, 7, 1], "kind of a paxos message"),
+        (&[4, 1, 12, 7], "message protocol"),
+        (&[2, 2, 5, 7, 1], "message version"),
+        (&[2, 1, 17, 7, 1], "Paxos message type"),
         (&[2, 1, 7, 7, 1, 0, 0, 33], "count"),
-        (&[2, 1, 4, 7, 1, 0, 0, 0, 0, 9], "count of entries"),
-        (&[1, 2, 12, 7], "version of a message"),
-        (&[1, 1, 128 + 12, 7], "kind of a raft message"),
-        (&[1, 1, 22, 7], "kind of a raft message"),
+        (&[2, 1, 4, 7, 1, 0, 0, 0, 0, 9], "entry count"),
+        (&[1, 2, 12, 7], "message version"),
+        (&[1, 1, 128 + 12, 7], "Raft message type"),
+        (&[1, 1, 22, 7], "Raft message type"),
         (&[1, 1, 4, 7, 2, 5, 2, 1], "boolean"),
-        (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "kind of an entry"),
+        (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "entry kind"),
         (&[1, 1, 12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], "counter"),
     ];
     for (bytes, field) in refused {
@@ -171,8 +173,7 @@ fn decoder_rejects_invalid_field_values() {
     }
 }
 
-/// Random bytes, and messages of a living cluster with some bytes changed, find
-/// their way to replicas in every role.
+/// Delivers random bytes, and corrupted copies of real messages, to replicas in every role.
 #[test]
 fn random_and_corrupted_messages_never_panic_a_replica() {
     let mut understood = 0;

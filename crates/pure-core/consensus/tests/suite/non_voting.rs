@@ -1,5 +1,8 @@
-//! A replica whose disk was lost, with its promises. First the histories that
-//! happen if it goes on as if nothing were lost; then the same, and it is non-voting.
+//! Tests for replicas that have lost their promises along with their disk.
+//!
+//! Several scenarios run twice. The first run shows the safety violation that occurs if the replica
+//! rejoins as an ordinary voter, and the second shows that making it non-voting prevents the
+//! violation.
 
 use crate::world::{Flight, Output, TIMING, World};
 use base::{Index, NodeId};
@@ -43,8 +46,8 @@ fn committed(world: &mut World, id: u64) -> Vec<Entry> {
     world.node(id).log().into_iter().filter(|entry| entry.index <= commit).collect()
 }
 
-/// n3 is elected in term 2 by the vote of n2, and n1, who leads term 1, hears
-/// nothing of it. n2 loses its disk, and its vote with it.
+/// n3 is elected in term 2 with the vote of n2, while n1 still believes that it leads term 1. Then
+/// n2 loses its disk, including that vote.
 fn voted_and_forgot(non_voting: bool) -> World {
     let mut world = led(3);
     world.now += Duration::from_secs(3);
@@ -56,9 +59,8 @@ fn voted_and_forgot(non_voting: bool) -> World {
     world
 }
 
-/// n2 was away when n1 was elected, votes for n3 in term 2, and loses its disk.
-/// n1 sends it "x" for index 2, n3 sends it something else there; what n2
-/// hears of commits is lost.
+/// n2 misses the election of n1, votes for n3 in term 2, and loses its disk. Then n1 and n3 each
+/// send it a different entry for index 2. Commit messages to n2 are dropped.
 fn both_write(non_voting: bool) -> World {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     world.turn(1, Input::Campaign);
@@ -79,7 +81,7 @@ fn both_write(non_voting: bool) -> World {
     world
 }
 
-/// A tick of `a` that only `b` hears, and what follows until `a` commits.
+/// Ticks `a`, and delivers messages only between `a` and `b` until `a` commits.
 fn tick_between(world: &mut World, a: u64, b: u64) {
     let both = [NodeId(a), NodeId(b)];
     let before = world.node(a).commit;
@@ -100,15 +102,19 @@ fn counting_a_wiped_replica_commits_two_entries_at_one_index() {
     let first = committed(&mut world, 1);
     let third = committed(&mut world, 3);
     assert_eq!((first.len(), third.len()), (2, 2));
-    assert_ne!(first[1], third[1], "what n1 acknowledged is lost");
+    assert_ne!(first[1], third[1], "the write that n1 acknowledged should be lost");
 }
 
 #[test]
 fn non_voting_replica_does_not_count_for_commit_and_logs_converge() {
     let mut world = both_write(true);
     assert_eq!((world.node(1).commit, world.node(3).commit), (Index(1), Index(1)));
-    assert_eq!(world.node(2).log(), world.node(3).log(), "it follows all the same");
-    // What was lost without a word is found after some heartbeats.
+    assert_eq!(
+        world.node(2).log(),
+        world.node(3).log(),
+        "a non-voting replica should still follow the leader"
+    );
+    // It takes several heartbeats to detect messages that were silently dropped.
     (0..16).for_each(|_| tick(&mut world, 3, &[]));
     for id in 1..=3 {
         assert_eq!(world.node(id).commit, Index(2));
@@ -124,7 +130,7 @@ fn stale_read(non_voting: bool) -> Vec<InputResponse> {
     world.node(1).responses.clone()
 }
 
-/// n3 has committed an entry that the reader of n1 does not see.
+/// n3 has committed an entry that a read on n1 does not see.
 #[test]
 fn counting_a_wiped_replica_allows_a_stale_read() {
     assert_eq!(voted_and_forgot(false).node(3).commit, Index(2));
@@ -137,7 +143,7 @@ fn non_voting_replica_does_not_confirm_leadership_for_reads() {
     assert_eq!(stale_read(true), []);
 }
 
-/// n2 voted for n3 in term 2 and forgot it: n1 gets its vote in the same term.
+/// n2 votes for n3 in term 2 and loses that vote. Then n1 requests its vote in the same term.
 fn votes_again(non_voting: bool) -> World {
     let mut world = voted_and_forgot(non_voting);
     let content = Content::Vote { last: Place { index: Index(9), ..Place::default() } };
@@ -148,7 +154,7 @@ fn votes_again(non_voting: bool) -> World {
 fn votes(world: &World) -> usize {
     let yes = |flight: &&Flight| {
         let ProtocolMessage::Raft(message) = &flight.message else {
-            unreachable!("Raft is spoken")
+            unreachable!("expected a Raft message")
         };
         matches!(message.content, Content::VoteResponse { granted: true, .. })
     };
@@ -184,7 +190,7 @@ fn non_voting_replica_does_not_count_for_check_quorum() {
     assert!(world.replica(1).status().leads);
     (0..2).for_each(|_| tick(&mut world, 1, &[]));
     world.turn(1, Input::Timeout);
-    assert!(!world.replica(1).status().leads, "n2 answers, and does not count");
+    assert!(!world.replica(1).status().leads, "responses from n2 should not count");
 }
 
 #[test]
@@ -198,7 +204,8 @@ fn non_voting_replica_never_campaigns() {
     assert_eq!(dropped(&seen), Some("this replica is non-voting"));
     world.turn(2, Input::Link { peer: NodeId(1), up: false });
     for _ in 0..20 {
-        world.now = world.replica(2).deadline().expect("it looks for a leader");
+        world.now =
+            world.replica(2).deadline().expect("a replica without a leader should have a deadline");
         let seen = world.turn(2, Input::Timeout);
         assert!(
             !seen.iter().any(|it| matches!(it, Output::ProtocolMessage { .. } | Output::Write(..)))
@@ -221,10 +228,10 @@ fn non_voting_replica_receives_the_log_and_serves_reads() {
     world.settle();
     assert_eq!(world.node(2).responses, [InputResponse::ReadAt { id, index: Index(2) }]);
     let nobody = world.turn(1, Input::Transfer { to: Some(NodeId(2)) });
-    assert_eq!(dropped(&nobody), Some("no target for the leadership transfer"));
+    assert_eq!(dropped(&nobody), Some("no suitable transferee"));
 }
 
-/// It is given a checkpoint like any other that is behind.
+/// A non-voting replica receives a checkpoint like any other lagging follower.
 #[test]
 fn non_voting_replica_catches_up_from_a_checkpoint() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
@@ -246,9 +253,8 @@ fn non_voting_replica_catches_up_from_a_checkpoint() {
     assert!(world.node(1).behind.is_empty());
 }
 
-/// The leader knows from before that n2 has the log, and n2 has another one: an
-/// old leader gave it an entry that was never chosen. It believes only what it
-/// has confirmed in this life.
+/// The leader's match index for n2 predates the disk loss, and n2 has since received an uncommitted
+/// entry from an old leader. n2 must only commit entries that it has verified since it restarted.
 #[test]
 fn wiped_replica_does_not_commit_from_the_leaders_old_match_index() {
     let mut world = led(3);
@@ -272,25 +278,25 @@ fn replica_counts_for_quorums_after_regaining_its_vote() {
     (1..=3).for_each(|id| lose(&mut world, id, true));
     world.now += Duration::from_secs(9);
     (1..=3).for_each(|id| drop(world.turn(id, Input::Timeout)));
-    assert!(world.net.is_empty(), "nobody may begin");
+    assert!(world.net.is_empty(), "the replica should not send any messages");
     (1..=2).for_each(|id| drop(world.turn(id, Input::RegainVote)));
     assert!(!world.replica(1).status().non_voting);
     let again = world.turn(1, Input::RegainVote);
-    assert_eq!(dropped(&again), Some("this replica votes already"));
+    assert_eq!(dropped(&again), Some("this replica is already a voter"));
     world.elect(1);
     world.settle();
-    assert_eq!(world.node(1).commit, Index(1), "two of three");
+    assert_eq!(world.node(1).commit, Index(1), "only two of three replicas should have the entry");
     world.crash(2, 0);
     world.propose(1, "x");
     world.settle();
-    assert_eq!(world.node(1).commit, Index(1), "n3 does not count yet");
+    assert_eq!(world.node(1).commit, Index(1), "n3 should not count yet");
     world.turn(3, Input::RegainVote);
     tick(&mut world, 1, &[]);
     assert_eq!(world.node(1).commit, Index(2));
 }
 
-/// The vote that it forgot may have made the leader of the term. Whoever stood beside
-/// that leader must not get another one, whenever its message comes.
+/// The lost vote may have elected the term's leader. A competing candidate in that term must not
+/// get a second vote, however late its request arrives.
 #[test]
 fn persisted_vote_prevents_a_second_vote_in_the_leaders_term() {
     let mut world = led(3);
@@ -306,8 +312,9 @@ fn persisted_vote_prevents_a_second_vote_in_the_leaders_term() {
     assert_eq!(world.replica(3).status().leader, Some(NodeId(1)));
 }
 
-/// Its disk went back to a copy with an entry that was never committed. The leader still has its acknowledgement of
-/// that index, so the heartbeat's commit index covers it.
+/// The follower's disk is rolled back to a copy that has an uncommitted entry. The leader still has
+/// the follower's acknowledgement for that index, so the commit index in its heartbeat covers the
+/// entry.
 #[test]
 fn heartbeat_does_not_commit_unverified_entries_of_an_earlier_term() {
     let mut world = led(3);

@@ -1,5 +1,5 @@
-//! One test per sentence of the Raft paper's safety sections (extended
-//! version, 5.1 to 5.5), in our own words, section by section.
+//! Tests each safety rule in the Raft paper (extended version, sections 5.1 to 5.5). The tests are
+//! named after the section that they cover.
 
 use crate::world::{Flight, Output, World, choose_mutant};
 use base::{Ballot, Index, Lsn, NodeId, Time};
@@ -15,7 +15,7 @@ fn cluster(count: u64) -> World {
     World::new(ProtocolKind::Raft, count, 7)
 }
 
-/// Entries of these terms, each led by the node with the term's number.
+/// Returns entries with the given terms. The leader of term N is node N.
 fn entries(terms: &[u64]) -> Vec<Entry> {
     let entry = |(index, term): (u64, &u64)| Entry {
         index: Index(index),
@@ -31,7 +31,7 @@ fn place(terms: &[u64]) -> Place {
     entries(terms).last().map_or(Place::default(), |e| Place { ballot: e.ballot, index: e.index })
 }
 
-/// A node that wakes up in `term` with a log of these terms.
+/// Restarts node `id` with the given term and vote, and a log whose entries have the given terms.
 fn wake(world: &mut World, id: u64, term: u64, vote: u64, terms: &[u64]) {
     world.crash(id, 0);
     let mut body = vec![1];
@@ -53,7 +53,7 @@ fn inject(world: &mut World, from: u64, to: u64, term: u64, content: Content) ->
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
 
-/// What leaves the node for the others in the end, once its disk is done.
+/// Returns the messages that the node sends once its writes are durable.
 fn messages(seen: &[Output]) -> Vec<(NodeId, u64, Content)> {
     let message = |output: &Output| match output {
         Output::ProtocolMessage { to, message: ProtocolMessage::Raft(message), .. } => {
@@ -140,7 +140,7 @@ fn s5_2_follower_does_not_campaign_while_it_receives_heartbeats() {
         world.turn(1, Input::Tick);
         world.settle();
         (1..=3).for_each(|id| drop(world.turn(id, Input::Timeout)));
-        assert!(world.net.is_empty(), "nobody asks for votes");
+        assert!(world.net.is_empty(), "no replica should request votes");
     }
     assert_eq!(world.leader(), Some(1));
 }
@@ -173,13 +173,13 @@ fn s5_2_candidate_wins_only_with_a_majority() {
     let vote = |granted, last| Content::VoteResponse { granted, last };
     yes(&mut world, 2, vote);
     yes(&mut world, 2, vote);
-    assert!(!world.replica(1).status().leads, "two of five");
+    assert!(!world.replica(1).status().leads, "two of five votes should not win");
     yes(&mut world, 3, vote);
-    assert!(world.replica(1).status().leads, "three of five");
+    assert!(world.replica(1).status().leads, "three of five votes should win");
 }
 
 #[test]
-fn s5_2_a_server_votes_once_per_term_first_come_first_served_also_after_a_crash() {
+fn s5_2_a_server_votes_once_per_term_first_come_first_served_even_after_a_crash() {
     let mut world = cluster(3);
     let ask = || Content::Vote { last: place(&[]) };
     assert_eq!(votes(&inject(&mut world, 2, 1, 1, ask())), [true]);
@@ -187,8 +187,16 @@ fn s5_2_a_server_votes_once_per_term_first_come_first_served_also_after_a_crash(
     world.crash(1, 0);
     world.restart(1);
     assert_eq!(votes(&inject(&mut world, 3, 1, 1, ask())), [false]);
-    assert_eq!(votes(&inject(&mut world, 2, 1, 1, ask())), [true], "asked again");
-    assert_eq!(votes(&inject(&mut world, 3, 1, 2, ask())), [true], "another term");
+    assert_eq!(
+        votes(&inject(&mut world, 2, 1, 1, ask())),
+        [true],
+        "a repeated request should be granted"
+    );
+    assert_eq!(
+        votes(&inject(&mut world, 3, 1, 2, ask())),
+        [true],
+        "a request in a new term should be granted"
+    );
 }
 
 #[test]
@@ -209,7 +217,11 @@ fn s5_2_a_candidate_follows_the_leader_of_its_term_and_not_one_of_an_older_term(
         world.turn(1, Input::Campaign);
         inject(&mut world, 2, 1, 5, Content::PreVoteResponse { granted: true, last: place(&[]) });
         inject(&mut world, 3, 1, term, append(&[1], &[], 0));
-        assert_eq!(world.replica(1).status().leader, expected, "a leader of term {term}");
+        assert_eq!(
+            world.replica(1).status().leader,
+            expected,
+            "message from a leader in term {term}"
+        );
     }
 }
 
@@ -261,14 +273,14 @@ fn s5_3_leader_replicates_in_parallel_with_its_sync_and_commits_on_a_majority() 
     world.elect(1);
     world.slow_disk(1, true);
     let seen = world.propose(1, "x");
-    assert_eq!(messages(&seen).len(), 2, "nobody waits for the leader's disk");
+    assert_eq!(messages(&seen).len(), 2, "appends should not wait for the leader's sync");
     let flight = world.net.remove(0);
     world.deliver(flight);
     let answer = world.net.pop().unwrap();
     world.deliver(answer);
-    assert_eq!(world.node(1).commit, Index(1), "one disk of three");
+    assert_eq!(world.node(1).commit, Index(1), "one of three copies should not commit");
     world.durable(1, Lsn(u64::MAX));
-    assert_eq!(world.node(1).commit, Index(2), "two of three");
+    assert_eq!(world.node(1).commit, Index(2), "two of three copies should commit");
 }
 
 #[test]
@@ -284,7 +296,7 @@ fn s5_3_follower_commit_index_never_exceeds_its_verified_prefix() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2, 2]);
     inject(&mut world, 3, 1, 3, append(&[1], &[], 3));
-    assert_eq!(world.node(1).commit, Index(1), "the rest may differ");
+    assert_eq!(world.node(1).commit, Index(1), "the later entries may differ from the leader's");
     inject(&mut world, 3, 1, 3, append(&[1], &[3], 3));
     assert_eq!(world.node(1).commit, Index(2));
 }
@@ -319,7 +331,7 @@ fn s5_3_log_matching_follower_rejects_a_mismatched_previous_entry() {
     }
 }
 
-/// Figure 7: whatever state a follower is in, its log becomes the leader's.
+/// Figure 7: every follower's log converges to the leader's, regardless of its initial state.
 #[test]
 fn s5_3_every_follower_of_figure_7_ends_with_the_leaders_log() {
     let leader = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
@@ -336,11 +348,11 @@ fn s5_3_every_follower_of_figure_7_ends_with_the_leaders_log() {
         wake(&mut world, 1, 7, 0, &leader);
         wake(&mut world, 2, 7, 0, follower);
         world.turn(1, Input::Campaign);
-        // The third votes, and has nothing: its votes carry the election.
+        // n3 has an empty log, so its vote decides the election.
         world.settle_without(&[2]);
         world.reconnect(2);
         world.settle();
-        assert_eq!(world.node(2).log(), world.node(1).log(), "from {follower:?}");
+        assert_eq!(world.node(2).log(), world.node(1).log(), "initial follower log {follower:?}");
         assert_eq!(terms(&mut world, 2)[..10], leader);
     }
 }
@@ -376,8 +388,8 @@ fn s5_3_conflicting_entry_and_all_later_entries_are_deleted() {
     assert_eq!(terms(&mut world, 1), [1, 2, 3]);
 }
 
-/// What is acknowledged in a term is safe from the leaders of earlier ones
-/// only if the term is on disk too: an entry that has long been there waits.
+/// An acknowledgement is only protected from leaders of earlier terms once the current term is on
+/// disk. The response must wait for that even if the entries were synced long ago.
 #[test]
 fn s5_3_append_response_waits_until_the_term_is_durable() {
     let mut world = cluster(3);
@@ -390,7 +402,7 @@ fn s5_3_append_response_waits_until_the_term_is_durable() {
     assert_eq!(world.net.len(), 1);
 }
 
-// 5.4: what makes it safe.
+// 5.4: safety.
 
 #[test]
 fn s5_4_1_vote_is_granted_only_to_an_up_to_date_candidate() {
@@ -408,7 +420,7 @@ fn s5_4_1_vote_is_granted_only_to_an_up_to_date_candidate() {
         let mut world = cluster(3);
         wake(&mut world, 1, 2, 0, mine);
         let seen = inject(&mut world, 2, 1, 3, Content::Vote { last: place(theirs) });
-        assert_eq!(votes(&seen), [granted], "{theirs:?} asks {mine:?}");
+        assert_eq!(votes(&seen), [granted], "candidate log {theirs:?}, voter log {mine:?}");
     }
 }
 
@@ -443,9 +455,13 @@ fn s5_4_2_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
         inject(&mut world, 2, 1, 3, content);
     }
     inject(&mut world, 2, 1, 3, Content::AppendResponse { matched: Index(2) });
-    assert_eq!(world.node(1).commit, Index(0), "on two of three, but not of this term");
+    assert_eq!(
+        world.node(1).commit,
+        Index(0),
+        "an entry from an earlier term should not commit on its own"
+    );
     inject(&mut world, 2, 1, 3, Content::AppendResponse { matched: Index(3) });
-    assert_eq!(world.node(1).commit, Index(3), "and all that precedes");
+    assert_eq!(world.node(1).commit, Index(3), "all preceding entries should commit too");
 }
 
 #[test]
@@ -471,7 +487,7 @@ fn s5_4_3_state_machine_safety_all_servers_commit_the_same_entries() {
     assert!(world.nodes.values().all(|node| node.commit == Index(4)));
 }
 
-// 5.5: crashes of followers and candidates.
+// 5.5: follower and candidate crashes.
 
 #[test]
 fn s5_5_duplicate_append_is_idempotent() {
@@ -483,7 +499,7 @@ fn s5_5_duplicate_append_is_idempotent() {
     assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendResponse { matched: Index(2) })]);
 }
 
-// 6, last paragraphs: who is not in the cluster, or was away, disturbs nobody.
+// 6, last paragraphs: removed or partitioned servers must not disrupt the cluster.
 
 #[test]
 fn s6_vote_request_and_its_term_are_ignored_while_a_leader_is_active() {
@@ -496,7 +512,11 @@ fn s6_vote_request_and_its_term_are_ignored_while_a_leader_is_active() {
     }
     world.now += crate::world::TIMING.election;
     let seen = inject(&mut world, 2, 3, 9, Content::Vote { last: place(&[9]) });
-    assert_eq!(votes(&seen), [true], "not heard for an election timeout");
+    assert_eq!(
+        votes(&seen),
+        [true],
+        "the vote should be granted after an election timeout without the leader"
+    );
 }
 
 #[test]
@@ -506,11 +526,14 @@ fn s6_pre_vote_is_granted_once_the_link_to_the_leader_closes() {
     let ask = || Content::PreVote { last: place(&[9]) };
     let answer = |seen: &[Output]| match messages(seen)[..] {
         [(_, _, Content::PreVoteResponse { granted, .. })] => granted,
-        _ => panic!("one answer"),
+        _ => panic!("expected exactly one response"),
     };
     assert!(!answer(&inject(&mut world, 2, 3, 2, ask())));
     world.turn(3, Input::Link { peer: NodeId(2), up: false });
-    assert!(!answer(&inject(&mut world, 2, 3, 2, ask())), "the link to another");
+    assert!(
+        !answer(&inject(&mut world, 2, 3, 2, ask())),
+        "only the link to the leader should matter"
+    );
     world.turn(3, Input::Link { peer: NodeId(1), up: false });
     let soon = world.replica(3).deadline().unwrap() - world.now;
     assert!((Duration::from_millis(10)..=Duration::from_millis(50)).contains(&soon));

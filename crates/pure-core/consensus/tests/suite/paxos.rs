@@ -1,5 +1,5 @@
-//! What Multi-Paxos does and the other protocols do not (Lamport, "Paxos made
-//! simple"; each test says what Raft would do instead).
+//! Tests the behavior that is specific to Multi-Paxos (Lamport, "Paxos made simple"). Where it
+//! helps, a test notes what Raft would do instead.
 
 use crate::world::{Flight, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
@@ -11,14 +11,15 @@ use consensus::message::paxos::{Content, Message};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
-/// A cluster with a leader; place 1 is its opening, and everybody has it.
+/// Returns a cluster with an elected leader, whose opening entry is in slot 1 on every node.
 fn led_by(leader: u64, count: u64) -> World {
     let mut world = World::new(ProtocolKind::Paxos, count, 7);
     world.elect(leader);
     world
 }
 
-/// Nobody hears anybody for so long that all forget the leader, and it itself.
+/// Advances time without delivering any messages, until the leader steps down and its followers
+/// forget it.
 fn in_vain(world: &mut World) {
     world.now += Duration::from_secs(3);
     let leads =
@@ -29,7 +30,7 @@ fn in_vain(world: &mut World) {
     }
 }
 
-/// It leads, and nobody has heard anything of it since its prepare.
+/// Elects node `id`, but delivers none of its messages after phase 1.
 fn lead_alone(world: &mut World, id: u64, without: &[u64]) {
     in_vain(world);
     world.turn(id, Input::Campaign);
@@ -59,7 +60,7 @@ fn accepts(flight: &Flight) -> Option<u64> {
     }
 }
 
-/// Delivers what asks this node to accept this place.
+/// Delivers the `Accept` for slot `index` to node `to`.
 fn deliver_accept(world: &mut World, to: u64, index: u64) {
     let wanted = |it: &Flight| it.to == NodeId(to) && accepts(it) == Some(index);
     let at = world.net.iter().position(wanted).unwrap();
@@ -67,8 +68,8 @@ fn deliver_accept(world: &mut World, to: u64, index: u64) {
     world.deliver(flight);
 }
 
-/// Raft: n2 would refuse its vote to a log that is shorter than its own; n3 could
-/// not lead before it was given what it lacks.
+/// In Raft, n2 would not vote for a candidate with a shorter log, so n3 could not lead until it had
+/// caught up.
 #[test]
 fn replica_with_the_shortest_log_can_lead_and_reproposes_missing_entries() {
     let mut world = led_by(1, 3);
@@ -85,7 +86,7 @@ fn replica_with_the_shortest_log_can_lead_and_reproposes_missing_entries() {
     while !world.replica(3).status().leads {
         let flight = world.net.remove(0);
         let brought = accepts(&flight).is_some_and(|_| flight.to == NodeId(3));
-        assert!(!brought, "nobody brings it up to date");
+        assert!(!brought, "n3 should not be caught up before the election");
         world.deliver(flight);
     }
     let own = ballot(&mut world, 3);
@@ -102,7 +103,7 @@ fn replica_with_the_shortest_log_can_lead_and_reproposes_missing_entries() {
     assert_eq!((world.node(2).commit, world.node(3).commit), (Index(5), Index(5)));
 }
 
-/// Raft: n3 could not lead without the log of n2, and n1's entry would be cut.
+/// In Raft, n3 could not lead without the log of n2, and the entry on n1 would be truncated.
 #[test]
 fn new_leader_adopts_the_value_accepted_under_the_highest_ballot() {
     let mut world = led_by(1, 5);
@@ -116,7 +117,11 @@ fn new_leader_adopts_the_value_accepted_under_the_highest_ballot() {
     let newer = at(&mut world, 2, 2);
     assert!(older.ballot < newer.ballot && newer.ballot == second);
     lead_alone(&mut world, 3, &[4, 5]);
-    assert_eq!(at(&mut world, 3, 2), newer, "n1 says the older one, n2 the newer");
+    assert_eq!(
+        at(&mut world, 3, 2),
+        newer,
+        "the newer entry from n2 should win over the older one from n1"
+    );
     assert_eq!(at(&mut world, 3, 3).body, "newer");
     world.propose(3, "own");
     [1, 2, 4, 5].into_iter().for_each(|id| world.reconnect(id));
@@ -128,7 +133,7 @@ fn new_leader_adopts_the_value_accepted_under_the_highest_ballot() {
     }
 }
 
-/// Raft: n2 would refuse what is behind an entry that it lacks, so no log has a hole.
+/// In Raft, n2 would reject an entry whose predecessor it does not have, so logs never have gaps.
 #[test]
 fn new_leader_fills_a_gap_with_a_no_op() {
     let mut world = led_by(1, 3);
@@ -148,14 +153,14 @@ fn new_leader_fills_a_gap_with_a_no_op() {
     assert_eq!((kept.ballot, &kept.body[..]), (first, &b"n2 gets it"[..]));
     assert!(
         hole.log_time <= kept.log_time && hole.ballot > kept.ballot,
-        "ballots fall, time does not"
+        "ballots may decrease along the log, but log time may not"
     );
     assert_eq!((world.node(2).commit, world.node(3).commit), (Index(4), Index(4)));
 }
 
-/// A leader that stood still ended a lease by what it knew, and did not know that another
-/// one had led and renewed it. Raft: what n1 has would be cut by whoever leads next. Here
-/// each place stands for itself, and this one seemed to be free (decisions/0032).
+/// A paused leader expires a lease, unaware that another leader has since renewed it. In Raft, the
+/// next leader would truncate that entry. In Multi-Paxos each slot is decided separately, so the
+/// entry could be revived in a slot that appears to be free (decisions/0032).
 #[test]
 fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
     choose_mutant();
@@ -169,7 +174,7 @@ fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
         world.turn(2, Input::Tick);
         world.settle_without(&[1]);
     }
-    assert_eq!(world.node(2).commit, Index(2), "n2 has led, and its clients were told so");
+    assert_eq!(world.node(2).commit, Index(2), "n2 should have committed its opening entry");
     in_vain(&mut world);
     world.turn(3, Input::Campaign);
     world.settle_without(&[2]);
@@ -181,8 +186,8 @@ fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
     assert_eq!(at(&mut world, 1, 3), late);
 }
 
-/// Each of a row of leaders takes over what is open. Were it written anew each time, a slow
-/// disk would still be busy with it when the next one stands.
+/// Each new leader re-proposes the undecided slots. If that rewrote the entries every time, a slow
+/// disk would still be busy when the next election started.
 #[test]
 fn reaccepting_stored_slots_takes_one_small_write() {
     choose_mutant();
@@ -209,18 +214,22 @@ fn reaccepting_stored_slots_takes_one_small_write() {
     let committed = Index(1);
     let expected = Write::Again { first: first_place, last, accepted: second, committed };
     assert_eq!(written, Some(expected));
-    assert_eq!(slots(&mut world, 2), before + 1, "the opening is new");
-    // A crash forgets nothing of it.
+    assert_eq!(
+        slots(&mut world, 2),
+        before + 1,
+        "only the opening entry should be written in full"
+    );
+    // The re-accepted ballots survive a crash.
     world.crash(2, 0);
     world.restart(2);
     let stable = world.node(2).stable();
     let named = stable.entries.iter().map(|entry| entry.ballot).zip(stable.accepted);
     let inherited = std::iter::repeat_n((first, second), 8);
     let all = std::iter::once((first, first)).chain(inherited).chain([(second, second)]);
-    assert!(named.eq(all), "who proposed it first, and under which ballot it is accepted");
+    assert!(named.eq(all), "the original and accepted ballots should be recovered");
 }
 
-/// Raft: n2 would take none of the three before the first.
+/// In Raft, n2 would reject the three later entries until it had the first.
 #[test]
 fn slots_are_accepted_out_of_order_and_committed_in_order() {
     let mut world = led_by(1, 3);
@@ -236,14 +245,14 @@ fn slots_are_accepted_out_of_order_and_committed_in_order() {
     let (back, rest): (Vec<_>, Vec<_>) = world.net.drain(..).partition(answers);
     world.net = rest;
     back.into_iter().for_each(|flight| drop(world.deliver(flight)));
-    assert_eq!(world.node(1).commit, Index(1), "three are chosen, and the first is not");
+    assert_eq!(world.node(1).commit, Index(1), "the commit index should stop at the gap");
     deliver_accept(&mut world, 2, 2);
     world.settle_without(&[3]);
     assert_eq!((world.node(1).commit, world.node(2).commit), (Index(5), Index(5)));
 }
 
-/// Raft: a commit index is about a log that is known to agree up to a place. Here a
-/// place is only what it is (the derivation M4).
+/// In Raft, the commit index applies to a log prefix that is known to match. In Multi-Paxos, each
+/// slot has to be checked separately.
 #[test]
 fn commit_notice_does_not_commit_a_value_accepted_under_another_ballot() {
     let mut world = led_by(3, 3);
@@ -272,7 +281,7 @@ fn commit_notice_does_not_commit_a_value_accepted_under_another_ballot() {
     assert_eq!((world.node(3).commit, at(&mut world, 3, 3).body), (Index(3), "chosen".into()));
 }
 
-/// Raft: bytes alone bound what is open.
+/// In Raft, uncommitted entries are only limited by their total size.
 #[test]
 fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
     let mut world = led_by(1, 3);
@@ -291,10 +300,14 @@ fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
     world.end_turn(1, &mut seen);
     world.settle();
     world.step(1, Input::Propose { id, kind, body }, &mut seen);
-    assert!(!world.node(1).responses.last().is_some_and(busy), "what is chosen makes room");
+    assert!(
+        !world.node(1).responses.last().is_some_and(busy),
+        "choosing slots should free up the window"
+    );
 }
 
-/// A proposer, n3, that lacks a long log: n2 has it, and n1 had it. n2 `reaches` a quorum or not.
+/// Returns a cluster in which the proposer n3 is missing a long log that n2 has. `reaches`
+/// determines whether n2 can reach a quorum.
 fn behind_a_long_log(reaches: bool) -> World {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
@@ -314,7 +327,8 @@ fn behind_a_long_log(reaches: bool) -> World {
     world
 }
 
-/// On a narrow link the log would travel twice: in the promise, and again when n2 has lost patience and leads.
+/// On a slow link, the log would be transferred twice: once in the promise, and again after n2
+/// timed out and became the leader.
 #[test]
 fn replica_that_can_lead_does_not_support_a_far_lagging_candidate() {
     let mut world = behind_a_long_log(true);
@@ -325,7 +339,8 @@ fn replica_that_can_lead_does_not_support_a_far_lagging_candidate() {
     assert!(world.replica(2).status().leads);
 }
 
-/// n2 may reach a majority and still not win, if one of them has a hung disk.
+/// n2 may be able to reach a majority and still fail to win, for example if a voter has a hung
+/// disk.
 #[test]
 fn lagging_candidate_wins_eventually_if_no_better_replica_leads() {
     let mut world = behind_a_long_log(true);
@@ -336,7 +351,7 @@ fn lagging_candidate_wins_eventually_if_no_better_replica_leads() {
     assert!(world.replica(3).status().leads);
 }
 
-/// Each part is a sign that the election is under way.
+/// Each request for another part of the promise shows that the election is making progress.
 #[test]
 fn acceptor_does_not_campaign_while_its_promise_is_being_fetched() {
     choose_mutant();
@@ -348,16 +363,20 @@ fn acceptor_does_not_campaign_while_its_promise_is_being_fetched() {
             &flight.message
         {
             let waits = world.replica(2).deadline().is_some_and(|it| it > world.now);
-            assert!(waits, "n2 stands itself after {:?}", world.now - begun);
+            assert!(waits, "n2 campaigned after {:?}", world.now - begun);
             world.now += TIMING.election * 9 / 10;
         }
         world.deliver(flight);
     }
-    assert!(world.now - begun > TIMING.election * 2, "longer than a promise binds at first");
+    assert!(
+        world.now - begun > TIMING.election * 2,
+        "the transfer should outlast the initial grace period"
+    );
 }
 
-/// A promise of 1.5 MB took longer on its link than an election timeout. Its acceptor gave up and began a ballot of
-/// its own, and the two overtook each other for a second (simulator seed `flexible/18756`).
+/// Regression test: a 1.5 MB promise took longer than an election timeout to transfer. The acceptor
+/// gave up and started its own ballot, and the two candidates preempted each other for a second
+/// (simulator seed `flexible/18756`).
 #[test]
 fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
     for (bytes, waits) in [(10, false), (200_000, true)] {
@@ -401,7 +420,7 @@ fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
     }
 }
 
-/// A long log that one acceptor has comes in parts, each no longer than a message.
+/// A long log is transferred in several parts, each of which fits into one message.
 #[test]
 fn large_promise_is_split_and_a_lost_part_is_requested_again() {
     let mut world = behind_a_long_log(false);
@@ -425,13 +444,13 @@ fn large_promise_is_split_and_a_lost_part_is_requested_again() {
         }
         world.deliver(flight);
     }
-    assert!(lost && parts == 4, "{parts} parts, one of them twice");
+    assert!(lost && parts == 4, "got {parts} parts, expected 4 including one retransmission");
     world.settle();
     assert_eq!(world.node(3).commit, Index(10_002));
 }
 
-/// The disk that comes back knows what was chosen, and says so in its first step: a
-/// restart of all does not propose everything again.
+/// A restarted replica recovers its commit index and reports it in its first step, so a full
+/// cluster restart does not re-propose the whole log.
 #[test]
 fn restarted_replica_recovers_its_commit_index_from_the_log() {
     let mut world = led_by(1, 3);
@@ -443,11 +462,19 @@ fn restarted_replica_recovers_its_commit_index_from_the_log() {
     world.restart(2);
     assert_eq!(world.node(2).commit, Index::ZERO);
     world.turn(2, Input::Timeout);
-    assert_eq!(world.node(2).commit, Index(3), "what its last record of an entry says");
-    assert_eq!(world.replica(2).status().last, Index(4), "and it holds the last one");
+    assert_eq!(
+        world.node(2).commit,
+        Index(3),
+        "the commit index should come from the last slot record"
+    );
+    assert_eq!(
+        world.replica(2).status().last,
+        Index(4),
+        "the last entry should be recovered as accepted"
+    );
 }
 
-/// A round names its owner, so a term that clients see has one leader.
+/// Each round has a single owner, so a term that clients see has a single leader.
 #[test]
 fn ballot_rounds_are_assigned_to_nodes_round_robin() {
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
@@ -460,8 +487,8 @@ fn ballot_rounds_are_assigned_to_nodes_round_robin() {
     }
 }
 
-/// A ballot means one leadership. If its owner could forget it, its next life would ask
-/// for it once more, and two values would stand in one place under one ballot.
+/// A ballot must identify a single leadership. If its owner could forget it in a crash, it could
+/// reuse the ballot and propose two different values for the same slot.
 #[test]
 fn prepare_is_sent_only_after_the_ballot_is_durable() {
     choose_mutant();
@@ -478,14 +505,14 @@ fn prepare_is_sent_only_after_the_ballot_is_durable() {
         let flight = world.net.remove(other);
         world.deliver(flight);
     }
-    assert!(world.net.is_empty(), "the promise is not on disk yet");
+    assert!(world.net.is_empty(), "no messages should be sent before the promise is durable");
     let all = world.node(1).lsn;
     world.durable(1, all);
     assert_eq!(world.net.iter().filter(|flight| asks(flight)).count(), 2);
 }
 
-/// Who could forget its promise would accept a lower ballot in its next life, behind the
-/// back of the one that counts on it.
+/// An acceptor that forgot its promise in a crash could accept a lower ballot afterward, although
+/// the proposer is relying on the promise.
 #[test]
 fn promise_is_sent_only_after_it_is_durable() {
     choose_mutant();
@@ -493,7 +520,7 @@ fn promise_is_sent_only_after_it_is_durable() {
     world.slow_disk(2, true);
     world.turn(1, Input::Campaign);
     world.settle_without(&[3]);
-    assert!(!world.replica(1).status().leads, "only n1 has its promise on disk");
+    assert!(!world.replica(1).status().leads, "only the promise of n1 is durable");
     let all = world.node(2).lsn;
     world.durable(2, all);
     world.settle_without(&[3]);

@@ -1,4 +1,4 @@
-//! The bytes of Multi-Paxos's messages: each kind is these bytes and no others.
+//! Tests the exact wire format of every Multi-Paxos message.
 
 use base::{Ballot, Index, NodeId};
 use bytes::Bytes;
@@ -67,12 +67,12 @@ fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (_, content, expected) in samples() {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(expected.get(..cut).unwrap()));
-            assert!(read.is_err(), "{content:?} cut at {cut}: {read:?}");
+            assert!(read.is_err(), "{content:?} truncated to {cut} bytes: {read:?}");
         }
         let longer = [expected, &[0]].concat();
         assert!(
             ProtocolMessage::decode(longer.into()).is_err(),
-            "{content:?} with a byte too many"
+            "{content:?} with a trailing byte"
         );
     }
 }

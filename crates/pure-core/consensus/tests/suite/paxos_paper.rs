@@ -1,7 +1,9 @@
-//! The requirements of Paxos, sentence by sentence (Lamport, "Paxos made simple", 2001, 2.1
-//! and 2.2), each for every place of the log, asked of runs that chance decides. The two halves
-//! of P2c, which says what may be proposed, are in `paxos.rs`: where nobody of a majority has
-//! accepted anything, and where somebody has.
+//! Checks the Paxos safety requirements (Lamport, "Paxos made simple", 2001, 2.1 and 2.2) for every
+//! slot in randomized runs.
+//!
+//! P2c, which determines the value that may be proposed, is tested in `paxos.rs`. The tests there
+//! cover both the case where no acceptor in the majority has accepted a value and the case where
+//! one has.
 
 use crate::world::choose_mutant;
 use crate::world::run::Run;
@@ -21,11 +23,11 @@ fn runs() -> Vec<Run> {
         };
         accepted.iter().any(again)
     };
-    assert!(runs.iter().filter(|run| twice(run)).count() > 20, "few places are accepted again");
+    assert!(runs.iter().filter(|run| twice(run)).count() > 20, "too few runs re-accepted a slot");
     runs
 }
 
-/// Everything that was ever accepted: by which node, what, under which ballot.
+/// Returns every acceptance in the run, as the node, the entry and the ballot.
 fn accepted(run: &Run) -> Vec<(usize, Entry, Ballot)> {
     let of = |(node, disk): (usize, &Vec<Write>)| {
         let mut here = BTreeMap::new();
@@ -48,7 +50,8 @@ fn accepted(run: &Run) -> Vec<(usize, Entry, Ballot)> {
     run.disks.iter().enumerate().flat_map(of).collect()
 }
 
-/// What a majority has accepted under one ballot, and the lowest of these.
+/// Returns the entry in each slot that a majority accepted under a single ballot, with the lowest
+/// such ballot.
 fn committed(run: &Run) -> BTreeMap<Index, (Ballot, Entry)> {
     let accepted = accepted(run);
     let mut committed: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
@@ -64,8 +67,7 @@ fn committed(run: &Run) -> BTreeMap<Index, (Ballot, Entry)> {
     committed
 }
 
-/// "Only a value that has been proposed may be chosen": but for what opens a ballot or fills
-/// a hole.
+/// "Only a value that has been proposed may be chosen." Opening entries and no-ops are exempt.
 #[test]
 fn only_a_value_that_has_been_proposed_is_chosen() {
     for run in runs() {
@@ -86,7 +88,7 @@ fn only_a_single_value_is_chosen() {
             let same = |it: &&(usize, Entry, Ballot)| it.1.index == entry.index && it.2 == *ballot;
             let others = accepted.iter().filter(same).filter(|it| it.0 != *node).count();
             if let Some((_, value)) = committed.get(&entry.index).filter(|_| others > 0) {
-                assert_eq!(value, entry, "two majorities");
+                assert_eq!(value, entry, "two majorities accepted different values");
             }
         }
     }
@@ -103,8 +105,8 @@ fn only_chosen_values_are_learned() {
     }
 }
 
-/// P1: "An acceptor must accept the first proposal that it receives." It has promised nothing
-/// higher than the first ballot, and its disk begins with that.
+/// P1: "An acceptor must accept the first proposal that it receives." At that point it has not
+/// promised a higher ballot, so its disk starts with the first ballot.
 #[test]
 fn p1_the_first_proposal_is_accepted() {
     let mut world = crate::world::World::new(ProtocolKind::Paxos, 3, 1);
@@ -116,7 +118,7 @@ fn p1_the_first_proposal_is_accepted() {
     }
 }
 
-/// P1a: a proposal is accepted if and only if nothing higher was promised.
+/// P1a: an acceptor accepts a proposal if and only if it has not promised a higher ballot.
 #[test]
 fn p1a_acceptor_never_accepts_below_its_promised_ballot() {
     for run in runs() {
@@ -125,7 +127,7 @@ fn p1a_acceptor_never_accepts_below_its_promised_ballot() {
             for write in disk {
                 match write {
                     Write::Vote { ballot, .. } => {
-                        assert!(*ballot > promised, "a promise is taken back");
+                        assert!(*ballot > promised, "the promised ballot did not increase");
                         promised = *ballot;
                     }
                     Write::Slot { accepted, .. } | Write::Again { accepted, .. } => {
@@ -138,8 +140,8 @@ fn p1a_acceptor_never_accepts_below_its_promised_ballot() {
     }
 }
 
-/// P2, P2a and P2b: once a value is chosen, every proposal of a higher ballot that anybody
-/// issues, hence accepts or sees chosen, has that value.
+/// P2, P2a and P2b: once a value is chosen, every proposal with a higher ballot that is issued,
+/// accepted or chosen has that value.
 #[test]
 fn p2_every_higher_ballot_proposes_the_chosen_value() {
     let mut again = 0;
@@ -149,9 +151,9 @@ fn p2_every_higher_ballot_proposes_the_chosen_value() {
             let known = committed.get(&entry.index).filter(|(lowest, _)| ballot > *lowest);
             if let Some((_, value)) = known {
                 again += 1;
-                assert_eq!(value, &entry, "under {ballot}");
+                assert_eq!(value, &entry, "different value accepted under {ballot}");
             }
         }
     }
-    assert!(again > 20, "little was proposed again: {again}");
+    assert!(again > 20, "too few values were re-proposed: {again}");
 }

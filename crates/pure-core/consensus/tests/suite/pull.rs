@@ -1,4 +1,4 @@
-//! A log that is completed before its owner stands.
+//! Tests for Raft candidates that fetch missing entries before they campaign.
 
 use crate::world::{Flight, Output, World};
 use base::{Ballot, Index, NodeId};
@@ -9,8 +9,8 @@ use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
-/// n1 leads n2 and n3 of five; n5 has missed what they have, and nobody is heard any
-/// more: it claims, and n2 and n3 refuse it.
+/// Returns a five-node cluster in which n1 has replicated entries to n2 and n3, but not to n5, and
+/// all nodes have lost contact with the leader. When n5 campaigns, n2 and n3 will reject it.
 fn behind() -> World {
     let mut world = World::new(ProtocolKind::Raft, 5, 7);
     world.elect(1);
@@ -29,11 +29,11 @@ fn claim(world: &mut World) -> Vec<Output> {
 fn messages(world: &World) -> Vec<(u64, u64, Content)> {
     let message = |flight: &Flight| {
         let ProtocolMessage::Raft(Message { content, .. }) = &flight.message else {
-            unreachable!("Raft is spoken")
+            unreachable!("expected a Raft message")
         };
         (flight.from.0, flight.to.0, content.clone())
     };
-    // The timers of the others go on as well, and matter to none of this.
+    // Ignore the messages that the other nodes send when their timers fire.
     world.net.iter().filter(|flight| flight.from == NodeId(5)).map(message).collect()
 }
 
@@ -62,7 +62,7 @@ fn candidate_persists_its_term_before_pulling_and_sends_no_acks() {
     world.pass(Duration::from_millis(300));
     assert!(messages(&world).is_empty(), "{:?}", messages(&world));
     let term = world.replica(5).status().ballot.round;
-    assert_eq!(term, 2, "one above all that it knows");
+    assert_eq!(term, 2, "the term should be above any known term");
     let written = world.node(5).lsn;
     world.durable(5, written);
     let asked = messages(&world);
@@ -71,7 +71,7 @@ fn candidate_persists_its_term_before_pulling_and_sends_no_acks() {
     world.net.retain(|flight| flight.from == NodeId(5));
     while let Some(flight) = world.net.pop() {
         let ProtocolMessage::Raft(Message { content, .. }) = &flight.message else {
-            unreachable!("Raft is spoken")
+            unreachable!("expected a Raft message")
         };
         let own = flight.from == NodeId(5);
         assert!(!own || !matches!(content, Content::AppendResponse { .. }), "{flight:?}");
@@ -91,7 +91,10 @@ fn pull_is_ignored_under_a_live_leader_and_never_installs_an_older_log() {
         content: Content::Pull { near: Place::default() },
     });
     let seen = world.deliver(Flight { from: NodeId(5), to: NodeId(2), message });
-    assert!(matches!(seen.as_slice(), [Output::Dropped("a leader is alive")]), "{seen:?}");
+    assert!(
+        matches!(seen.as_slice(), [Output::Dropped("current leader is still active")]),
+        "{seen:?}"
+    );
 
     let mut world = behind();
     let mine = last(&mut world, 2);
@@ -123,8 +126,8 @@ fn pull_is_ignored_under_a_live_leader_and_never_installs_an_older_log() {
     assert_eq!(last(&mut world, 2), mine);
 }
 
-/// What n5 lacks is forgotten by whoever has more: its checkpoint is offered, and once
-/// n5 has taken that over it asks for the rest.
+/// The peers have evicted the entries that n5 is missing, so they offer a checkpoint. After
+/// restoring it, n5 pulls the remaining entries.
 #[test]
 fn candidate_installs_a_checkpoint_and_pulls_the_remaining_entries() {
     let mut world = World::new(ProtocolKind::Raft, 5, 7);
@@ -150,11 +153,18 @@ fn candidate_installs_a_checkpoint_and_pulls_the_remaining_entries() {
     assert!(!world.replica(5).status().leads);
     let wanted = (NodeId(5), Index::ZERO);
     let named = |world: &mut World, id: u64| world.node(id).behind.contains(&wanted);
-    let from = [2, 3].into_iter().find(|id| named(&mut world, *id)).expect("one offers");
+    let from = [2, 3]
+        .into_iter()
+        .find(|id| named(&mut world, *id))
+        .expect("a peer should offer a checkpoint");
     let checkpoint = world.node(from).checkpoint.clone();
     world.install(5, checkpoint);
     world.settle_without(&[1, 4]);
     assert!(world.replica(5).status().leads);
     let commands = |entry: &Entry| entry.kind == EntryKind::Command;
-    assert_eq!(world.node(5).log().into_iter().filter(commands).count(), 1, "behind it");
+    assert_eq!(
+        world.node(5).log().into_iter().filter(commands).count(),
+        1,
+        "the entry after the checkpoint should be pulled"
+    );
 }

@@ -1,10 +1,11 @@
-//! Random schedules: messages are lost, doubled and reordered, disks are late,
-//! nodes lose power. Nothing that was chosen is ever lost or changed; and once
-//! the faults end, the cluster makes progress. A failure names its seed.
+//! Randomized tests that drop, duplicate and reorder messages, delay disk syncs, and crash nodes.
+//!
+//! They check that no committed entry is ever lost or changed, and that the cluster makes progress
+//! once the faults stop. A failure reports its seed.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
+    reason = "panicking is how a test reports failure"
 )]
 
 use crate::world::{Checkpoint, Output, World, protocols};
@@ -22,13 +23,13 @@ use std::time::Duration;
 const SEEDS: u64 = 1500;
 const STEPS: u64 = 4000;
 
-/// Runs these seeds under each protocol, and returns the number of membership changes.
+/// Runs the given seeds under each protocol, and returns the total number of membership changes.
 fn run_seeds(seeds: Range<u64>, tempers: &[[u64; 17]]) -> usize {
     let mut changes = 0;
     for kind in protocols() {
         for seed in seeds.clone() {
             let run = std::panic::catch_unwind(|| Run::new(kind, seed, tempers).go());
-            changes += run.unwrap_or_else(|_| panic!("{} fails with seed {seed}", kind.name()));
+            changes += run.unwrap_or_else(|_| panic!("{} failed with seed {seed}", kind.name()));
         }
     }
     changes
@@ -44,7 +45,7 @@ fn a_few_random_schedules_preserve_committed_entries() {
 #[ignore = "long"]
 fn random_faults_preserve_committed_entries_and_the_cluster_recovers() {
     run_seeds(0..SEEDS, &TEMPERS);
-    // One protocol alone does not reach the code of the others.
+    // The coverage marks can only all be reached if every protocol was run.
     if protocols() != ProtocolKind::ALL {
         return;
     }
@@ -83,42 +84,43 @@ fn random_faults_preserve_committed_entries_and_the_cluster_recovers() {
 fn random_membership_changes_preserve_committed_entries() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
     let changed = run_seeds(first..first + SEEDS, &TURNOVER);
-    println!("{changed} changes of members");
+    println!("{changed} membership changes");
     assert!(changed > SEEDS as usize, "{changed} changes");
 }
 
-/// How often each thing happens (see `act`): on a working day; in a storm, in
-/// which elections are many and the power is bad; and with disks so slow that
-/// an election and a crash fit between two entries of one message.
+/// The relative frequency of each action in `act`, for three profiles: normal operation, frequent
+/// elections and crashes, and disks so slow that an election and a crash can happen between two
+/// entries of the same message.
 const TEMPERS: [[u64; 17]; 3] = [
     [600, 150, 50, 60, 40, 50, 5, 10, 3, 20, 2, 10, 30, 10, 4, 1, 0],
     [300, 40, 20, 20, 10, 10, 20, 30, 20, 80, 2, 10, 10, 30, 4, 1, 0],
     [300, 80, 40, 15, 2, 20, 30, 20, 30, 60, 1, 10, 10, 10, 4, 1, 0],
 ];
 
-/// The same where nodes come and go, each under a number of its own; no disk is lost.
+/// Like `TEMPERS`, but with membership changes and without disk loss. Each new node gets a new ID.
 const TURNOVER: [[u64; 17]; 2] = [
     [600, 150, 50, 40, 20, 50, 5, 10, 3, 20, 2, 10, 20, 10, 4, 0, 12],
     [300, 40, 20, 20, 5, 10, 15, 20, 15, 60, 2, 10, 10, 20, 4, 0, 12],
 ];
 
-/// Nodes that a group ever has.
+/// The maximum number of nodes that are added to a group over a run.
 const NODES_MAX: u64 = 8;
 
 struct Run {
     world: World,
     prng: Prng,
-    /// The chosen log: what any node has committed.
+    /// The entries that any node has committed.
     committed: Vec<Entry>,
-    /// In which round each of these was found to be chosen.
+    /// The round in which each entry of `committed` was first seen to be committed.
     rounds: Vec<u64>,
-    /// Who led each round; where voters change two may lead one, under two ballots.
+    /// The leader of each ballot. During a membership change, two nodes can lead the same round
+    /// under different ballots.
     leaders: BTreeMap<(u64, NodeId), NodeId>,
-    /// How much was chosen when each read began.
+    /// The number of committed entries at the time that each read began.
     reads: BTreeMap<u64, usize>,
     faults: bool,
     weights: [u64; 17],
-    /// Whom nobody hears at the moment.
+    /// The node that is currently partitioned from the others, if any.
     cut: Option<NodeId>,
 }
 
@@ -145,7 +147,7 @@ impl Run {
         }
     }
 
-    /// Says how often the members changed.
+    /// Runs the schedule, and returns the number of membership changes.
     fn go(mut self) -> usize {
         for _ in 0..STEPS {
             self.act();
@@ -154,7 +156,7 @@ impl Run {
         self.committed.iter().filter(|entry| entry.kind == EntryKind::Members).count()
     }
 
-    /// One of the things that can happen, by the weights of this run.
+    /// Performs one random action, using this run's weights.
     fn act(&mut self) {
         let id = 1 + self.prng.below(self.world.nodes.len() as u64);
         let mut dice = self.prng.below(self.weights.iter().sum());
@@ -184,12 +186,13 @@ impl Run {
         }
     }
 
-    /// One input, and then everything that must be true.
+    /// Steps a replica with one input, and then checks all invariants.
     fn feed(&mut self, id: u64, input: Input) {
         let mut seen = Vec::new();
         self.world.step(id, input, &mut seen);
         self.check(id, &seen);
-        // Proposals gather now and then, as they do in one turn of a node.
+        // Sometimes leave the turn open, so that proposals are batched as they would be in a real
+        // node.
         if self.prng.chance(3, 4) || !self.faults {
             let mut seen = Vec::new();
             self.world.step(id, Input::Flush, &mut seen);
@@ -261,7 +264,8 @@ impl Run {
         }
     }
 
-    /// A minority may lose their disks, over and over; the promises of the rest suffice.
+    /// Wipes a node's disk. Only a minority can lose their disks, so the promises of the other
+    /// nodes preserve safety.
     fn lose_disk(&mut self, id: u64) {
         let non_voting = |node: &&crate::world::Node| node.setup.non_voting;
         let lost = self.world.nodes.values().filter(non_voting).count();
@@ -272,7 +276,7 @@ impl Run {
         }
     }
 
-    /// Somebody comes, gets a vote or goes, if the leader agrees. Who went does not come back.
+    /// Proposes adding, promoting or removing a member. Removed members never rejoin.
     fn turn_over(&mut self) {
         let Some(leader) = self.world.leader() else { return };
         let all = self.world.nodes.len() as u64;
@@ -305,7 +309,7 @@ impl Run {
         }
     }
 
-    /// All that is applied is in a checkpoint now; or an older one is named again.
+    /// Takes a checkpoint of everything applied, or reports an older checkpoint again.
     fn checkpoint(&mut self, id: u64) {
         let mut seen = Vec::new();
         if self.prng.chance(2, 3) {
@@ -323,9 +327,9 @@ impl Run {
         self.feed(id, Input::Transfer { to });
     }
 
-    /// A checkpoint comes to somebody who was found behind; the power
-    /// may go between the disk and the machine.
-    /// `also` somebody who did not ask may get it, however its log stands.
+    /// Delivers a checkpoint to a node that was reported as behind. The node may crash after
+    /// storing the checkpoint but before restoring it. If `also` is set, that node may get the
+    /// checkpoint too, whether or not it needs it.
     fn offer(&mut self, also: Option<u64>) {
         let mut offers: Vec<(u64, NodeId)> = Vec::new();
         for node in self.world.nodes.values_mut() {
@@ -364,8 +368,14 @@ impl Run {
             match output {
                 Output::Commit(index) => self.check_commit(id, *index),
                 Output::Response(InputResponse::ReadAt { id, index }) => {
-                    let least = self.reads.remove(&id.0).expect("a read is answered once");
-                    assert!(index.0 >= least as u64, "{id} read at {index}, {least} were chosen");
+                    let least = self
+                        .reads
+                        .remove(&id.0)
+                        .expect("each read should get exactly one response");
+                    assert!(
+                        index.0 >= least as u64,
+                        "read {id} got index {index}, but {least} entries were already committed"
+                    );
                 }
                 _ => {}
             }
@@ -374,7 +384,10 @@ impl Run {
         let Some(replica) = &node.replica else { return };
         let status = replica.status();
         let held = node.checkpoint.place.index;
-        assert!(status.first <= held.next(), "n{id} forgot what its checkpoint at {held} lacks");
+        assert!(
+            status.first <= held.next(),
+            "n{id} evicted entries beyond its checkpoint at {held}"
+        );
         if status.leads {
             let ballot = status.ballot;
             let owner = if self.weights[16] > 0 && replica.kind().has_gaps() {
@@ -384,23 +397,29 @@ impl Run {
             };
             let leader = *self.leaders.entry((ballot.round, owner)).or_insert(NodeId(id));
             assert_eq!(leader, NodeId(id), "two leaders in round {}", ballot.round);
-            // Leader completeness: it has all that was chosen before its round.
+            // Leader completeness: the leader has every entry that was committed before its round.
             let committed = self.committed.iter().zip(&self.rounds);
             let old = committed.filter(|(_, round)| **round < ballot.round).map(|(entry, _)| entry);
             for entry in old.filter(|entry| entry.index >= status.first) {
                 let here = replica.entry(entry.index).is_some_and(|here| same(here, entry));
-                assert!(here, "the leader n{id} lacks {entry:?}");
+                assert!(here, "leader n{id} is missing {entry:?}");
             }
         }
     }
 
-    /// What is committed is what was committed, and what came from a majority's disks.
+    /// Checks that newly committed entries match those on other nodes, and are durable on a
+    /// majority.
     fn check_commit(&mut self, id: u64, upto: Index) {
         let log = self.world.node(id).log();
-        assert!(log.last().is_some_and(|last| last.index >= upto), "committed and not there");
+        assert!(
+            log.last().is_some_and(|last| last.index >= upto),
+            "the commit index is beyond the end of the log"
+        );
         for entry in log.into_iter().filter(|entry| entry.index <= upto) {
             match self.committed.get(entry.index.0 as usize - 1) {
-                Some(committed) => assert_eq!(*committed, entry, "n{id} commits something else"),
+                Some(committed) => {
+                    assert_eq!(*committed, entry, "n{id} committed a different entry")
+                }
                 None => {
                     assert_eq!(entry.index.0, self.committed.len() as u64 + 1);
                     self.check_on_disks(id, &entry);
@@ -414,7 +433,7 @@ impl Run {
 
     fn check_on_disks(&self, teller: u64, entry: &Entry) {
         let nodes = self.world.nodes.values();
-        // A lost disk was one of those that made it chosen; what came after it is none.
+        // A copy on a lost disk still counts, but a copy written after the loss does not.
         let has = |node: &&crate::world::Node| {
             let synced = node.disk.iter().take_while(|(lsn, _)| *lsn <= node.durable);
             let synced = synced.map(|(_, write)| write).filter(|_| !node.setup.non_voting);
@@ -438,14 +457,15 @@ impl Run {
         };
         let copies: Vec<NodeId> = nodes.filter(has).map(|node| node.id).collect();
         let replica = self.world.nodes[&NodeId(teller)].replica.as_ref().unwrap();
-        // Whoever counted then, or by what the teller has behind it.
+        // The quorum may come from the membership at the entry's index, or from any later
+        // membership in the committing node's log.
         let behind = (entry.index.0..=replica.status().last.0).map(Index);
         let named = behind.filter_map(|index| replica.entry(index));
         let named = named.filter(|entry| entry.kind == EntryKind::Members);
         let named = named.map(|entry| Members::decode(&entry.body).unwrap());
         let mut counted = [replica.roster().at(entry.index).clone()].into_iter().chain(named);
         let enough = |members: Members| members.are_enough(|id| copies.contains(&id));
-        assert!(counted.any(enough), "{entry:?} is on {copies:?}");
+        assert!(counted.any(enough), "{entry:?} is only on {copies:?}");
     }
 
     fn check_matching(&self) {
@@ -456,37 +476,46 @@ impl Run {
             let same = |(a, b): &(&Entry, &Entry)| a.ballot == b.ballot;
             if self.world.kind.has_gaps() {
                 let named = a.iter().zip(b).filter(same);
-                named.for_each(|(a, b)| assert!(self::same(a, b), "one name, {a:?} and {b:?}"));
+                named.for_each(|(a, b)| {
+                    assert!(
+                        self::same(a, b),
+                        "entries with the same position differ: {a:?} and {b:?}"
+                    )
+                });
                 continue;
             }
             let Some(agree) = a.iter().zip(b).rposition(|pair| same(&pair)) else { continue };
-            assert_eq!(a[..=agree], b[..=agree], "two logs agree at a place and not before it");
+            assert_eq!(a[..=agree], b[..=agree], "two logs match at an index but differ before it");
         }
     }
 
-    /// What a log in memory does not hold was chosen: `check` saw it.
+    /// Checks that all logs have converged. Evicted entries were committed, so `check` has already
+    /// compared them.
     fn check_one_log(&self) {
         let members = self.members();
         let ends = self.ends();
-        assert!(ends.windows(2).all(|pair| pair[0] == pair[1]), "all logs are one: {ends:?}");
-        // What an acceptor holds beyond that was left by a leader that is gone.
+        assert!(
+            ends.windows(2).all(|pair| pair[0] == pair[1]),
+            "logs have not converged: {ends:?}"
+        );
+        // Any slots that an acceptor has beyond this point were left by a deposed leader.
         let (last, _) = ends[0];
         let logs = members.iter().map(|node| node.log());
         let upto = |log: Vec<Entry>| log.into_iter().filter(|it| it.index <= last).collect();
         let logs: Vec<Vec<Entry>> = logs.map(upto).collect();
         for pair in logs.windows(2) {
             let (a, b) = common(&pair[0], &pair[1]);
-            assert_eq!(a, b, "all logs are one");
+            assert_eq!(a, b, "logs have not converged");
         }
     }
 
-    /// Where the logs of those who take part end, and up to where each knows it chosen.
+    /// Returns the last index and the commit index of each member.
     fn ends(&self) -> Vec<(Index, Index)> {
         let status = |node: &&crate::world::Node| node.replica.as_ref().unwrap().status();
         self.members().iter().map(status).map(|it| (it.last, it.commit)).collect()
     }
 
-    /// Who takes part, as the leader has it.
+    /// Returns the current members, according to the leader.
     fn members(&self) -> Vec<&crate::world::Node> {
         let leader = self.world.leader().and_then(|id| self.world.nodes.get(&NodeId(id)));
         let all = leader.map(|node| node.replica.as_ref().unwrap().roster().newest().all());
@@ -495,7 +524,7 @@ impl Run {
         self.world.nodes.values().filter(here).collect()
     }
 
-    /// No more faults: within a bounded time everyone has everything.
+    /// Stops injecting faults, and checks that every member catches up within a bounded time.
     fn repair(&mut self) {
         self.check_matching();
         self.faults = false;
@@ -509,7 +538,7 @@ impl Run {
             last = last.or_else(|| self.last_proposal());
             let done =
                 |node: &&crate::world::Node| last.is_some_and(|(_, index)| node.commit >= index);
-            // A change of members goes on by itself behind the last proposal.
+            // A membership change may still append entries after the last proposal.
             let ends = self.ends();
             if self.members().iter().all(done) && ends.iter().all(|end| *end == ends[0]) {
                 break;
@@ -528,15 +557,15 @@ impl Run {
                 println!("{} {:?}\n   {:?}", node.id, replica.status(), replica.roster());
             }
         }
-        let (_, index) = last.expect("a leader took a proposal");
+        let (_, index) = last.expect("a leader should have accepted a proposal");
         for node in self.members() {
-            assert!(node.commit >= index, "{} stays behind at {}", node.id, node.commit);
+            assert!(node.commit >= index, "{} is stuck at commit index {}", node.id, node.commit);
         }
         self.check_one_log();
         self.check_matching();
     }
 
-    /// A tick's worth of time in which everything works.
+    /// Simulates one heartbeat interval without faults.
     fn calm(&mut self) {
         self.world.now += Duration::from_millis(100);
         for id in self.world.due() {
@@ -558,7 +587,7 @@ impl Run {
             }
             self.network();
         }
-        panic!("letters without end");
+        panic!("message delivery did not terminate");
     }
 
     fn last_proposal(&mut self) -> Option<(Ballot, Index)> {
@@ -570,13 +599,13 @@ impl Run {
     }
 }
 
-/// Whether two are one entry: a log whose places are filled in any order gives an
-/// entry its log time when it is chosen.
+/// Returns true if two entries are the same, ignoring log time. Multi-Paxos may adjust an entry's
+/// log time when it is chosen.
 fn same(a: &Entry, b: &Entry) -> bool {
     (a.index, a.ballot, a.kind, &a.body) == (b.index, b.ballot, b.kind, &b.body)
 }
 
-/// The part of two logs that both have in memory.
+/// Returns the parts of two logs that are in memory on both replicas.
 fn common<'a>(a: &'a [Entry], b: &'a [Entry]) -> (&'a [Entry], &'a [Entry]) {
     let first = |log: &[Entry]| log.first().map_or(u64::MAX, |entry| entry.index.0);
     let from = first(a).max(first(b));

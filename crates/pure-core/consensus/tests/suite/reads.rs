@@ -1,5 +1,5 @@
-//! Reads: who is answered by what, who is refused, and that no late answer
-//! fits a new question.
+//! Tests for linearizable reads: how they are confirmed, when they are rejected, and that a late
+//! response never completes a newer read.
 
 use crate::world::delayed::Delayed;
 use crate::world::{Flight, World};
@@ -26,7 +26,9 @@ fn read(world: &mut World, id: u64) -> RequestId {
 }
 
 fn is_ask(flight: &Flight) -> bool {
-    let ProtocolMessage::Raft(message) = &flight.message else { unreachable!("Raft is spoken") };
+    let ProtocolMessage::Raft(message) = &flight.message else {
+        unreachable!("expected a Raft message")
+    };
     matches!(message.content, Content::ReadRequest { .. })
 }
 
@@ -53,7 +55,7 @@ fn read_is_not_confirmed_by_a_round_that_started_before_it() {
     assert_eq!(last, Some(InputResponse::ReadAt { id: second, index: Index(1) }));
 }
 
-/// An answer to a round that is repeated late says nothing about the next one.
+/// A delayed duplicate of a response to one round must not confirm the next round.
 #[test]
 fn duplicate_response_does_not_confirm_a_later_read_round() {
     let mut world = led(3);
@@ -67,7 +69,7 @@ fn duplicate_response_does_not_confirm_a_later_read_round() {
     read(&mut world, 1);
     world.net.clear();
     world.deliver(answer);
-    assert_eq!(world.node(1).responses.len(), 1, "nobody has answered the second round");
+    assert_eq!(world.node(1).responses.len(), 1, "the second round should not be confirmed yet");
 }
 
 #[test]
@@ -95,7 +97,7 @@ fn follower_batches_reads_of_one_turn_into_one_read_index_request() {
     assert_eq!(world.node(2).responses, expected);
 }
 
-/// The names of the questions that are on their way.
+/// Returns the IDs of the read index requests in flight.
 fn asks(world: &World) -> Vec<u64> {
     let name = |flight: &Flight| match &flight.message {
         ProtocolMessage::Raft(message) => match message.content {
@@ -114,8 +116,8 @@ fn asks(world: &World) -> Vec<u64> {
     world.net.iter().filter_map(name).collect()
 }
 
-/// The connection to the leader is another one, and what was sent over the last may be lost:
-/// the newest question goes again, under its name, and its answer is for all.
+/// When the connection to the leader is replaced, earlier requests may be lost. The follower
+/// resends only the latest request, with the same ID, and the response completes all of them.
 #[test]
 fn read_index_request_is_resent_unchanged_after_a_connection_loss() {
     for kind in ProtocolKind::ALL {
@@ -125,11 +127,11 @@ fn read_index_request_is_resent_unchanged_after_a_connection_loss() {
         world.now += Duration::from_millis(10);
         ids.push(read(&mut world, 2));
         let sent = asks(&world);
-        assert_eq!(sent.len(), 2, "{kind:?}: the second does not wait for the first");
+        assert_eq!(sent.len(), 2, "{kind:?}: the second request should not wait for the first");
         world.net.clear();
         for lost in [(NodeId(1), true), (NodeId(3), false)] {
             world.turn(2, Input::Lost { peer: lost.0, bulk: lost.1 });
-            assert!(asks(&world).is_empty(), "{kind:?}: {lost:?} had no question");
+            assert!(asks(&world).is_empty(), "{kind:?}: {lost:?} should not cause a resend");
         }
         world.turn(2, Input::Lost { peer: NodeId(1), bulk: false });
         assert_eq!(asks(&world), sent[1..], "{kind:?}");
@@ -140,8 +142,8 @@ fn read_index_request_is_resent_unchanged_after_a_connection_loss() {
     }
 }
 
-/// On a slow link the answer is on its way for many heartbeats. Only where single messages can
-/// be lost a question must go again, ever more seldom.
+/// On a slow link, a response can take many heartbeats to arrive. Resending is only needed in case
+/// a message was dropped, so it uses exponential backoff.
 #[test]
 fn unanswered_read_index_request_is_resent_with_backoff() {
     for kind in ProtocolKind::ALL {
@@ -154,7 +156,7 @@ fn unanswered_read_index_request_is_resent_with_backoff() {
         for tick in 1..=100 {
             world.turn(2, Input::Tick);
             if !asks(&world).is_empty() {
-                assert_eq!(asks(&world), first, "{kind:?}: the same question");
+                assert_eq!(asks(&world), first, "{kind:?}: the same request should be resent");
                 again.push(tick);
             }
             world.net.clear();
@@ -165,13 +167,13 @@ fn unanswered_read_index_request_is_resent_with_backoff() {
         let answers = &world.node(2).responses;
         assert!(
             matches!(answers[..], [InputResponse::ReadAt { id, .. }] if id == ask),
-            "{kind:?}: the answer to the first asking counts: {answers:?}"
+            "{kind:?}: the response to the original request should count: {answers:?}"
         );
     }
 }
 
-/// Nothing that was committed before a new leader is above its first entry: who waits for that
-/// need not ask anything after it.
+/// Everything that earlier leaders committed is below a new leader's first entry. A read that waits
+/// for that entry therefore needs no further round afterward.
 #[test]
 fn reads_at_a_new_leader_complete_when_its_first_entry_commits() {
     for kind in [ProtocolKind::Raft, ProtocolKind::Paxos] {
@@ -213,8 +215,8 @@ fn follower_fails_pending_reads_when_it_loses_the_leader() {
     assert_eq!(world.node(3).responses.first(), Some(&refused(ask, None)));
 }
 
-/// A follower restarts in the same term, with the same seed: the answer to a
-/// question of its earlier life may come now, and it is too old.
+/// A follower restarts with the same term and seed. A response to a request from before the restart
+/// is stale, and must be ignored.
 #[test]
 fn read_index_response_from_before_a_restart_is_ignored() {
     let mut world = led(3);
@@ -222,7 +224,7 @@ fn read_index_response_from_before_a_restart_is_ignored() {
     let mut late = Vec::new();
     while let Some(flight) = world.net.pop() {
         let ProtocolMessage::Raft(message) = &flight.message else {
-            unreachable!("Raft is spoken")
+            unreachable!("expected a Raft message")
         };
         if matches!(message.content, Content::ReadResponse { .. }) {
             late.push(flight);
@@ -259,21 +261,22 @@ fn too_many_pending_reads_are_rejected_as_busy() {
     }
 }
 
-/// What clients saw who read at one node, each one read after another.
+/// The measurements from clients that each issue sequential reads on one node.
 struct Seen {
-    /// How long each read took.
+    /// The latency of each read.
     took: Vec<Duration>,
-    /// Messages between the nodes in that time, but for heartbeats and their answers.
+    /// The number of messages between the nodes, excluding regular heartbeats and their responses.
     sent: usize,
 }
 
-/// `clients` read for ten seconds at `node`, or until they have read often enough.
+/// Runs `clients` concurrent readers on `node` for ten seconds, or until they have completed enough
+/// reads.
 fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
     let mut net = world;
     let mut prng = Prng::new(5);
     let end = net.world.now + Duration::from_secs(10);
     let mut began = BTreeMap::new();
-    // They do not begin at the same moment.
+    // Stagger the clients' start times.
     let round = net.delay * 2;
     let mut starts: Vec<Time> =
         (0..clients).map(|_| net.world.now + prng.span(Duration::ZERO, round)).collect();
@@ -288,7 +291,7 @@ fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
         let mut free = 0;
         for answer in std::mem::take(&mut net.world.node(node).responses) {
             let InputResponse::ReadAt { id, .. } = answer else { panic!("{answer:?}") };
-            let start: Time = began.remove(&id).expect("it was asked and not answered yet");
+            let start: Time = began.remove(&id).expect("the read should be pending");
             seen.took.push(now.since(start));
             free += 1;
         }
@@ -300,7 +303,7 @@ fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
             began.insert(read(&mut net.world, node), now);
         }
     }
-    assert!(seen.took.len() > clients, "{} reads have ended", seen.took.len());
+    assert!(seen.took.len() > clients, "only {} reads completed", seen.took.len());
     seen.sent = net.sent - before;
     seen
 }
@@ -311,8 +314,8 @@ fn far(kind: ProtocolKind, count: u64, delay: Duration, jitter: Duration) -> Del
     Delayed::new(world, delay, jitter)
 }
 
-/// Nobody waits for the end of what others began. A follower that asks confirms that its leader
-/// leads, so of three members no other is needed.
+/// A read never waits for an earlier round to finish. A follower's request also confirms the
+/// leader, so in a group of three, the third member is not needed.
 #[test]
 #[ignore = "long"]
 fn read_takes_one_round_trip_or_two_at_a_follower_of_five() {
@@ -323,7 +326,7 @@ fn read_takes_one_round_trip_or_two_at_a_follower_of_five() {
                 let trip = Duration::from_millis(ms);
                 let net = far(*kind, members, trip / 2, Duration::ZERO);
                 let took = clients(net, node, readers).took;
-                let worst = took.iter().max().expect("they have read");
+                let worst = took.iter().max().expect("some reads should have completed");
                 assert!(
                     *worst <= trip * trips * 11 / 10,
                     "{kind:?}, n{node} of {members}, {readers} readers at {trip:?}: {worst:?}"
@@ -333,7 +336,7 @@ fn read_takes_one_round_trip_or_two_at_a_follower_of_five() {
     }
 }
 
-/// What a follower confirms that has lost its promises counts for nothing, here as elsewhere.
+/// A request from a non-voting follower does not count as confirming the leader.
 #[test]
 fn read_at_a_non_voting_follower_needs_confirmation_by_another_voter() {
     for kind in ProtocolKind::ALL {
@@ -354,7 +357,7 @@ fn read_at_a_non_voting_follower_needs_confirmation_by_another_voter() {
     }
 }
 
-/// Every read ends, and not later than its own messages may be.
+/// Every read completes within the worst-case delay of its own messages.
 #[test]
 fn read_latency_is_bounded_on_a_slow_network_with_jitter() {
     for kind in ProtocolKind::ALL {
@@ -362,14 +365,14 @@ fn read_latency_is_bounded_on_a_slow_network_with_jitter() {
         let jitter = Duration::from_millis(250);
         for readers in [1, 16] {
             let took = clients(far(*kind, 5, delay, jitter), 2, readers).took;
-            let worst = took.iter().max().expect("they have read");
+            let worst = took.iter().max().expect("some reads should have completed");
             assert!(*worst <= (delay + jitter) * 4 * 11 / 10, "{kind:?}, {readers}: {worst:?}");
         }
     }
 }
 
-/// On a fast network what arrives while a round is on its way shares the next: no more messages
-/// are sent than if only one ran at a time.
+/// On a fast network, the reads that arrive during one round share the next round. This sends no
+/// more messages than running one round at a time.
 #[test]
 fn many_reads_share_few_messages_on_a_fast_network() {
     for kind in ProtocolKind::ALL {

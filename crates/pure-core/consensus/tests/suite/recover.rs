@@ -1,4 +1,5 @@
-//! What a replica makes of its disk, and what it refuses to start with.
+//! Tests how a replica recovers from its persistent state, and which states it refuses to start
+//! from.
 
 use crate::world::{TIMING, World};
 use base::codec::CodecError;
@@ -31,7 +32,7 @@ fn entry(index: u64, term: u64, log_time: u64) -> Entry {
     Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time, body: Bytes::new() }
 }
 
-/// The record that a replica writes when it votes for itself in its first term.
+/// Returns the record that a replica writes when it votes for itself in its first term.
 fn vote() -> Bytes {
     Bytes::from_static(&[1, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0])
 }
@@ -55,7 +56,8 @@ fn open_recovers_the_log_and_the_term() {
     assert_eq!((status.ballot.round, status.last, status.commit), (1, Index(2), Index(0)));
 }
 
-/// A replica that starts alone applied nothing once, though its own disk knew better.
+/// Regression test: a replica that started without its peers applied nothing, even though its own
+/// log recorded a commit index.
 #[test]
 fn first_step_reports_the_recovered_commit_index() {
     let entries = vec![entry(1, 1, 5), entry(2, 1, 5), entry(3, 1, 5)];
@@ -65,7 +67,7 @@ fn first_step_reports_the_recovered_commit_index() {
         let mut raft = open(&[1, 2, 3], Stable { committed: Index(committed), ..found }).unwrap();
         let mut out = Outbox::default();
         raft.step(Time::ZERO, Input::Flush, &mut out);
-        assert_eq!(out.commit.take(), message, "chosen up to {committed}");
+        assert_eq!(out.commit.take(), message, "recorded commit index {committed}");
         raft.step(Time::ZERO, Input::Flush, &mut out);
         assert_eq!(out.commit, None);
     }
@@ -79,7 +81,7 @@ fn open_rejects_unsorted_duplicate_zero_or_too_many_voters() {
     }
 }
 
-/// A log without the promise of its term could vote twice in that term.
+/// A replica that has entries from a term, but no promise for it, could vote twice in that term.
 #[test]
 fn open_rejects_a_log_newer_than_the_persisted_term() {
     let newer = stable(Some(vote()), vec![entry(1, 2, 0)]);
@@ -113,7 +115,7 @@ fn open_recovers_a_log_that_continues_its_checkpoint() {
     for (entries, last) in table {
         let status = open(&[1, 2, 3], behind(7, entries)).unwrap().status();
         assert_eq!((status.first, status.last), (Index(8), Index(last)));
-        assert_eq!(status.commit, Index(7), "what a checkpoint holds is chosen");
+        assert_eq!(status.commit, Index(7), "entries in a checkpoint should be committed");
     }
 }
 
@@ -131,7 +133,8 @@ fn open_rejects_a_log_that_does_not_continue_its_checkpoint() {
     }
 }
 
-/// A replica without a promise adopts that of its checkpoint. It must not be durable while the old log still counts.
+/// A replica without a promise adopts its checkpoint's ballot. That promise must not become durable
+/// before the stale log has been discarded.
 #[test]
 fn a_missing_restore_record_is_the_first_write() {
     for kind in ProtocolKind::ALL.iter().copied() {
@@ -145,7 +148,7 @@ fn a_missing_restore_record_is_the_first_write() {
     }
 }
 
-/// A checkpoint of a term in which this replica may have voted, and forgot it.
+/// The replica may have voted in the checkpoint's term and lost the vote.
 #[test]
 fn open_rejects_a_checkpoint_newer_than_the_persisted_term() {
     let forgotten = Stable { vote: None, ..behind(7, vec![]) };
@@ -158,13 +161,13 @@ fn open_rejects_an_undecodable_vote_record() {
         let vote = Some(Bytes::from_static(body));
         open(&[1, 2, 3], stable(vote, Vec::new())).err()
     };
-    let version = CodecError::Invalid { what: "version of a vote record", got: 2 };
+    let version = CodecError::Invalid { what: "vote record version", got: 2 };
     assert_eq!(got(&[2]), Some(OpenError::Vote(version)));
     let short = CodecError::Short { wanted: 8, left: 1 };
     assert_eq!(got(&[1, 0]), Some(OpenError::Vote(short)));
 }
 
-/// Log time goes on from the log, not from the new leader's clock.
+/// Log time continues from the last entry, regardless of the new leader's clock.
 #[test]
 fn log_time_is_monotonic_across_a_leader_change() {
     let mut world = World::new(ProtocolKind::Raft, 3, 1);
@@ -174,7 +177,7 @@ fn log_time_is_monotonic_across_a_leader_change() {
     world.propose(1, "x");
     world.settle();
     world.crash(1, 0);
-    // The next leader's machine has just been started.
+    // Simulate a new leader whose machine has just booted.
     world.now = Time::ZERO + core::time::Duration::from_secs(53);
     world.elect(2);
     world.now += core::time::Duration::from_millis(20);

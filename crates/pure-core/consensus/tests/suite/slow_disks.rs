@@ -1,5 +1,5 @@
-//! Disks whose syncs take longer than an election timeout: a lost leader is replaced all the same,
-//! whatever the protocol, by no more syncs than the paper's promises need.
+//! Tests failover when disk syncs take longer than an election timeout. Every protocol must still
+//! replace a failed leader, using no more syncs than its promises require.
 
 use crate::world::timed::Timed;
 use crate::world::{TIMING, World, protocols};
@@ -13,7 +13,7 @@ const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// n1 leads, and its last entry is being written everywhere.
+/// Returns a cluster led by n1, whose last entry is still being synced on every node.
 fn led(kind: ProtocolKind, count: u64, seed: u64, syncs: &[Duration], delay: Duration) -> Timed {
     let mut world = World::new(kind, count, seed);
     world.elect(1);
@@ -25,7 +25,7 @@ fn led(kind: ProtocolKind, count: u64, seed: u64, syncs: &[Duration], delay: Dur
     timed
 }
 
-/// How long a client's next write takes from now on.
+/// Returns how long the next client write takes, or `None` if it does not complete within `within`.
 fn write(timed: &mut Timed, within: Duration) -> Option<Duration> {
     let mut placed = None;
     timed.run(within, |timed| timed.write(&mut placed))
@@ -37,8 +37,9 @@ fn round(timed: &mut Timed) -> (Option<u64>, u64) {
     (leader, round.unwrap_or_default())
 }
 
-/// Under way when the leader dies, the candidate's promise, its voter's, what the new leader begins
-/// with, and the write. The sixth is for whoever has the worst luck with what runs already.
+/// Five syncs are needed: the one in progress when the leader dies, the candidate's promise, the
+/// voter's promise, the new leader's first write, and the client's write. The sixth allows for
+/// unlucky timing with syncs that are already in progress.
 #[test]
 fn a_killed_leader_is_replaced_within_six_syncs() {
     for kind in protocols() {
@@ -57,18 +58,26 @@ fn a_killed_leader_is_replaced_within_six_syncs() {
     }
 }
 
-/// Whoever was elected leads on, with writes and without, though its followers' disks are busy
-/// with the first that they hear of it.
+/// A new leader stays in office, whether or not there are writes, even though its followers are
+/// still syncing its first messages.
 #[test]
 fn new_leader_keeps_leadership_with_slow_disks() {
     for kind in protocols() {
         for seed in 0..10 {
             let mut timed = led(kind, 3, seed, &[ms(1), ms(1_500), ms(1_500)], ms(1));
             timed.kill(1);
-            assert!(write(&mut timed, ms(60_000)).is_some(), "{} is led again", kind.name());
+            assert!(
+                write(&mut timed, ms(60_000)).is_some(),
+                "{} should elect a new leader",
+                kind.name()
+            );
             let before = round(&mut timed);
             for _ in 0..10 {
-                assert!(write(&mut timed, ms(5_000)).is_some(), "{} takes writes", kind.name());
+                assert!(
+                    write(&mut timed, ms(5_000)).is_some(),
+                    "{} should accept writes",
+                    kind.name()
+                );
             }
             timed.run(ms(10_000), |_| false);
             assert_eq!(round(&mut timed), before, "{} seed {seed}", kind.name());
@@ -76,8 +85,8 @@ fn new_leader_keeps_leadership_with_slow_disks() {
     }
 }
 
-/// n3 knows nothing of the new leader when the only one who does dies: it is there, and says so
-/// long before its disk has written down whom it follows.
+/// n3 has not heard from the new leader yet when the only other follower dies. It must respond to
+/// the leader right away, long before its promise is synced.
 #[test]
 fn follower_syncing_its_first_promise_counts_for_check_quorum() {
     for kind in protocols() {
@@ -89,19 +98,20 @@ fn follower_syncing_its_first_promise_counts_for_check_quorum() {
         timed.kill(2);
         let before = round(&mut timed);
         assert_eq!(before.0, Some(1));
-        assert!(write(&mut timed, ms(9_000)).is_some(), "{} goes on", kind.name());
+        assert!(write(&mut timed, ms(9_000)).is_some(), "{} should stay available", kind.name());
         assert_eq!(round(&mut timed), before, "{}", kind.name());
     }
 }
 
-/// A leader hands over: the next one is elected by its first promise, and nobody else stands.
+/// In a leadership transfer, the transferee wins with its first ballot and no other replica
+/// campaigns.
 #[test]
 fn leadership_transfer_completes_within_six_syncs() {
     for kind in protocols() {
         for sync in [1, 200, 500, 1_000, 1_500] {
             for to in [None, Some(NodeId(3))] {
                 let mut timed = led(kind, 3, 5, &[ms(sync); 3], ms(1));
-                // Its followers are known by what they have answered.
+                // Complete a write first, so that the leader has measured its followers' lag.
                 assert!(write(&mut timed, ms(9_000)).is_some());
                 timed.world.propose(1, "under way");
                 let (_, before) = round(&mut timed);
@@ -113,15 +123,16 @@ fn leadership_transfer_completes_within_six_syncs() {
                 let (leader, after) = round(&mut timed);
                 assert!(to.is_none() || to == leader.map(NodeId), "{what}: {leader:?}");
                 let next = if kind.has_gaps() { 3 } else { 1 };
-                assert!(after <= before + next, "{what}: from round {before} to {after}");
+                assert!(after <= before + next, "{what}: the round went from {before} to {after}");
                 assert!(write(&mut timed, ms(60_000)).is_some(), "{what}");
             }
         }
     }
 }
 
-/// Any disks between 0.1 ms and 2 s, any links up to half a second there and back, three nodes or
-/// five, and a minority that dies: by the slowest of the rest it is known when writes are back.
+/// Kills a minority of three or five nodes, with sync times from 0.1 ms to 2 s and round trips of
+/// up to 500 ms. The time until writes resume must be bounded in terms of the slowest surviving
+/// node.
 #[test]
 #[ignore = "long"]
 fn failover_time_is_bounded_by_disk_and_link_latency() {
@@ -137,20 +148,22 @@ fn failover_time_is_bounded_by_disk_and_link_latency() {
             let dead = if count == 5 && prng.chance(1, 2) { vec![1, 2] } else { vec![1] };
             dead.iter().for_each(|id| timed.kill(*id));
             let slowest = syncs.iter().max().copied().unwrap_or_default();
-            // Where three are left to choose from two may stand at once, and one of them again.
+            // With more survivors than a bare quorum, two candidates may collide, and one of them
+            // has to campaign again.
             let syncs_most = if count == 3 || dead.len() == 2 { 6 } else { 10 };
             let most = slowest * syncs_most + delay * 16 + TIMING.election * 2;
             let took = write(&mut timed, ms(120_000));
             let what = format!("{} seed {seed}: {syncs:?}, {delay:?}, {dead:?}", kind.name());
-            assert!(took.is_some_and(|took| took <= most), "{what}: {took:?}, {most:?} at most");
+            assert!(took.is_some_and(|took| took <= most), "{what}: took {took:?}, limit {most:?}");
         }
     }
 }
 
-/// Multi-Paxos seed 118555 of the theme `wan`: on a far link one retransmission makes a peer seem unreachable
-/// for a moment. A candidate gave up for that while its vote was being written, three times in a row.
+/// Regression test for Multi-Paxos seed 118555 of the `wan` theme. On a high-latency link, a single
+/// retransmission briefly makes a peer appear unreachable. This caused a candidate to give up three
+/// times in a row while its vote was being synced.
 #[test]
-fn a_candidate_that_writes_its_vote_outlasts_a_gap_in_heartbeats() {
+fn candidate_syncing_its_vote_survives_a_gap_in_heartbeats() {
     for kind in protocols() {
         let mut timed = Timed::new(World::new(kind, 3, 1), &[ms(2_500), ms(1), ms(1)], ms(1));
         timed.turn(2, Input::Defer(true));

@@ -1,8 +1,9 @@
-//! Transcripts: a command, then exactly what the cluster says, as text.
+//! Transcript tests, which run a script of commands and compare the cluster's output with the
+//! recorded output.
 //!
-//! `tests/transcripts/shared` is told to every protocol (its outputs are kept
-//! per protocol), `tests/transcripts/<protocol>` to one. With
-//! `UPDATE_TRANSCRIPTS=1` the outputs are written anew: read the diff.
+//! The scripts in `tests/transcripts/shared` run under every protocol, with separate output for
+//! each. Those in `tests/transcripts/<protocol>` run under that protocol only. Set
+//! `UPDATE_TRANSCRIPTS=1` to regenerate the output, and then review the diff.
 
 use crate::world::{Flight, Output, World, content};
 use base::{Lsn, NodeId};
@@ -31,19 +32,21 @@ fn cluster_output_matches_the_recorded_transcripts() {
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("the folder of transcripts is there");
-    let paths = entries.map(|entry| entry.expect("it can be listed").path());
+    let entries = fs::read_dir(folder).expect("failed to open the transcript directory");
+    let paths = entries.map(|entry| entry.expect("failed to list the transcript directory").path());
     let mut paths: Vec<PathBuf> =
         paths.filter(|path| path.extension().is_some_and(|ext| ext == "txt")).collect();
     paths.sort();
     paths
 }
 
-/// Lines of a transcript: `# comment`, a command, or, indented, what was said
-/// to it. Only the outputs of the protocol at hand are compared and replaced:
-/// a shared transcript holds a block `> name` for each protocol.
+/// Runs a transcript and compares its output.
+///
+/// Each line is a `# comment`, a command, or indented output from the preceding command. A shared
+/// transcript has one `> name` block of output per protocol, and only the block for `kind` is
+/// compared or updated.
 fn check(kind: ProtocolKind, file: &Path, block: &str) {
-    let text = fs::read_to_string(file).expect("the transcript can be read");
+    let text = fs::read_to_string(file).expect("failed to read the transcript");
     let mut world = None;
     let mut actual = String::new();
     let mut lines = text.lines().peekable();
@@ -64,15 +67,20 @@ fn check(kind: ProtocolKind, file: &Path, block: &str) {
         }
     }
     if std::env::var_os("UPDATE_TRANSCRIPTS").is_some() {
-        return fs::write(file, &actual).expect("the transcript can be written");
+        return fs::write(file, &actual).expect("failed to write the transcript");
     }
     for (number, (printed, written)) in (1..).zip(actual.lines().zip(text.lines())) {
         assert_eq!(printed, written, "{}:{number} as {}", file.display(), kind.name());
     }
-    assert_eq!(actual.len(), text.len(), "{} ends early or late", file.display());
+    assert_eq!(
+        actual.len(),
+        text.len(),
+        "{} has missing or extra output at the end",
+        file.display()
+    );
 }
 
-/// Takes the outputs that stand below a command, by protocol.
+/// Consumes the output blocks that follow a command, and returns them by protocol.
 fn blocks(lines: &mut std::iter::Peekable<std::str::Lines>) -> Vec<(String, Vec<String>)> {
     let mut blocks = Vec::new();
     while let Some(name) = lines.next_if(|line| line.starts_with('>')) {
@@ -98,7 +106,7 @@ fn command(world: &mut Option<World>, kind: ProtocolKind, line: &str) -> Vec<Str
         *world = Some(made);
         return Vec::new();
     }
-    let world = world.as_mut().expect("a transcript begins with `cluster N`");
+    let world = world.as_mut().expect("a transcript must begin with `cluster N`");
     if arrange(world, &words) {
         return Vec::new();
     }
@@ -139,25 +147,24 @@ fn command(world: &mut Option<World>, kind: ProtocolKind, line: &str) -> Vec<Str
         ["drop"] => drop_messages(world, &|_| true),
         ["log"] => log(world),
         ["commit"] => commit(world),
-        _ => panic!("no such command: {line}"),
+        _ => panic!("unknown command: {line}"),
     }
 }
 
-/// What the world does; nobody says anything to it.
+/// Runs a setup command, which produces no output. Returns false if `words` is not a setup command.
 fn arrange(world: &mut World, words: &[&str]) -> bool {
     match *words {
         ["disk", id, how] => world.slow_disk(node(id), how == "slow"),
-        // The beginning of many transcripts: one leads, and all know it.
+        // Elect a leader and let every node learn about it.
         ["lead", id] => world.elect(node(id)),
-        // Only time passes: `timeout` says who notices.
+        // Advance the clock without firing any timers. Use `timeout` to fire them.
         ["pass", millis] => world.now += Duration::from_millis(number(millis)),
-        // Of what was not synced, nothing survives.
-        // A checkpoint comes, and the power goes before the machine is replaced.
+        // Store a checkpoint on disk without restoring it, as if the node crashed in between.
         ["flip", from, "->", to] => {
             let checkpoint = world.node(node(from)).checkpoint.clone();
-            assert!(world.flip(node(to), checkpoint), "it is taken");
+            assert!(world.flip(node(to), checkpoint), "the checkpoint should be accepted");
         }
-        // Its disk is gone with its promises, and it starts anew.
+        // Wipe the node's disk, and restart it as non-voting.
         ["lose", id] => {
             world.lose_disk(node(id));
             world.node(node(id)).setup.non_voting = true;
@@ -165,7 +172,7 @@ fn arrange(world: &mut World, words: &[&str]) -> bool {
         }
         ["crash", id] => world.crash(node(id), 0),
         ["restart", id] => world.restart(node(id)),
-        // The others speak with it over new connections.
+        // Replace the other nodes' connections to this node.
         ["reconnect", id] => world.reconnect(node(id)),
         _ => return false,
     }
@@ -173,14 +180,15 @@ fn arrange(world: &mut World, words: &[&str]) -> bool {
 }
 
 fn number(word: &str) -> u64 {
-    word.parse().unwrap_or_else(|_| panic!("{word} is no number"))
+    word.parse().unwrap_or_else(|_| panic!("{word} is not a number"))
 }
 
 fn node(word: &str) -> u64 {
     number(word.trim_start_matches('n'))
 }
 
-/// What a fast disk lets go at once is not said twice.
+/// Formats a node's output. Message releases are only shown for a slow disk, because a fast disk
+/// releases messages immediately.
 fn describe(world: &mut World, id: u64, outputs: &[Output]) -> Vec<String> {
     let slow = world.node(id).slow_disk;
     let outputs = outputs.iter().filter(|output| slow || !matches!(output, Output::Leaves(..)));
@@ -193,7 +201,7 @@ fn turn(world: &mut World, id: &str, input: Input) -> Vec<String> {
     describe(world, id, &seen)
 }
 
-/// Several proposals on one line arrive in one turn.
+/// Proposes all of `bodies` in a single turn.
 fn propose(world: &mut World, id: u64, bodies: &[&str]) -> Vec<String> {
     let mut seen = Vec::new();
     for body in bodies {
@@ -217,7 +225,8 @@ fn on_way(flight: &Flight, from: &str, to: &str) -> bool {
     fits(flight.from, from) && fits(flight.to, to)
 }
 
-/// Delivers what is on its way now, not what follows from it.
+/// Delivers the selected messages that are currently in flight, but not the messages sent in
+/// response.
 fn deliver(world: &mut World, which: &dyn Fn(&Flight) -> bool) -> Vec<String> {
     let (go, stay) = std::mem::take(&mut world.net).into_iter().partition(which);
     world.net = stay;

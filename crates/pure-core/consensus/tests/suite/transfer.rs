@@ -1,5 +1,4 @@
-//! A leadership is handed over (Raft dissertation, 3.10), one test per
-//! sentence in our own words.
+//! Tests each rule of leadership transfer in Ongaro's dissertation, section 3.10.
 
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
@@ -51,7 +50,8 @@ fn place(index: u64, term: u64) -> Place {
     Place { ballot: Ballot::new(term, NodeId(1)), index: Index(index) }
 }
 
-/// No time passes: nobody waits for a timer, though all have just heard the leader.
+/// The transfer completes without any time passing, even though every follower has just heard from
+/// the leader.
 #[test]
 fn transfer_target_becomes_leader_immediately_with_all_entries() {
     let mut world = led(5);
@@ -91,7 +91,7 @@ fn transfer_without_a_target_skips_unresponsive_followers() {
     assert_eq!(under_way(&mut world, 1), Some(NodeId(3)));
 }
 
-/// No writes are taken for one that may never answer.
+/// The leader must not block writes while it waits for a follower that may never respond.
 #[test]
 fn transfer_to_an_unresponsive_follower_does_not_start() {
     choose_mutant();
@@ -107,7 +107,7 @@ fn transfer_to_an_unresponsive_follower_does_not_start() {
     assert_eq!(under_way(&mut world, 1), None);
 }
 
-/// The follower is told to stand when it has everything on its disk, and not before.
+/// The transferee is not told to campaign until it has synced the leader's entire log.
 #[test]
 fn transfer_waits_until_the_target_has_synced_all_entries() {
     let mut world = led(3);
@@ -177,37 +177,34 @@ fn lost_timeout_now_is_resent_on_the_next_tick() {
 fn invalid_transfer_is_dropped_with_a_reason() {
     let mut world = led(3);
     for to in [1, 9] {
-        assert_eq!(
-            dropped(&transfer(&mut world, 1, Some(to))),
-            Some("no target for the leadership transfer")
-        );
+        assert_eq!(dropped(&transfer(&mut world, 1, Some(to))), Some("no suitable transferee"));
     }
-    assert_eq!(dropped(&transfer(&mut world, 2, None)), Some("only a leader hands over"));
+    assert_eq!(
+        dropped(&transfer(&mut world, 2, None)),
+        Some("only the leader can transfer leadership")
+    );
     transfer(&mut world, 1, Some(2));
     assert_eq!(
         dropped(&transfer(&mut world, 1, Some(3))),
-        Some("a transfer is under way, or nothing to hand over yet")
+        Some("leader is not ready or is already transferring leadership")
     );
     let mut alone = led(1);
-    assert_eq!(
-        dropped(&transfer(&mut alone, 1, None)),
-        Some("no target for the leadership transfer")
-    );
+    assert_eq!(dropped(&transfer(&mut alone, 1, None)), Some("no suitable transferee"));
 }
 
 #[test]
 fn timeout_now_from_a_non_leader_is_dropped() {
     let mut world = led(3);
     let seen = inject(&mut world, 2, 3, 1, Content::TimeoutNow);
-    assert_eq!(dropped(&seen), Some("a second leader of the term"));
+    assert_eq!(dropped(&seen), Some("term already has a different leader"));
     let seen = inject(&mut world, 2, 1, 1, Content::TimeoutNow);
-    assert_eq!(dropped(&seen), Some("a second leader of the term"));
+    assert_eq!(dropped(&seen), Some("term already has a different leader"));
     world.turn(1, Input::Tick);
     world.settle();
     assert_eq!(world.leader(), Some(1));
 }
 
-/// A forced vote is refused by every rule but stickiness.
+/// A forced vote request bypasses leader stickiness, but is subject to all other voting rules.
 #[test]
 fn forced_vote_is_granted_once_per_term_and_only_to_an_up_to_date_log() {
     let mut world = led(3);
@@ -215,21 +212,26 @@ fn forced_vote_is_granted_once_per_term_and_only_to_an_up_to_date_log() {
     assert_eq!(votes(&inject(&mut world, 2, 3, 2, forced(place(0, 0)))), [false]);
     assert_eq!(votes(&inject(&mut world, 2, 3, 3, forced(place(1, 1)))), [true]);
     assert_eq!(votes(&inject(&mut world, 1, 3, 3, forced(place(9, 1)))), [false], "given");
-    assert_eq!(votes(&inject(&mut world, 1, 3, 2, forced(place(9, 1)))), [false], "of an old term");
+    assert_eq!(
+        votes(&inject(&mut world, 1, 3, 2, forced(place(9, 1)))),
+        [false],
+        "a request from an earlier term should be rejected"
+    );
     let mut world = led(3);
     assert_eq!(
         votes(&inject(&mut world, 2, 3, 2, Content::Vote { last: place(9, 1) })),
         [],
-        "a leader is alive"
+        "an ordinary request should be ignored while the leader is alive"
     );
 }
 
-/// The old leader does not know that it was replaced: its reads find out.
+/// The old leader does not know that it has been replaced, but finds out when it tries to confirm a
+/// read.
 #[test]
 fn old_leader_rejects_reads_once_the_new_leader_has_committed() {
     let mut world = led(3);
     transfer(&mut world, 1, Some(3));
-    // The old leader hears nothing of the election that it asked for.
+    // Drop all election messages to the old leader.
     while let Some(at) = world.net.iter().position(|it| it.to != NodeId(1)) {
         let flight = world.net.remove(at);
         world.deliver(flight);
@@ -252,7 +254,7 @@ fn old_leader_rejects_reads_once_the_new_leader_has_committed() {
     );
 }
 
-/// A read that arrives while the leader hands over is answered: it leads still.
+/// The old leader is still the leader during a transfer, so it keeps serving reads.
 #[test]
 fn leader_serves_reads_during_a_transfer() {
     let mut world = led(3);

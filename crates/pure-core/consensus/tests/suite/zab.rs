@@ -1,5 +1,5 @@
-//! Zab by its paper (DSN 2011): one test for each thing that only the true protocol
-//! does, with a word on what Raft would do instead.
+//! Tests the behavior that is specific to Zab (DSN 2011). Where it helps, a test notes what Raft
+//! would do instead.
 
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
@@ -19,7 +19,8 @@ fn cluster(count: u64) -> World {
     World::new(ProtocolKind::Zab, count, 7)
 }
 
-/// Everybody has forgotten the leader; `id` claims, and `cut` hear nothing of it.
+/// Lets every node forget the leader, and then elects `id` while the nodes in `cut` are partitioned
+/// away.
 fn elect(world: &mut World, id: u64, cut: &[u64]) {
     world.now += Duration::from_secs(1);
     world.turn(id, Input::Campaign);
@@ -28,7 +29,7 @@ fn elect(world: &mut World, id: u64, cut: &[u64]) {
 }
 
 fn content(flight: &Flight) -> &Content {
-    let ProtocolMessage::Zab(message) = &flight.message else { panic!("zab speaks zab") };
+    let ProtocolMessage::Zab(message) = &flight.message else { panic!("expected a Zab message") };
     &message.content
 }
 
@@ -62,7 +63,7 @@ fn answered(seen: &[Output]) -> Vec<&Content> {
     sent
 }
 
-/// n1 proposes what nobody else gets, and is gone.
+/// Makes n1 propose entries that reach no other node, and then takes it down.
 fn dead_tail(world: &mut World, bodies: &[&str]) {
     elect(world, 1, &[]);
     for body in bodies {
@@ -72,8 +73,8 @@ fn dead_tail(world: &mut World, bodies: &[&str]) {
     world.crash(1, 0);
 }
 
-/// A named leader may be behind: it takes over the best history of a quorum by its
-/// missing end. Raft's voters refuse it (5.4.1), and somebody else has to stand.
+/// A lagging candidate fetches the missing suffix of the best history in its quorum. In Raft, the
+/// voters would reject it (5.4.1) and another replica would have to campaign.
 #[test]
 fn lagging_candidate_pulls_the_missing_history_and_leads() {
     let mut world = cluster(3);
@@ -88,7 +89,8 @@ fn lagging_candidate_pulls_the_missing_history_and_leads() {
     assert_eq!((world.node(3).commit, world.node(2).commit), (Index(2), Index(2)));
 }
 
-/// What would have to be fetched for long decides who leads: whoever has it claims itself.
+/// If the candidate would have to fetch a lot of data, a replica that already has the data
+/// campaigns instead.
 #[test]
 fn far_lagging_candidate_yields_to_an_up_to_date_replica() {
     let mut world = cluster(3);
@@ -106,7 +108,7 @@ fn far_lagging_candidate_yields_to_an_up_to_date_replica() {
     assert_eq!(commands(&mut world, 3).len(), 3);
 }
 
-/// The link is narrow: the history takes longer than an election timeout, and is taken.
+/// On a slow link, fetching the history takes longer than an election timeout, but still succeeds.
 #[test]
 fn candidate_accepts_pulled_history_after_an_election_timeout() {
     let mut world = cluster(3);
@@ -131,9 +133,9 @@ fn candidate_accepts_pulled_history_after_an_election_timeout() {
     assert_eq!(commands(&mut world, 3), ["a"]);
 }
 
-/// Z4: what a leader inherits is committed when a quorum has accepted its history in the
-/// new epoch, all at once and with no entry of that epoch. Raft commits nothing of
-/// an earlier term before an entry of its own (5.4.2): its leader appends one.
+/// A leader's inherited entries are committed all at once when a quorum accepts its history,
+/// without any entry from the new epoch. A Raft leader has to append an entry in its own term first
+/// (5.4.2).
 #[test]
 fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
     let mut world = cluster(5);
@@ -155,11 +157,11 @@ fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
             _ => _ = world.deliver(flight),
         }
     }
-    // All three are on the disks of three of five. Raft's leader would be counting.
+    // All three entries are already on a majority of disks, but that is not enough to commit them.
     assert_eq!(commands(&mut world, 3), ["a", "b", "c"]);
     assert_eq!(commands(&mut world, 4), ["a", "b", "c"]);
     assert_eq!((held.len(), world.node(2).commit), (2, Index(0)));
-    assert!(!world.replica(2).status().leads, "it serves nobody yet");
+    assert!(!world.replica(2).status().leads, "the leader should not be established yet");
     let ask = world.ask();
     let body = bytes::Bytes::from_static(b"early");
     let kind = consensus::entry::EntryKind::Command;
@@ -167,15 +169,19 @@ fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
     let refused = InputResponse::Error { id: ask, why: Refusal::NotLeader(None) };
     assert_eq!(world.node(2).responses.last(), Some(&refused));
     world.deliver(held.remove(0));
-    assert_eq!(world.node(2).commit, Index(0), "two of five");
+    assert_eq!(world.node(2).commit, Index(0), "two of five replicas should not commit");
     let seen = world.deliver(held.remove(0));
     let commits = |it: &&Output| matches!(it, Output::Commit(_));
     let commits: Vec<&Output> = seen.iter().filter(commits).collect();
     assert!(matches!(commits[..], [Output::Commit(Index(3))]), "{commits:?}");
-    assert_eq!(commands(&mut world, 2), ["a", "b", "c"], "and nothing of its own");
+    assert_eq!(
+        commands(&mut world, 2),
+        ["a", "b", "c"],
+        "the leader should not append an entry of its own"
+    );
 }
 
-/// ACKEPOCH promises to reject older epochs. A crash must not take that promise back.
+/// ACKEPOCH is a promise to reject earlier epochs, so it must survive a crash.
 #[test]
 fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
     let mut world = cluster(3);
@@ -185,7 +191,7 @@ fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
     world.slow_disk(2, true);
     let acknowledges = |flight: &Flight| matches!(content(flight), Content::AckEpoch { .. });
     while let Some(flight) = world.net.pop() {
-        assert!(!acknowledges(&flight), "the promise is not durable yet");
+        assert!(!acknowledges(&flight), "ACKEPOCH was sent before the promise was durable");
         if flight.to != NodeId(3) {
             world.deliver(flight);
         }
@@ -197,7 +203,8 @@ fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
     assert!(world.net.iter().any(acknowledges));
 }
 
-/// Elections compare accepted epochs. A replica that voted again with the entries alone could let an older history win.
+/// Elections compare accepted epochs first. If a replica resumed voting with only the entries, it
+/// could let an older history win.
 #[test]
 fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
     let mut world = cluster(3);
@@ -207,7 +214,7 @@ fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
     for id in [1, 2] {
         repair.on_report(NodeId(id), LogReport::new(0, &world.replica(id).status()));
     }
-    // Its log equals the leader's all the time: both are empty.
+    // The replica's log matches the leader's throughout, because both are empty.
     world.turn(1, Input::Tick);
     while !matches!(content(&world.net[0]), Content::NewLeader { .. }) {
         let flight = world.net.remove(0);
@@ -219,8 +226,8 @@ fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
     assert!(repair.is_complete(&world.replica(3).status()));
 }
 
-/// TRUNC: a follower's entries of an epoch that came to nothing are cut, though nothing
-/// takes their place. In Raft they stay until the leader's next entry meets them.
+/// TRUNC: a follower truncates uncommitted entries from a failed epoch, even if no entries replace
+/// them. In Raft, they would remain until the leader's next entry conflicted with them.
 #[test]
 fn uncommitted_tail_of_an_old_epoch_is_truncated_durably() {
     let mut world = cluster(3);
@@ -235,12 +242,12 @@ fn uncommitted_tail_of_an_old_epoch_is_truncated_durably() {
     assert_eq!(world.node(1).disk.iter().filter(cut).count(), 1);
     world.crash(1, 0);
     world.restart(1);
-    assert_eq!(commands(&mut world, 1), [""; 0], "after a crash as well");
+    assert_eq!(commands(&mut world, 1), [""; 0], "the truncation should survive a crash");
 }
 
-/// The best history is that of the latest epoch in which a log was accepted, not the
-/// one with the latest entry: the second epoch began without x, so x never comes back.
-/// Raft would elect n1 for x (the last term decides, 5.4.1) and commit it after all.
+/// The best history is the one with the latest accepted epoch, not the one with the latest entry.
+/// The second epoch started without x, so x must never reappear. Raft compares the terms of the
+/// last entries (5.4.1), so it could elect n1 and commit x after all.
 #[test]
 fn entries_omitted_by_a_later_epoch_never_reappear() {
     let mut world = cluster(3);
@@ -255,9 +262,9 @@ fn entries_omitted_by_a_later_epoch_never_reappear() {
     assert_eq!((commands(&mut world, 3), world.node(3).commit), (vec!["z".to_owned()], Index(1)));
 }
 
-/// Z2: after ACKEPOCH nothing of an earlier epoch is served, and an equal epoch of
-/// another owner is no other promise. (A Raft voter would answer with its term, and
-/// follow any leader of the same term whomever it voted for.)
+/// After ACKEPOCH, a replica rejects earlier epochs, and rejects other candidates for the same
+/// epoch. A Raft voter would respond with its term, and would follow any leader in that term
+/// regardless of its own vote.
 #[test]
 fn lower_epoch_or_equal_epoch_of_another_leader_is_rejected() {
     let mut world = cluster(3);
@@ -267,7 +274,7 @@ fn lower_epoch_or_equal_epoch_of_another_leader_is_rejected() {
     for (ballot, from) in [(Ballot::new(4, NodeId(3)), 3), (Ballot::new(5, NodeId(3)), 3)] {
         let seen = inject(&mut world, from, 1, ballot, Content::NewEpoch { forced: false });
         assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "{seen:?}");
-        assert!(writes(&seen).is_empty(), "no promise changes");
+        assert!(writes(&seen).is_empty(), "the promise should not change");
     }
     let history = consensus::entry::Place::default();
     let seen = inject(&mut world, 3, 1, Ballot::new(4, NodeId(3)), Content::NewLeader { history });
@@ -276,11 +283,14 @@ fn lower_epoch_or_equal_epoch_of_another_leader_is_rejected() {
     world.restart(1);
     let seen =
         inject(&mut world, 3, 1, Ballot::new(5, NodeId(3)), Content::NewEpoch { forced: false });
-    assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "also after a crash: {seen:?}");
+    assert!(
+        matches!(answered(&seen)[..], [Content::EpochOver]),
+        "the promise should survive a crash: {seen:?}"
+    );
 }
 
-/// A claimant that lost the race for its epoch follows who won it: a quorum has promised
-/// the epoch to that one, so nobody else can come to lead it.
+/// A candidate that loses the race for an epoch follows the winner. A quorum has promised the epoch
+/// to the winner, so no other node can lead it.
 #[test]
 fn losing_candidate_follows_the_winner_of_the_same_epoch() {
     let mut world = cluster(3);
@@ -300,7 +310,7 @@ fn losing_candidate_follows_the_winner_of_the_same_epoch() {
     let two = promised(&mut world, 2);
     let three = promised(&mut world, 3);
     assert_eq!((one, two), (Ballot::new(1, NodeId(1)), Ballot::new(1, NodeId(2))));
-    assert_eq!(three, one, "first come, first served");
+    assert_eq!(three, one, "the first candidate should get the promise");
     world.net.retain(|flight| !matches!(content(flight), Content::Claim { .. }));
     world.settle();
     assert!(world.replica(1).status().leads);
@@ -310,9 +320,8 @@ fn losing_candidate_follows_the_winner_of_the_same_epoch() {
     assert_eq!(commands(&mut world, 2), ["a"]);
 }
 
-/// Z3: the log is made equal, then f.a says so, then the leader is told: one order of
-/// writes, and an answer that waits for the last of them. Raft has no such record:
-/// it answers for entries alone.
+/// The follower writes the history, then its accepted epoch (f.a), and acknowledges only once both
+/// are durable. Raft has no equivalent record, and acknowledges only entries.
 #[test]
 fn follower_persists_history_then_current_epoch_then_acks_newleader() {
     let mut world = cluster(3);
@@ -355,9 +364,9 @@ fn follower_persists_history_then_current_epoch_then_acks_newleader() {
     assert!(world.replica(2).status().leads);
 }
 
-/// Primary order: only a prefix of what a leader proposed is ever taken, in its order,
-/// whatever order the messages have; a gap is named and filled. (Raft's check of `prev`
-/// does the same; `ZooKeeper` relies on its links for it, see issue 4925.)
+/// Primary order: a follower only accepts a prefix of the leader's proposals, even if messages are
+/// reordered. A gap is reported and then filled. Raft achieves the same by checking `prev`, while
+/// `ZooKeeper` relies on its connections (see issue 4925).
 #[test]
 fn follower_accepts_proposals_only_in_the_leaders_order() {
     let mut world = cluster(3);
@@ -374,8 +383,8 @@ fn follower_accepts_proposals_only_in_the_leaders_order() {
     assert_eq!(commands(&mut world, 2), ["a", "b"]);
 }
 
-/// An observer, here a replica that lost its disk, gets what is committed (INFORM),
-/// and its answers count for nothing. Raft sends it everything.
+/// A replica that has lost its disk acts as an observer. It only receives committed entries
+/// (INFORM), and its acknowledgements do not count. Raft would send it all entries.
 #[test]
 fn observer_receives_only_committed_entries() {
     let mut world = cluster(3);
@@ -399,9 +408,9 @@ fn observer_receives_only_committed_entries() {
     assert_eq!((commands(&mut world, 3), world.node(3).commit), (vec!["a".to_owned()], Index(1)));
 }
 
-/// SNAP: what a follower has of an epoch that came to nothing reaches farther than the
-/// leader's log; a checkpoint takes the place of it all. Raft refuses a checkpoint
-/// that ends before the log that it replaces.
+/// SNAP: a follower's log from a failed epoch extends beyond the leader's log, and a checkpoint
+/// replaces all of it. Raft rejects a checkpoint that is less up to date than the log that it would
+/// replace.
 #[test]
 fn checkpoint_replaces_a_longer_log_of_an_old_epoch() {
     let mut world = cluster(3);

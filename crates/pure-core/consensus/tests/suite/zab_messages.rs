@@ -1,4 +1,4 @@
-//! The bytes of Zab's messages: each kind is these bytes and no others.
+//! Tests the exact wire format of every Zab message.
 
 use base::{Ballot, Index, NodeId};
 use bytes::Bytes;
@@ -78,7 +78,8 @@ fn every_message_matches_its_golden_bytes_and_round_trips() {
     }
 }
 
-/// What a non-voting replica answers a leader has numbers of its own; it says nothing else so.
+/// A non-voting replica uses separate tags for its responses to a leader. No other message can be
+/// marked as non-voting.
 #[test]
 fn responses_of_a_non_voting_replica_have_their_own_encoding() {
     for (content, expected) in samples() {
@@ -106,12 +107,12 @@ fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (content, expected) in samples() {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(expected.get(..cut).unwrap()));
-            assert!(read.is_err(), "{content:?} cut at {cut}: {read:?}");
+            assert!(read.is_err(), "{content:?} truncated to {cut} bytes: {read:?}");
         }
         let longer = [expected, &[0]].concat();
         assert!(
             ProtocolMessage::decode(longer.into()).is_err(),
-            "{content:?} with a byte too many"
+            "{content:?} with a trailing byte"
         );
     }
 }

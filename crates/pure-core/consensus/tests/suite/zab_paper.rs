@@ -1,13 +1,12 @@
-//! The properties of Zab, sentence by sentence (Junqueira, Reed and Serafini, "Zab:
-//! High-performance broadcast for primary-backup systems", DSN 2011, III-B and III-C), asked
-//! of runs that chance decides.
+//! Checks Zab's safety properties in randomized runs (Junqueira, Reed and Serafini, "Zab:
+//! High-performance broadcast for primary-backup systems", DSN 2011, III-B and III-C).
 
 use crate::world::choose_mutant;
 use crate::world::run::{Broadcast, Run};
 use consensus::entry::Entry;
 use consensus::protocol::ProtocolKind;
 
-/// Enough that every sentence is about something.
+/// Returns enough randomized runs that none of the properties holds vacuously.
 fn runs() -> Vec<Run> {
     choose_mutant();
     let runs: Vec<Run> = (0..60).map(|seed| Run::new(ProtocolKind::Zab, seed)).collect();
@@ -18,7 +17,10 @@ fn runs() -> Vec<Run> {
         epochs.dedup();
         epochs.len()
     };
-    assert!(runs.iter().filter(|run| epochs(run) > 1).count() > 20, "few outlive their primary");
+    assert!(
+        runs.iter().filter(|run| epochs(run) > 1).count() > 20,
+        "too few runs had more than one epoch"
+    );
     runs
 }
 
@@ -38,8 +40,8 @@ fn integrity_only_broadcast_transactions_are_delivered() {
     }
 }
 
-/// Who delivers one thing before another is not contradicted by anybody who delivers the
-/// second.
+/// If a process delivers one transaction before another, then every process that delivers the
+/// second delivers the first before it.
 #[test]
 fn total_order_all_processes_deliver_in_the_same_order() {
     for run in runs() {
@@ -48,16 +50,20 @@ fn total_order_all_processes_deliver_in_the_same_order() {
         {
             for (at, entry) in one.iter().enumerate() {
                 if let Some(there) = position(entry, other) {
-                    assert_eq!(one[..at], other[..there], "before {entry:?}");
+                    assert_eq!(
+                        one[..at],
+                        other[..there],
+                        "delivery order differs before {entry:?}"
+                    );
                 }
             }
         }
     }
 }
 
-/// Of two processes that have each delivered something, one has delivered what the other has.
+/// If two processes each deliver a transaction, then one of them delivers both.
 #[test]
-fn agreement_of_two_processes_one_delivers_all_that_the_other_does() {
+fn agreement_one_of_any_two_processes_delivers_everything_the_other_does() {
     for run in runs() {
         for one in &run.delivered {
             for other in &run.delivered {
@@ -68,7 +74,7 @@ fn agreement_of_two_processes_one_delivers_all_that_the_other_does() {
     }
 }
 
-/// What a primary broadcasts is delivered in its order, and without a gap.
+/// A primary's transactions are delivered in the order in which it broadcast them, without gaps.
 #[test]
 fn local_primary_order_delivery_follows_the_primarys_broadcast_order() {
     for run in runs() {
@@ -78,14 +84,17 @@ fn local_primary_order_delivery_follows_the_primarys_broadcast_order() {
                 let before = own.take_while(|it| it.body.as_bytes() != entry.body);
                 for earlier in before {
                     let there = |it: &Entry| earlier.body.as_bytes() == it.body;
-                    assert!(delivered[..at].iter().any(there), "{earlier:?} before {entry:?}");
+                    assert!(
+                        delivered[..at].iter().any(there),
+                        "{earlier:?} was not delivered before {entry:?}"
+                    );
                 }
             }
         }
     }
 }
 
-/// What an earlier primary broadcast is delivered before what a later one did.
+/// Transactions from an earlier primary are delivered before those from a later primary.
 #[test]
 fn global_primary_order_earlier_epochs_are_delivered_first() {
     for run in runs() {
@@ -95,14 +104,18 @@ fn global_primary_order_earlier_epochs_are_delivered_first() {
     }
 }
 
-/// Who broadcasts has delivered everything of earlier primaries that anybody ever delivers.
+/// Before a primary broadcasts, it has delivered every transaction from earlier primaries that any
+/// process ever delivers.
 #[test]
 fn primary_integrity_primary_delivers_earlier_epochs_before_broadcasting() {
     for run in runs() {
         for Broadcast { ballot, body, delivered } in &run.broadcast {
             let earlier = |entry: &&Entry| entry.ballot.round < ballot.round;
             for entry in run.delivered.iter().flatten().filter(earlier) {
-                assert!(delivered.contains(entry), "{body} was broadcast without {entry:?}");
+                assert!(
+                    delivered.contains(entry),
+                    "{body} was broadcast before {entry:?} was delivered"
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Computes each node's minimum, fair and maximum load, and models them in the flow network.
+//! Computes each node's minimum, fair and maximum load, and represents them as edges in the flow
+//! network.
 
 use crate::flow::FlowNetwork;
 use crate::place::{Excess, Node};
@@ -6,17 +7,20 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::NodeId;
 
-/// The cost of each unit above a node's fair share. It is too small to cause a move, but steers necessary moves to
-/// less loaded nodes.
+/// The cost of each replica or leader above a node's fair share. It is too small to cause a move,
+/// but it directs moves that are needed anyway toward less loaded nodes.
 const OVER_SHARE_COST: i32 = 1;
 
-/// The reward for each unit up to a node's minimum load. It outweighs the moves that this takes.
+/// The reward (negative cost) for each replica or leader up to a node's minimum load. It outweighs
+/// the cost of the moves needed to reach that load.
 const MINIMUM_LOAD_REWARD: i32 = 100 * MOVE_COST;
 
-/// The cost of a move. It exceeds all over-share costs together.
+/// The cost of moving a replica or a leadership. It is greater than all `OVER_SHARE_COST` charges
+/// combined.
 pub(super) const MOVE_COST: i32 = 100_000;
 
-/// Adds a vertex for each node, with edges to the sink that total its capacity.
+/// Adds a vertex for each node, and returns the vertices by node ID. Each vertex has three edges to
+/// the sink, with increasing costs, whose capacities add up to the node's maximum load.
 pub(super) fn node_vertices(
     net: &mut FlowNetwork,
     sink: usize,
@@ -39,7 +43,8 @@ pub(super) fn node_vertices(
     node_vertices.collect()
 }
 
-/// The minimum load of each node, where achievable: 0.95 times its share.
+/// Returns the minimum load that each node should get if possible, which is 0.95 times its fair
+/// share.
 fn minimum_load(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
     let minimum_load = |node: &Node| {
@@ -49,7 +54,8 @@ fn minimum_load(nodes: &[Node], all: usize, shards: usize) -> Vec<u32> {
     nodes.iter().map(minimum_load).collect()
 }
 
-/// How many of `all` replicas or leaders each node may hold, at most one per shard.
+/// Returns the maximum load of each node, out of `all` replicas or leaders. No node can hold more
+/// than one per shard.
 fn capacities(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<u32> {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
     let capacity = |node: &Node| {
@@ -60,7 +66,8 @@ fn capacities(nodes: &[Node], all: usize, shards: usize, excess: Excess) -> Vec<
     nodes.iter().map(capacity).collect()
 }
 
-/// Finds the smallest excess from [`Excess::USUAL`] up at which `fits` succeeds, and returns it with the solution.
+/// Finds the smallest excess, no lower than [`Excess::USUAL`], for which `fits` finds a solution.
+/// Returns that excess and the solution.
 pub(super) fn smallest_excess<T>(fits: impl Fn(Excess) -> Option<T>) -> Option<(Excess, T)> {
     let mut found = fits(Excess::USUAL).map(|it| (Excess::USUAL, it));
     let mut low = Excess::USUAL.0;
@@ -95,7 +102,7 @@ mod tests {
         assert_eq!(
             capacities(&nodes, 40, 15, Excess::USUAL),
             [11, 11, 15],
-            "one replica of a shard each"
+            "a node can hold only one replica per shard"
         );
         assert_eq!(capacities(&nodes, 1, 1, Excess::USUAL), [1, 1, 1]);
         assert_eq!(minimum_load(&nodes, 40, 40), [9, 9, 19]);

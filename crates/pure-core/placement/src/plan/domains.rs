@@ -1,9 +1,10 @@
-//! Limits the replicas of a shard per failure domain.
+//! Limits how many replicas of a shard can be in the same failure domain.
 
 use crate::place::Node;
 use alloc::collections::BTreeMap;
 
-/// The maximum number of a shard's replicas in one domain: one if there are enough domains, else as few as possible.
+/// Returns the maximum number of a shard's replicas in any one domain. This is 1 if there are
+/// enough domains, and otherwise the smallest limit at which all replicas can be placed.
 pub(super) fn per_domain_max(nodes: &[Node], replicas: usize) -> usize {
     let mut sizes: BTreeMap<u32, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *sizes.entry(node.domain).or_default() += 1);

@@ -1,4 +1,5 @@
-//! Assigns leaders with a minimum-cost flow from the shards to the nodes that hold them.
+//! Assigns leaders by computing a minimum-cost flow from each shard to the nodes that hold its
+//! replicas.
 
 use super::capacity::{MOVE_COST, node_vertices, smallest_excess};
 use crate::flow::FlowNetwork;
@@ -6,10 +7,11 @@ use crate::place::{Excess, Node, Placed};
 use alloc::vec::Vec;
 use base::NodeId;
 
-/// The extra cost of a leader that must first receive the log.
+/// The extra cost of picking a new replica as the leader, since it has to receive the data first.
 const NEW_REPLICA_COST: i32 = 2;
 
-/// Picks each shard's leader among its planned replicas. Also returns the excess that this needs.
+/// Picks a leader for each shard from its planned replicas. Returns the excess that was needed, and
+/// the leaders.
 pub(super) fn lead(
     nodes: &[Node],
     shards: &[Placed],
@@ -51,7 +53,8 @@ fn attempt(
     edges.into_iter().map(leads).collect()
 }
 
-/// Prefers the current leader, then an existing replica, then a new one.
+/// Returns the cost of making `node` the leader. The current leader is cheapest, followed by an
+/// existing replica and then a new one.
 fn cost(shard: &Placed, node: NodeId) -> i32 {
     if shard.leader == Some(node) {
         0

@@ -1,22 +1,48 @@
-//! Plans the placement of replicas and leaders, with as few moves from the current placement as possible.
+//! Plans where each shard's replicas and leader should be.
+//!
+//! A good placement survives the loss of a failure domain and spreads load evenly. Moving a replica
+//! means copying its data, so the plan should also change the current placement as little as
+//! possible. A plain hash ring moves little data, but balances load poorly.
+//!
+//! # Rules
+//!
+//! | Rule | If it cannot be met |
+//! |---|---|
+//! | A node holds at most one replica of a shard. | Planning fails. |
+//! | A failure domain holds at most one replica of a shard. | Each domain holds as few as possible. |
+//! | No node has more than 1.05 times its fair share of replicas. | The limit is raised as little as possible. |
+//! | No node has less than 0.95 times its fair share of replicas. | The plan comes as close as possible. |
+//!
+//! A node's fair share is proportional to its weight. Of all placements that satisfy these rules,
+//! the planner picks one that copies the fewest replicas. It then assigns leaders among the planned
+//! replicas, using the same balance limits.
+//!
+//! # Algorithm
+//!
+//! The rules are expressed as a flow network, in which each unit of flow is one replica:
 //!
 //! ```text
-//!   a plan keeps                                               fallback
-//!   one replica of a shard on a node                           always
-//!   one in a failure domain, as long as there are enough       as few as possible in one
-//!   no node above 1.05 times its share of replicas             as little above it as possible
-//!   no node below 0.95 times its share                         as near to it as possible
-//!   as many replicas where they are as these four allow        always: it is a minimum-cost flow
-//!   the same for leaders, among the replicas                   the same
-//!   few different sets of nodes                                best effort
+//!   source --> shard --> (shard, domain) --> node --> sink
+//!
+//!   edge                   capacity                    cost
+//!   source to shard        the replication factor      0
+//!   shard to domain        the limit per domain        0
+//!   domain to node         1                           0 if the replica exists, else a move
+//!   node to sink           the node's maximum load     negative up to its minimum load
 //! ```
 //!
-//! A node's share is proportional to its weight. A binary search finds the smallest excess at which a flow through
-//! the network of shards, domains and nodes places every replica. The minimum-cost flow makes the fewest moves.
+//! A binary search finds the smallest load limit ([`Excess`]) at which the maximum flow places
+//! every replica. The minimum-cost flow at that limit is the placement with the fewest moves.
 //!
-//! Each shard prefers nodes that are neighbours on one of a few rings, which keeps the number of distinct replica
-//! sets small. When three nodes fail at once, it is then unlikely that any shard loses all its replicas (Cidon et
-//! al., "Copysets", 2013).
+//! To break ties, each shard prefers nodes that are neighbors on one of a few hash rings. This
+//! keeps the number of distinct replica sets small, so it is unlikely that three simultaneous
+//! failures hit all three replicas of any shard (Cidon et al., "Copysets", 2013).
+//!
+//! # Example
+//!
+//! Five equal nodes hold 30 shards with 3 replicas each, or 18 replicas per node. When a sixth node
+//! joins, the fair share drops to 15, so each node should have between 14 and 16. The plan copies
+//! 14 replicas to the new node, and moves nothing between the existing nodes.
 
 mod capacity;
 mod domains;
@@ -28,68 +54,71 @@ use alloc::vec::Vec;
 use base::NodeId;
 use core::fmt;
 
-/// A replica that must be created.
+/// A replica that must be created to carry out a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaCopy {
-    /// The number of the shard.
+    /// The shard number.
     pub shard: usize,
-    /// The node that gets the replica.
+    /// The node on which to create the replica.
     pub to: NodeId,
-    /// The replica to remove afterwards; `None` for a new or under-replicated shard.
+    /// The node whose replica should be removed afterward, or `None` if the shard is new or
+    /// under-replicated.
     pub instead_of: Option<NodeId>,
 }
 
-/// The target placement and the moves that reach it.
+/// A target placement, and the changes needed to reach it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// Where the shards will be, in the order in which they were given.
+    /// The target placement of each shard, in the same order as the input.
     pub shards: Vec<Placed>,
-    /// The replicas that must be made, shard by shard.
+    /// The replicas to create, in shard order.
     pub copies: Vec<ReplicaCopy>,
-    /// The shards whose leadership moves although the current leader remains a replica.
+    /// The shards that need a leadership transfer even though their current leader remains a
+    /// replica.
     pub handovers: Vec<usize>,
-    /// How far above its share of replicas a node may be.
+    /// The limit on replicas per node that the plan satisfies, relative to the fair share.
     pub replicas: Excess,
-    /// How far above its share of leaders a node may be.
+    /// The limit on leaders per node that the plan satisfies, relative to the fair share.
     pub leaders: Excess,
 }
 
-/// Why planning failed. Nothing was changed.
+/// The reason why no plan could be computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlanError {
     /// The replication factor is 0.
     NoReplicas,
     /// The replication factor exceeds the number of eligible nodes.
     TooFewNodes {
-        /// Replicas of each shard.
+        /// The requested number of replicas per shard.
         replicas: usize,
-        /// Nodes that stay.
+        /// The number of eligible nodes.
         nodes: usize,
     },
-    /// A node is named twice.
+    /// The same node appears more than once in the input.
     Twice(NodeId),
-    /// An eligible node's weight is 0 or above `WEIGHT_MAX`.
+    /// An eligible node has a weight of 0 or above [`WEIGHT_MAX`].
     Weight(NodeId),
 }
 
 impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoReplicas => write!(f, "0 replicas: a shard needs at least one"),
+            Self::NoReplicas => write!(f, "a shard must have at least one replica"),
             Self::TooFewNodes { nodes: 0, .. } => {
                 write!(
                     f,
-                    "no node can hold shards yet; a new cluster first needs all of its members to start"
+                    "no members are available to hold shards; in a new cluster, wait until all \
+                     members have started"
                 )
             }
             Self::TooFewNodes { replicas, nodes } => write!(
                 f,
-                "{replicas} replicas need as many nodes, but only {nodes} can hold them now; start or add \
-                 nodes, or ask for fewer replicas"
+                "not enough members for {replicas} replicas (only {nodes} available); start or add \
+                 members, or request fewer replicas"
             ),
-            Self::Twice(node) => write!(f, "{node} is named twice"),
+            Self::Twice(node) => write!(f, "{node} is listed more than once"),
             Self::Weight(node) => {
-                write!(f, "the weight of {node} must be 1 to {WEIGHT_MAX}")
+                write!(f, "the weight of {node} must be between 1 and {WEIGHT_MAX}")
             }
         }
     }
@@ -97,7 +126,8 @@ impl fmt::Display for PlanError {
 
 impl core::error::Error for PlanError {}
 
-/// Plans the placement of `replicas` replicas of each shard.
+/// Computes a placement with `replicas` replicas per shard, starting from the current placement in
+/// `shards`. See the module documentation for the rules.
 pub fn plan(nodes: &[Node], shards: &[Placed], replicas: usize) -> Result<Plan, PlanError> {
     let mut nodes = nodes.to_vec();
     nodes.sort_unstable_by_key(|node| node.id);
@@ -137,7 +167,8 @@ fn check(nodes: &[Node], replicas: usize) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// Pairs each new replica with the replica that it replaces, if any.
+/// Returns the replicas to create for a shard, pairing each with an old replica that it replaces,
+/// if there is one.
 fn copies_of(shard: usize, old: &[NodeId], new: &[NodeId]) -> Vec<ReplicaCopy> {
     let mut gone = old.iter().filter(|node| !new.contains(node));
     let added = new.iter().filter(|node| !old.contains(node));

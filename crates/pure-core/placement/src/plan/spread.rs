@@ -1,4 +1,5 @@
-//! Assigns replicas with a minimum-cost flow from shards through failure domains to nodes.
+//! Assigns replicas by computing a minimum-cost flow from shards, through failure domains, to
+//! nodes.
 
 use super::capacity::{MOVE_COST, node_vertices, smallest_excess};
 use super::domains;
@@ -10,10 +11,12 @@ use alloc::vec::Vec;
 use base::NodeId;
 use base::checksum::hash64;
 
-/// The number of rings. With three replicas, a node shares shards with about six others.
+/// The number of hash rings. With three replicas per shard, each node then shares shards with about
+/// six other nodes.
 const RINGS: u64 = 3;
 
-/// Picks the nodes of each shard, listing existing replicas first. Also returns the excess that this needs.
+/// Picks the nodes for each shard, listing existing replicas first. Returns the excess that was
+/// needed, and the nodes.
 pub(super) fn spread(
     nodes: &[Node],
     shards: &[Placed],
@@ -24,18 +27,20 @@ pub(super) fn spread(
         (0..shards.len()).map(|it| neighbours(nodes, &rings, it)).collect();
     let per_domain_max = domains::per_domain_max(nodes, replicas);
     let fits = |excess| Attempt { nodes, shards, replicas, per_domain_max, excess }.run(&order);
-    // A solution exists once every node has capacity for every shard.
+    // The search always succeeds, because at a high enough excess every node has capacity for every
+    // shard.
     smallest_excess(fits).unwrap_or((Excess(u32::MAX), Vec::new()))
 }
 
-/// One point for each node, whatever its weight: only the order matters.
+/// Builds a ring with one point per node, regardless of weight. Only the order of the nodes is
+/// used.
 fn ring(nodes: &[Node], salt: u64) -> Ring {
     let mut ring = Ring::salted(1, salt);
     nodes.iter().for_each(|node| ring.add_node(node.id, 1));
     ring
 }
 
-/// All nodes in a shard's order of preference.
+/// Returns all nodes in the order in which `shard` prefers them.
 fn neighbours<'a>(nodes: &'a [Node], rings: &[Ring], shard: usize) -> Vec<&'a Node> {
     let at = hash64(&(shard as u64).to_le_bytes());
     let ring = usize::try_from(at % RINGS).unwrap_or(0);
@@ -49,7 +54,7 @@ struct Attempt<'a> {
     nodes: &'a [Node],
     shards: &'a [Placed],
     replicas: usize,
-    /// The maximum number of a shard's replicas in one domain.
+    /// The maximum number of a shard's replicas in any one domain.
     per_domain_max: usize,
     excess: Excess,
 }

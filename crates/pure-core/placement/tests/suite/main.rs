@@ -1,3 +1,4 @@
-//! The integration tests of `placement`, in one program so that they are compiled and linked once.
+//! Integration tests for `placement`, combined into one binary so that they are only compiled and
+//! linked once.
 
 mod plan;

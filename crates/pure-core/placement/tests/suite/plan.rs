@@ -1,5 +1,5 @@
-//! What every plan keeps, whatever it is given; and that no other moves less, by trying
-//! all others where there are few enough.
+//! Tests that every plan satisfies the placement rules. For small inputs, an exhaustive search also
+//! confirms that no other plan moves fewer replicas.
 
 use base::NodeId;
 use base::prng::Prng;
@@ -12,7 +12,7 @@ fn node(id: u64, weight: u32, domain: u32) -> Node {
     Node { id: NodeId(id), weight, domain, stays: true }
 }
 
-/// So many nodes of equal weight, each its own domain.
+/// Returns `nodes` nodes of equal weight, each in its own failure domain.
 fn equal(nodes: u64) -> Vec<Node> {
     (1..=nodes).map(|id| node(id, 1, id as u32)).collect()
 }
@@ -21,7 +21,8 @@ fn new(shards: usize) -> Vec<Placed> {
     vec![Placed::default(); shards]
 }
 
-/// How many of `all` things a node may have, from the excess that a plan names.
+/// Returns the maximum number of replicas or leaders that `node` may hold, out of `all`, at an
+/// excess of `per_mille`.
 fn room(nodes: &[Node], node: &Node, all: usize, shards: usize, per_mille: u32) -> usize {
     let stays = nodes.iter().filter(|node| node.stays);
     let whole: u64 = stays.map(|node| u64::from(node.weight)).sum();
@@ -29,12 +30,12 @@ fn room(nodes: &[Node], node: &Node, all: usize, shards: usize, per_mille: u32) 
     (share.div_ceil(1_000 * whole) as usize).min(shards)
 }
 
-/// Replicas of one shard that one domain must take at the least.
+/// Returns the smallest per-domain limit at which all replicas of a shard can be placed.
 fn together(nodes: &[Node], replicas: usize) -> usize {
     let mut sizes: BTreeMap<u32, usize> = BTreeMap::new();
     nodes.iter().filter(|it| it.stays).for_each(|it| *sizes.entry(it.domain).or_default() += 1);
     let holds = |most: &usize| sizes.values().map(|it| it.min(most)).sum::<usize>() >= replicas;
-    (1..=replicas).find(holds).expect("enough nodes")
+    (1..=replicas).find(holds).expect("there should be enough nodes")
 }
 
 fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
@@ -48,12 +49,12 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
         assert_eq!(shard.replicas.iter().collect::<BTreeSet<_>>().len(), replicas);
         assert!(
             shard.replicas.iter().all(|id| by_id.get(id).is_some_and(|it| it.stays)),
-            "on one that goes"
+            "replica placed on an ineligible node"
         );
         let mut domains: BTreeMap<u32, usize> = BTreeMap::new();
         shard.replicas.iter().for_each(|id| *domains.entry(of(id)).or_default() += 1);
         assert!(domains.values().all(|count| *count <= most), "{domains:?}, {most} allowed");
-        let leader = shard.leader.expect("a leader");
+        let leader = shard.leader.expect("every shard should have a leader");
         assert!(shard.replicas.contains(&leader));
         shard.replicas.iter().for_each(|id| *held.entry(*id).or_default() += 1);
         *led.entry(leader).or_default() += 1;
@@ -65,7 +66,10 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
         {
             let has = has.get(&node.id).copied();
             let room = room(nodes, node, all, shards, excess.0);
-            assert!(has.unwrap_or(0) <= room, "{node:?} has {has:?}, room for {room} at {excess}");
+            assert!(
+                has.unwrap_or(0) <= room,
+                "{node:?} has {has:?}, but its limit is {room} at excess {excess}"
+            );
         }
     }
     let news =
@@ -75,9 +79,12 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
     assert_eq!(plan.copies.len(), news.sum::<usize>());
 }
 
-/// How many replicas are missing where a node has less than 0.95 times its share, and how
-/// many must be made, at the least, so that no node is above its room and no domain above its
-/// own: shard by shard, every choice, remembering only how full the nodes are.
+/// Finds the optimal placement by exhaustive search, subject to the node and domain limits. Returns
+/// the total shortfall below the nodes' minimum loads, and the number of replicas that must be
+/// copied.
+///
+/// The search tries every replica set for each shard in turn, and merges partial solutions that
+/// have the same load on each node.
 fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) -> (usize, usize) {
     let nodes: Vec<&Node> = nodes.iter().filter(|node| node.stays).collect();
     let owned: Vec<Node> = nodes.iter().map(|node| **node).collect();
@@ -116,7 +123,11 @@ fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) ->
         states = next;
     }
     let lacks = |(full, cost): (Vec<usize>, usize)| (lacking(&nodes, &full, all), cost);
-    states.into_iter().map(lacks).min().expect("the plan found a way")
+    states
+        .into_iter()
+        .map(lacks)
+        .min()
+        .expect("a placement should exist, since the planner found one")
 }
 
 fn lacking(nodes: &[&Node], full: &[usize], all: usize) -> usize {
@@ -137,7 +148,7 @@ fn a_plan_copies_as_few_replicas_as_an_exhaustive_search() {
             }
             let one = plan(&nodes, &new(shards), 3).unwrap();
             check(&nodes, &new(shards), 3, &one);
-            // Somebody goes, somebody comes, somebody else becomes stronger.
+            // Remove one node, increase the weight of another, and add a new one.
             let at = prng.below(nodes.len() as u64) as usize;
             nodes[at].stays = nodes.len() == 3;
             nodes[0].weight += 2;
@@ -164,7 +175,10 @@ fn adding_or_removing_a_node_moves_only_about_its_share_of_replicas() {
     assert_eq!((before.replicas.0, before.leaders.0), (1_050, 1_050));
     let joined = plan(&equal(6), &before.shards, 3).unwrap();
     check(&equal(6), &before.shards, 3, &joined);
-    assert!(joined.copies.iter().all(|copy| copy.to == NodeId(6)), "nothing moves among the old");
+    assert!(
+        joined.copies.iter().all(|copy| copy.to == NodeId(6)),
+        "replicas should only move to the new node"
+    );
     assert!(joined.copies.len() <= 180 / 6, "{}", joined.copies.len());
     let mut nodes = equal(6);
     nodes[2].stays = false;
@@ -187,7 +201,7 @@ fn a_plan_uses_few_copysets() {
             nodes
         })
         .collect();
-    assert!(sets.len() < 300, "{} of 4,060 sets of three would be hit by chance", sets.len());
+    assert!(sets.len() < 300, "the plan uses too many replica sets: {} of 4,060", sets.len());
 }
 
 #[test]
@@ -207,7 +221,7 @@ fn invalid_plan_inputs_are_rejected_with_the_reason() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
-    /// Any nodes, any zones, any weights, and a history of changes.
+    /// Checks random nodes, zones and weights across a sequence of cluster changes.
     #[test]
     fn every_plan_satisfies_the_placement_rules_and_is_stable(
         seed in any::<u64>(),
@@ -226,7 +240,10 @@ proptest! {
             let planned = plan(&nodes, &placed, replicas).unwrap();
             check(&nodes, &placed, replicas, &planned);
             let again = plan(&nodes, &planned.shards, replicas).unwrap();
-            prop_assert!(again.copies.is_empty() && again.handovers.is_empty(), "it is done");
+            prop_assert!(
+                again.copies.is_empty() && again.handovers.is_empty(),
+                "replanning should change nothing"
+            );
             placed = planned.shards;
             let at = prng.below(nodes.len() as u64) as usize;
             if nodes.iter().filter(|node| node.stays).count() > replicas + 1 {

@@ -1,4 +1,28 @@
-//! Tracks replication progress and flow control for one follower.
+//! The leader's replication progress and flow control for a single follower.
+//!
+//! The leader keeps a [`Progress`] for each follower, which is always in one of three modes:
+//!
+//! - **Probe.** The leader does not know where the follower's log matches its own. It sends one
+//!   small message at a time, and moves back after each rejection.
+//! - **Replicate.** The logs are known to match. The leader pipelines entries without waiting for
+//!   acknowledgements, up to a limit on the messages and bytes in flight.
+//! - **Behind.** The follower needs entries that the leader has evicted. The leader sends no
+//!   entries until the follower has restored a checkpoint.
+//!
+//! ```text
+//!              logs match
+//!     Probe ----------------> Replicate
+//!       |   <----------------     ^
+//!       |    rejection or loss    |
+//!       |                         | checkpoint restored
+//!       +-------> Behind ---------+
+//!    entries evicted
+//! ```
+//!
+//! A healthy connection delivers messages reliably and in order, so a slow response never causes
+//! entries to be resent. That would only add load to a link or disk that is already struggling. If
+//! a response is long overdue, the leader sends an empty probe instead, and resends entries only if
+//! the follower rejects it.
 
 pub(crate) mod probe_timer;
 
@@ -12,72 +36,88 @@ use base::limits::{
 };
 use base::{Index, Time, invariant, mutant, sometimes};
 
-/// A leader's replication state for one follower.
+/// The leader's replication state for one follower.
+///
+/// In this example, the follower has acknowledged index 4, entries 5 to 7 are in flight, and
+/// entries 8 and 9 have not been sent:
+///
+/// ```text
+///   leader's log   1  2  3  4  5  6  7  8  9
+///                           ^           ^
+///                        matched       next
+/// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Progress {
-    /// The follower has the leader's log on its disk up to here. matched < next.
+    /// The index up to which the follower has the leader's log on disk. Always less than `next`
+    /// (I20).
     matched: Index,
-    /// The first entry of the next message.
+    /// The index of the next entry to send.
     next: Index,
     mode: ReplicationMode,
-    /// The commit index sent to the follower so far.
+    /// The highest commit index that has been sent to the follower.
     pub commit_sent: Index,
-    /// The time of its last response.
+    /// The time of the follower's last response.
     pub heard: Time,
     acks: QuorumAcks,
-    /// Whether it has lost its promises. If so, its responses do not update `acks`.
+    /// True if the follower has lost its promises, in which case its responses do not update
+    /// `acks`.
     non_voting: bool,
-    /// Whether it has not responded yet, or not since its connection closed.
+    /// True if the follower has not responded since this leader was elected or since its connection
+    /// closed.
     unheard: bool,
-    /// Schedules probes for lost messages.
+    /// Schedules the probes that detect lost messages.
     probe_timer: ProbeTimer,
-    /// Those probes, as far as they were not rejected.
+    /// The loss probes that have been sent and not rejected.
     loss_probes: LossProbes,
-    /// The same for probes sent before `ReplicationMode::Probe` was last entered. Their responses may still be in flight.
+    /// The loss probes that were outstanding when `ReplicationMode::Probe` was last entered. Their
+    /// responses may still be in flight.
     earlier_loss_probes: LossProbes,
-    /// The index after which entries were last resent to fill a gap.
+    /// The follower's match index when entries were last resent to fill a gap.
     refilled: Option<Index>,
     lag: Lag,
 }
 
-/// The follower's acknowledgements that count towards quorums, excluding those sent while non-voting.
+/// The follower's acknowledgements that count toward quorums. Responses that it sent while it was
+/// non-voting are excluded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct QuorumAcks {
-    /// It has the leader's log on its disk up to here.
+    /// The index up to which the follower has the leader's log on disk.
     pub matched: Index,
-    /// The time of its last response.
+    /// The time of the follower's last response.
     pub heard: Time,
-    /// The newest leadership round that it answered.
+    /// The latest read confirmation round that the follower has responded to.
     pub round: u64,
 }
 
-/// The replication mode. A live connection is ordered and lossless, so delay alone never causes a resend. Entries are
-/// resent when the connection was replaced or the follower lacks their predecessor.
+/// Determines how the leader sends entries to a follower. See the module documentation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum ReplicationMode {
-    /// The point of divergence is unknown: send one message and wait for its response.
+    /// It is not known where the logs diverge. The leader sends one message and waits for the
+    /// response.
     Probe {
-        /// The last index of the message that is on its way, if one is.
+        /// The last index of the message in flight, if there is one.
         sent: Option<Index>,
     },
-    /// The logs match up to `next`: messages are pipelined.
+    /// The logs are known to match, so messages are pipelined.
     Replicate(Inflights),
-    /// The follower needs entries below the leader's log, which starts at `next`. It must restore a checkpoint first.
+    /// The follower needs entries that have been evicted, and must restore a checkpoint first. In
+    /// this mode, `next` is the first index in the leader's log.
     Behind {
-        /// The leader's newest checkpoint on entering this mode. The follower gets that or a newer one, so the log is
-        /// kept from there.
+        /// The index of the leader's latest checkpoint when this mode was entered. The follower
+        /// will receive that checkpoint or a newer one, so the leader keeps the entries after it.
         pin: Index,
     },
 }
 
-/// The entries that were sent but are not known to be durable on the follower.
+/// The entries that have been sent but are not yet known to be durable on the follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Inflights {
     /// The last index and size of each message in flight.
     messages: VecDeque<(Index, usize)>,
     bytes: usize,
-    /// Entries in the follower's memory, in batches of several messages. They have a larger limit, because a follower
-    /// with a hung disk can still serve them to its clients.
+    /// The last index and size of each batch that the follower has received but not synced. These
+    /// have a higher limit than messages in flight, because a follower with a hung disk can still
+    /// serve them to its clients.
     held: VecDeque<(Index, usize)>,
     held_bytes: usize,
 }
@@ -95,7 +135,8 @@ impl AsMut<Self> for Progress {
 }
 
 impl Progress {
-    /// Creates the state for an unknown follower. Probing starts at `next`, just past the end of the leader's log.
+    /// Creates the state for a follower whose log is unknown. Probing starts at `next`, which is
+    /// usually just past the end of the leader's log.
     #[must_use]
     pub fn new(next: Index, now: Time) -> Self {
         let mode = ReplicationMode::Probe { sent: None };
@@ -122,12 +163,13 @@ impl Progress {
         self.lag
     }
 
-    /// Samples the lag at the end of a turn. The leader's log ends at `last`.
+    /// Samples the replication lag at the end of a turn. `last` is the leader's last index.
     pub(crate) fn sample_lag(&mut self, now: Time, last: Index) {
         self.lag.sample(now, last, self.matched);
     }
 
-    /// Records a response. A follower that becomes non-voting has lost its disk, so its progress is reset.
+    /// Records a response from the follower. If the follower has just become non-voting, it has
+    /// lost data, so its progress is reset.
     pub fn hear(&mut self, now: Time, non_voting: bool) {
         let non_voting = mutant!(NonVotingCounts, non_voting, false);
         if non_voting && !self.non_voting {
@@ -142,47 +184,47 @@ impl Progress {
         }
     }
 
-    /// Marks the last contact as possibly outdated.
+    /// Marks the follower as not live until its next response.
     pub const fn mark_unheard(&mut self) {
         self.unheard = true;
     }
 
-    /// Whether the follower responded recently and is not non-voting.
+    /// Returns true if the follower has responded recently and is not non-voting.
     #[must_use]
     pub fn is_live(&self, now: Time, timing: Timing) -> bool {
         !self.unheard && self.may_lead(now, timing)
     }
 
-    /// Like `is_live`, but the follower need not have responded to this leader yet.
+    /// Like `is_live`, but does not require the follower to have responded to this leader yet.
     pub(crate) fn may_lead(&self, now: Time, timing: Timing) -> bool {
         !self.non_voting && now.since(self.heard) < timing.election
     }
 
-    /// The acknowledgements that count towards quorums.
+    /// Returns the acknowledgements that count toward quorums.
     #[must_use]
     pub const fn acks(&self) -> QuorumAcks {
         self.acks
     }
 
-    /// Whether the follower was non-voting when it was heard last.
+    /// Returns true if the follower was non-voting in its last response.
     #[must_use]
     pub const fn is_non_voting(&self) -> bool {
         self.non_voting
     }
 
-    /// Up to where the follower has the log on its disk.
+    /// Returns the index up to which the follower has the leader's log on disk.
     #[must_use]
     pub const fn matched(&self) -> Index {
         self.matched
     }
 
-    /// The first entry of the next message.
+    /// Returns the index of the next entry to send.
     #[must_use]
     pub const fn next(&self) -> Index {
         self.next
     }
 
-    /// Whether a message with entries may go now.
+    /// Returns true if flow control allows another message with entries to be sent.
     #[must_use]
     pub fn ready(&self) -> bool {
         match &self.mode {
@@ -196,8 +238,8 @@ impl Progress {
         }
     }
 
-    /// How many bytes of entries the next message may have: few while it is unknown
-    /// whether the follower can take them.
+    /// Returns the size limit for the entries in the next message. The limit is small while
+    /// probing, because the follower may reject them.
     #[must_use]
     pub const fn message_bytes(&self) -> usize {
         match self.mode {
@@ -208,14 +250,15 @@ impl Progress {
         }
     }
 
-    /// Whether a probe is needed: the logs are not known to match before `next`, and none is in flight.
+    /// Returns true if a probe should be sent, because the logs are not known to match before
+    /// `next` and no probe is in flight.
     #[must_use]
     pub fn unsure(&self) -> bool {
         matches!(self.mode, ReplicationMode::Probe { sent: None })
             && self.matched < self.next.prev()
     }
 
-    /// Whether it is known that the logs agree before `next`.
+    /// Returns true if the logs are known to match before `next`.
     #[must_use]
     pub fn agrees(&self) -> bool {
         match &self.mode {
@@ -225,8 +268,9 @@ impl Progress {
         }
     }
 
-    /// The commit index to send, if it is new to the follower. It uses a different connection than entries, so it
-    /// does not wait for them.
+    /// Returns the commit index to send to the follower, if it has not been sent yet, and records
+    /// it as sent. Commit messages use a different connection from entries, so that large entries
+    /// do not delay them.
     pub fn commit_to_send(&mut self, commit: Index) -> Option<Index> {
         let commit = commit.min(self.next.prev());
         let news = self.agrees() && commit > self.commit_sent;
@@ -236,8 +280,9 @@ impl Progress {
         })
     }
 
-    /// Records that entries up to `last` carry the commit index. That counts as sent unless they queue behind other
-    /// entries.
+    /// Records that the commit index is being sent along with the entries up to `last`. If those
+    /// entries will be queued behind a lot of other data, the commit index still needs to be sent
+    /// separately.
     pub fn on_commit_piggybacked(&mut self, commit: Index, last: Index) {
         let late =
             matches!(&self.mode, ReplicationMode::Replicate(it) if it.bytes > PROMPT_BYTES_MAX);
@@ -246,7 +291,7 @@ impl Progress {
         }
     }
 
-    /// A message left that ends at `last` with `bytes` of entries.
+    /// Records that a message was sent with `bytes` of entries, ending at the index `last`.
     pub fn on_sent(&mut self, last: Index, bytes: usize) {
         match &mut self.mode {
             ReplicationMode::Probe { sent } => *sent = Some(last),
@@ -260,15 +305,15 @@ impl Progress {
         self.check();
     }
 
-    /// The last index sent, if a response is long overdue. The caller sends an empty append at that index, which the
-    /// follower rejects if anything was lost.
+    /// Returns the last index sent, if a response is long overdue. The caller should send an empty
+    /// probe at that index, which the follower will reject if any entries were lost.
     pub fn to_verify(&mut self) -> Option<Index> {
         let end = self.unanswered().filter(|_| self.probe_timer.take_due())?;
         self.loss_probes.on_sent(end);
         Some(end)
     }
 
-    /// The end of what was sent, unless all of it was answered.
+    /// Returns the last index sent, or `None` if everything has been acknowledged.
     fn unanswered(&self) -> Option<Index> {
         match &self.mode {
             ReplicationMode::Probe { sent } => *sent,
@@ -279,15 +324,15 @@ impl Progress {
         }
     }
 
-    /// The follower answered this round of leadership.
+    /// Records that the follower responded to a read confirmation round.
     pub fn on_round(&mut self, round: u64) {
         if !self.non_voting {
             self.acks.round = self.acks.round.max(round);
         }
     }
 
-    /// Records that the follower's log is durable up to `matched`. Returns whether the index that counts for quorums
-    /// advanced.
+    /// Records that the follower's log is durable up to `matched`. Returns true if the match index
+    /// that counts toward quorums has advanced.
     pub fn on_matched(&mut self, matched: Index) -> bool {
         let news = !self.non_voting && matched > self.acks.matched;
         if news {
@@ -306,11 +351,12 @@ impl Progress {
         news
     }
 
-    /// The follower's answer to a heartbeat: it holds the log up to `held`, on
-    /// disk or not.
+    /// Records that the follower has received the log up to `held`, although it may not have synced
+    /// it yet.
     pub fn on_held(&mut self, held: Index) {
         if self.non_voting && held < self.matched {
-            // It may have lost another disk: that costs messages and nothing else.
+            // The follower may have lost its data again. If not, starting over only costs a few
+            // messages.
             self.start_over(held.next());
         }
         if let ReplicationMode::Replicate(window) = &mut self.mode {
@@ -321,8 +367,8 @@ impl Progress {
         self.check();
     }
 
-    /// The logs match up to `index`. If that reaches the entry before `next`, the probe in flight will succeed, so
-    /// pipelining can start.
+    /// Records that the logs match up to `index`. If that includes the entry before `next`, any
+    /// probe in flight will succeed, so pipelining can start.
     fn on_agreed(&mut self, index: Index) {
         let sent = match self.mode {
             ReplicationMode::Probe { sent } => sent.unwrap_or_default(),
@@ -339,8 +385,9 @@ impl Progress {
         }
     }
 
-    /// The follower lacks the leader's entry at `tried`; the logs may match up to `agree`. Returns false for a stale
-    /// rejection.
+    /// Handles a rejection from a follower that does not have the leader's entry at `tried`.
+    /// Probing resumes after `agree`, the last index at which the logs might match. Returns false
+    /// if the rejection is stale.
     pub fn on_reject(&mut self, tried: Index, agree: Index) -> bool {
         let news = self.is_current_rejection(tried);
         if news {
@@ -350,11 +397,12 @@ impl Progress {
         news
     }
 
-    /// The follower accepted entries after `tried` but has a gap after `matched`. Messages arrive in order, so those
-    /// entries were lost.
+    /// Handles a Multi-Paxos follower that accepted the entries after `tried`, but has a gap after
+    /// `matched`. Messages arrive in order, so the entries in the gap were lost and must be resent.
     ///
-    /// Every message that was already on its way reports the same gap. Once it is being filled, only the response to a
-    /// later probe shows that the new copies were lost too.
+    /// Every message that was already in flight will report the same gap. Once the entries have
+    /// been resent, they are only sent again if the response to a later probe shows that the new
+    /// copies were lost too.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
         let answers_probe = self.loss_probes.awaits(tried);
         let is_new = self.refilled != Some(matched) || answers_probe;
@@ -365,8 +413,9 @@ impl Progress {
         self.check();
     }
 
-    /// The follower lacks the entry at `tried` and cannot match anywhere in the leader's log, which starts at
-    /// `first`. `newest` is the leader's newest checkpoint. Returns false for a stale rejection.
+    /// Handles a rejection of `tried` from a follower whose log cannot match any part of the
+    /// leader's in-memory log, which starts at `first`. `newest` is the index of the leader's
+    /// latest checkpoint. Returns false if the rejection is stale.
     pub fn on_behind(&mut self, tried: Index, first: Index, newest: Index) -> bool {
         let news = self.is_current_rejection(tried) && self.matched < first.prev();
         if news {
@@ -377,21 +426,23 @@ impl Progress {
         news
     }
 
-    /// Whether a rejection of `tried` refers to an outstanding message.
+    /// Returns true if a rejection of `tried` refers to a message that is still outstanding.
     fn is_current_rejection(&mut self, tried: Index) -> bool {
         if self.earlier_loss_probes.take_answer(tried) {
-            // What was sent since may end there as well, and is answered after this.
+            // This responds to an earlier probe. A newer message may end at the same index, but its
+            // response will arrive after this one.
             return false;
         }
         self.loss_probes.take_answer(tried);
-        // Ignore a rejection of acknowledged entries, which would cause endless probing.
+        // Ignore a rejection of entries that were already acknowledged, which would otherwise cause
+        // endless probing.
         tried > self.matched
             && match &self.mode {
-                // Answers to what left before the probe may still be on their way.
+                // Responses to messages sent before the current probe may still be arriving.
                 ReplicationMode::Probe { sent } => {
                     tried == self.next.prev() || Some(tried) == *sent
                 }
-                // So may those to what left before these messages.
+                // Likewise for messages sent before those in the window.
                 ReplicationMode::Replicate(window) => {
                     let sent = || window.messages.iter().any(|(last, _)| *last == tried);
                     tried == self.next.prev() || sent()
@@ -400,8 +451,11 @@ impl Progress {
             }
     }
 
-    /// The leader's log now starts at `first`, and its newest checkpoint is at `newest`. A follower that seems to
-    /// need earlier entries may have them, so it is probed at the start of the log.
+    /// Updates the progress after eviction. The leader's log now starts at `first`, and its latest
+    /// checkpoint is at `newest`.
+    ///
+    /// A follower whose next index was evicted may still have the entries, so it is probed at the
+    /// start of the log before it is sent a checkpoint.
     pub fn on_trimmed(&mut self, first: Index, newest: Index) {
         if self.next < first {
             match &mut self.mode {
@@ -415,7 +469,8 @@ impl Progress {
         self.check();
     }
 
-    /// The index from which the log must be kept while this follower receives a checkpoint, if it needs one.
+    /// Returns the index after which the log must be kept while this follower receives a
+    /// checkpoint, or `None` if it does not need one.
     #[must_use]
     pub const fn pin(&self) -> Option<Index> {
         match self.mode {
@@ -424,12 +479,15 @@ impl Progress {
         }
     }
 
-    /// The connection to the follower opened or closed. [`Progress::on_lost`] handles lost messages.
+    /// Records that the connection to the follower was opened or closed. Lost messages are reported
+    /// separately, through [`Progress::on_lost`].
     pub const fn on_link(&mut self, up: bool) {
         self.unheard |= !up;
     }
 
-    /// Messages in flight may be lost; entries if `bulk`. A probe at the last index sent finds out how many arrived.
+    /// Handles the possible loss of messages in flight. If `bulk` is true, entries may have been
+    /// lost, so the leader probes at the last index sent to find out. Otherwise it resends the
+    /// commit index.
     pub fn on_lost(&mut self, bulk: bool) {
         if !bulk {
             self.commit_sent = Index::ZERO;
@@ -439,8 +497,8 @@ impl Progress {
         }
     }
 
-    /// Called when a heartbeat is sent. Returns whether the follower is responsive, so that other responses could
-    /// have arrived too.
+    /// Advances the probe timer when a heartbeat is sent. Returns true if the follower is
+    /// responding to heartbeats, in which case its other responses should be arriving too.
     pub fn on_tick(&mut self, now: Time, timing: Timing) -> bool {
         let live = now.since(self.heard) < timing.heartbeat * 2;
         if live && self.unanswered().is_some() {
@@ -456,8 +514,8 @@ impl Progress {
         self.lag = Lag::NONE;
     }
 
-    /// Resets the match index and probes at `next`. Acknowledgements from before the follower became non-voting still
-    /// count.
+    /// Resets the match index and starts probing at `next`. Acknowledgements from before the
+    /// follower became non-voting still count toward quorums.
     pub fn start_over(&mut self, next: Index) {
         self.matched = Index::ZERO;
         self.probe(next);
@@ -478,7 +536,13 @@ impl Progress {
     }
 
     fn check(&self) {
-        invariant!(I20, self.matched < self.next, "{} and {}", self.matched, self.next);
+        invariant!(
+            I20,
+            self.matched < self.next,
+            "match index {} is not below next index {}",
+            self.matched,
+            self.next
+        );
         if let ReplicationMode::Replicate(window) = &self.mode {
             invariant!(I21, window.messages.len() <= INFLIGHT_MESSAGES_MAX);
         }
@@ -486,13 +550,14 @@ impl Progress {
 }
 
 impl Inflights {
-    /// The follower has everything up to `matched` on its disk.
+    /// Releases the entries up to `matched`, which the follower has synced.
     fn free(&mut self, matched: Index) {
         self.arrived(matched);
         self.held_bytes -= take(&mut self.held, matched).map(|(_, bytes)| bytes).sum::<usize>();
     }
 
-    /// The follower holds everything up to `held`, on its disk or not.
+    /// Moves the messages up to `held`, which the follower has received, out of the in-flight
+    /// window.
     fn arrived(&mut self, held: Index) {
         for (last, bytes) in take(&mut self.messages, held) {
             self.bytes -= bytes;
@@ -505,7 +570,7 @@ impl Inflights {
     }
 }
 
-/// Outstanding probes that all named the same index.
+/// Counts the outstanding loss probes for one index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
 struct LossProbes {
     end: Index,
@@ -522,7 +587,7 @@ impl LossProbes {
         self.end == tried && self.count > 0
     }
 
-    /// Consumes one probe for `tried`, and returns whether there was one.
+    /// Consumes an outstanding probe for `tried`. Returns true if there was one.
     fn take_answer(&mut self, tried: Index) -> bool {
         let is_awaited = self.awaits(tried);
         self.count -= u8::from(is_awaited);
@@ -530,7 +595,7 @@ impl LossProbes {
     }
 }
 
-/// Takes out what ends at `upto` or before.
+/// Removes and returns the messages that end at or before `upto`.
 fn take(
     messages: &mut VecDeque<(Index, usize)>,
     upto: Index,
@@ -570,7 +635,7 @@ mod tests {
     const TIMING: Timing =
         Timing { heartbeat: Duration::from_secs(1), election: Duration::from_secs(9) };
 
-    /// Ticks until it is asked for the end of what was sent, and that end.
+    /// Ticks until a loss probe is due. Returns the number of ticks and the index to probe.
     fn asked_after(progress: &mut Progress) -> Option<(u32, Index)> {
         (1..100).find_map(|tick| {
             progress.on_tick(Time::ZERO, TIMING);
@@ -581,22 +646,26 @@ mod tests {
     #[test]
     fn unacknowledged_entries_are_probed_with_backoff_instead_of_resent() {
         let mut progress = replicating();
-        assert_eq!(asked_after(&mut progress), None, "all is answered");
+        assert_eq!(asked_after(&mut progress), None, "nothing is outstanding");
         progress.on_sent(Index(7), 1);
         assert_eq!(asked_after(&mut progress), Some((4, Index(7))));
         progress.on_sent(Index(9), 1);
         assert_eq!(asked_after(&mut progress), Some((8, Index(9))));
         assert_eq!((probing(&progress), progress.next()), (false, Index(10)));
         progress.on_matched(Index(7));
-        assert_eq!(asked_after(&mut progress), Some((4, Index(9))), "it gets on");
+        assert_eq!(
+            asked_after(&mut progress),
+            Some((4, Index(9))),
+            "progress should reset the backoff"
+        );
         for _ in 0..100 {
             progress.on_tick(Time::ZERO + TIMING.heartbeat * 2, TIMING);
         }
-        assert_eq!(progress.to_verify(), None, "whoever is silent answers nothing");
+        assert_eq!(progress.to_verify(), None, "an unresponsive follower should not be probed");
         let mut probe = Progress::new(Index(5), Time::ZERO);
         probe.on_sent(Index(9), 100);
         assert_eq!(asked_after(&mut probe), Some((4, Index(9))));
-        assert!(probe.on_reject(Index(9), Index(4)), "it was lost");
+        assert!(probe.on_reject(Index(9), Index(4)), "the message was lost");
         assert_eq!((probe.ready(), probe.next()), (true, Index(5)));
     }
 
@@ -604,20 +673,24 @@ mod tests {
     fn lost_bulk_connection_starts_probing_only_if_entries_are_in_flight() {
         let mut progress = replicating();
         progress.on_lost(true);
-        assert!(!probing(&progress), "all was answered");
+        assert!(!probing(&progress), "everything was acknowledged");
         progress.on_sent(Index(7), 1);
         progress.on_sent(Index(9), 1);
         progress.on_lost(false);
-        assert!(!probing(&progress), "entries go over the other one");
+        assert!(!probing(&progress), "entries use the bulk connection");
         progress.on_lost(true);
-        assert!(probing(&progress) && progress.unsure(), "what has arrived is asked first");
+        assert!(
+            probing(&progress) && progress.unsure(),
+            "the leader should probe before resending"
+        );
         assert_eq!(progress.next(), Index(10));
         progress.on_sent(Index(9), 0);
         assert!(progress.on_reject(Index(9), Index(7)));
         assert_eq!(progress.next(), Index(8));
     }
 
-    /// An answer to what left before says that the logs agree, and not that the probe was lost.
+    /// A response to an earlier message shows that the logs match. It does not mean that the probe
+    /// was lost.
     #[test]
     fn response_to_an_earlier_message_does_not_resend_the_probe() {
         for answer in [
@@ -633,8 +706,8 @@ mod tests {
         }
     }
 
-    /// Where the logs part was asked twice, and the second answer comes when all that is lacking
-    /// is on its way.
+    /// A rejection of an earlier message arrives after the missing entries have already been
+    /// resent.
     #[test]
     fn stale_rejection_does_not_resend_entries() {
         let mut progress = Progress::new(Index(30), Time::ZERO);
@@ -643,13 +716,16 @@ mod tests {
         progress.on_sent(Index(9), 100);
         progress.on_held(Index(4));
         progress.on_sent(Index(50), 100);
-        assert!(!progress.on_reject(Index(39), Index(4)), "that left before the probe");
+        assert!(
+            !progress.on_reject(Index(39), Index(4)),
+            "the rejected message predates the probe"
+        );
         assert_eq!(progress.next(), Index(51));
         assert!(progress.on_reject(Index(9), Index(4)), "the probe was lost");
     }
 
-    /// The end of the log was asked for, then found to be lacking and sent again. The answers to the
-    /// questions come after that.
+    /// The leader sends loss probes, learns of a gap, and resends the entries. The responses to the
+    /// probes arrive only after that.
     #[test]
     fn stale_gap_responses_to_probes_do_not_resend_entries() {
         for questions in 1..4 {
@@ -667,12 +743,17 @@ mod tests {
                 progress.on_gap(Index(39), Index(4));
                 assert_eq!((probing(&progress), progress.next()), (false, Index(51)));
             }
-            // This may answer a message from before the resend, so only a new probe can tell.
+            // This could be a response to a message from before the resend, so only a new probe can
+            // show whether the entries were lost again.
             progress.on_gap(Index(39), Index(4));
             assert_eq!((probing(&progress), progress.next()), (false, Index(51)));
             assert_eq!(asked_after(&mut progress), Some((4, Index(50))));
             progress.on_gap(Index(50), Index(4));
-            assert_eq!((probing(&progress), progress.next()), (true, Index(5)), "it was lost");
+            assert_eq!(
+                (probing(&progress), progress.next()),
+                (true, Index(5)),
+                "the resent entries were lost"
+            );
         }
     }
 
@@ -704,22 +785,34 @@ mod tests {
         assert_eq!((probing(&progress), progress.next()), (true, Index(5)));
         progress.on_sent(Index(8), 1);
         progress.on_gap(Index(7), Index(4));
-        assert!(!progress.ready(), "said of what was sent before");
+        assert!(!progress.ready(), "the gap report predates the resend");
     }
 
     #[test]
     fn commit_index_is_sent_once_and_separately_behind_large_batches() {
         let mut progress = replicating();
-        assert_eq!(progress.commit_to_send(Index(9)), Some(Index(4)), "no more than was sent");
+        assert_eq!(
+            progress.commit_to_send(Index(9)),
+            Some(Index(4)),
+            "the commit index should be capped at the last entry sent"
+        );
         assert_eq!(progress.commit_to_send(Index(9)), None);
         progress.on_commit_piggybacked(Index(5), Index(6));
         progress.on_sent(Index(6), PROMPT_BYTES_MAX + 1);
-        assert_eq!(progress.commit_to_send(Index(5)), None, "it went with the entries");
+        assert_eq!(
+            progress.commit_to_send(Index(5)),
+            None,
+            "the commit index was sent with the entries"
+        );
         progress.on_commit_piggybacked(Index(6), Index(7));
         progress.on_sent(Index(7), 1);
         assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)));
         progress.on_lost(false);
-        assert_eq!(progress.commit_to_send(Index(6)), Some(Index(6)), "it may be lost");
+        assert_eq!(
+            progress.commit_to_send(Index(6)),
+            Some(Index(6)),
+            "the commit index may have been lost"
+        );
     }
 
     #[test]
@@ -738,7 +831,8 @@ mod tests {
         assert!(progress.ready());
     }
 
-    /// Its disk hangs: what it has in memory is not on its way any more, and is bounded too.
+    /// Simulates a follower with a hung disk. Entries that it has received no longer count as in
+    /// flight, but they have their own limit.
     #[test]
     fn received_but_unsynced_entries_free_the_window_up_to_a_limit() {
         let mut progress = replicating();
@@ -780,8 +874,8 @@ mod tests {
         assert_eq!((progress.next(), probing(&progress)), (Index(5), false));
     }
 
-    /// What it had is gone, what it says counts for nothing, and what it said
-    /// before was true then.
+    /// A follower that becomes non-voting has lost its log, and its new acknowledgements do not
+    /// count. Its earlier acknowledgements remain valid.
     #[test]
     fn non_voting_follower_is_replicated_to_but_its_acks_do_not_count() {
         let mut progress = replicating();
@@ -802,9 +896,13 @@ mod tests {
             (Index(9), Time(7), Index(10))
         );
         progress.on_held(Index(2));
-        assert_eq!((progress.matched(), progress.next()), (Index(0), Index(3)), "lost again");
+        assert_eq!(
+            (progress.matched(), progress.next()),
+            (Index(0), Index(3)),
+            "the follower lost its log again"
+        );
         progress.hear(Time(8), false);
-        assert!(progress.on_matched(Index(9)), "a voter again");
+        assert!(progress.on_matched(Index(9)), "the follower is a voter again");
         assert_eq!((progress.acks().matched, progress.acks().heard), (Index(9), Time(8)));
     }
 
@@ -824,7 +922,7 @@ mod tests {
         progress.on_lost(true);
         progress.on_held(Index(39));
         assert!(!progress.on_matched(Index(0)) && progress.on_matched(Index(39)));
-        assert!(!progress.on_reject(Index(40), Index(3)), "nothing was asked");
+        assert!(!progress.on_reject(Index(40), Index(3)), "no message is outstanding");
         assert_eq!(progress.pin(), Some(Index(45)));
         progress.on_held(Index(40));
         assert_eq!((progress.ready(), progress.next(), progress.pin()), (true, Index(41), None));
@@ -838,15 +936,16 @@ mod tests {
         let mut progress = replicating();
         progress.on_sent(Index(7), 1);
         progress.on_trimmed(Index(8), Index(9));
-        assert!(!probing(&progress), "all that is on its way is in the log, or was");
+        assert!(!probing(&progress), "the evicted entries were already sent");
         progress.on_trimmed(Index(12), Index(15));
         assert_eq!((probing(&progress), progress.next(), progress.pin()), (true, Index(12), None));
-        assert!(progress.unsure(), "though there may be nothing to send");
+        assert!(progress.unsure(), "a probe is needed even without entries to send");
         progress.on_sent(Index(11), 0);
         assert!(!progress.unsure());
     }
 
-    /// A pin that the log has left behind is of no use; another checkpoint is.
+    /// Once the entries after a pinned checkpoint are evicted, the follower needs a newer
+    /// checkpoint.
     #[test]
     fn pin_moves_to_a_newer_checkpoint_when_compaction_passes_it() {
         let mut progress = behind();

@@ -1,10 +1,13 @@
-//! Decides when a leader probes for lost messages. A live connection loses nothing and the node reports reconnects,
-//! so this covers only unreported losses. It costs almost nothing if responses are merely late.
+//! Decides when a leader probes a follower for lost messages.
 //!
-//! Time is counted in heartbeats, and only while the follower responds to them: a partitioned or stalled follower
-//! could not respond to anything else either. The interval doubles after each unanswered probe.
+//! A healthy connection does not lose messages and the node reports reconnections, so probes only
+//! cover losses that go unreported. They cost almost nothing if the responses are merely late.
+//!
+//! The timer counts heartbeats, and only runs while the follower is responding to them, because a
+//! partitioned or stalled follower could not respond to a probe either. The interval doubles after
+//! each unanswered probe.
 
-/// Heartbeats before the first probe.
+/// The number of heartbeats before the first probe.
 const FIRST: u8 = 4;
 
 /// The maximum number of heartbeats between probes.
@@ -24,12 +27,13 @@ impl Default for ProbeTimer {
 }
 
 impl ProbeTimer {
-    /// Counts a heartbeat. The previous one was answered, but the awaited response is still missing.
+    /// Counts a heartbeat during which the follower was responsive but the expected response did
+    /// not arrive.
     pub(crate) const fn on_tick(&mut self) {
         self.ticks = self.ticks.saturating_add(1);
     }
 
-    /// Returns whether a probe is due, and if so starts the next interval.
+    /// Returns true if a probe is due, and starts the next interval in that case.
     pub(crate) fn take_due(&mut self) -> bool {
         let over = self.ticks >= self.length;
         if over {

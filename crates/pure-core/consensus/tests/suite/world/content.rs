@@ -1,4 +1,4 @@
-//! How a cluster's outputs read as text.
+//! Formats a cluster's output for transcripts.
 
 use super::{Flight, Output};
 use consensus::contract::{InputResponse, Lead, Refusal};
@@ -16,10 +16,10 @@ pub fn output(from: base::NodeId, output: &Output) -> String {
             format!("  {from} releases -> {to} {message}")
         }
         Output::Commit(index) => format!("  {from} commits {index}"),
-        Output::Response(answer) => format!("  {from} answers {}", self::answer(answer)),
+        Output::Response(answer) => format!("  {from} responds to {}", self::answer(answer)),
         Output::Lead(lead) => format!("  {from} {}", self::lead(lead)),
         Output::Behind(peer, has) => format!("  {from} finds {peer} behind at {has}"),
-        Output::Dropped(why) => format!("  {from} drops it: {why}"),
+        Output::Dropped(why) => format!("  {from} drops the input: {why}"),
     }
 }
 

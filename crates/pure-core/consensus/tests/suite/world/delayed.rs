@@ -1,5 +1,5 @@
-//! Time passes by itself: messages travel over connections that are slow and keep their order,
-//! every replica has its heartbeats, and deadlines are kept.
+//! A test cluster with a simulated clock and slow, ordered connections. Heartbeats and deadlines
+//! fire automatically.
 
 use super::{Flight, TIMING, World};
 use base::prng::Prng;
@@ -10,16 +10,17 @@ use std::time::Duration;
 
 pub struct Delayed {
     pub world: World,
-    /// From one node to another, at least.
+    /// The minimum one-way delay between two nodes.
     pub delay: Duration,
-    /// What may be added to that.
+    /// The maximum random delay that is added to `delay`.
     pub jitter: Duration,
-    /// Messages that were sent.
+    /// The number of messages sent so far.
     pub sent: usize,
     prng: Prng,
-    /// By the time of their arrival, then in the order in which they were sent.
+    /// The messages in flight, ordered by arrival time and then by send order.
     flights: BTreeMap<(Time, usize), Flight>,
-    /// When the last message arrives over a connection: from, to, and whether it is for entries.
+    /// The arrival time of the last message on each connection, keyed by sender, receiver, and
+    /// whether it is the bulk connection.
     last: BTreeMap<(NodeId, NodeId, bool), Time>,
     tick: Time,
 }
@@ -33,7 +34,7 @@ impl Delayed {
         Self { world, delay, jitter, sent: 0, prng, flights, last, tick }
     }
 
-    /// What happens next, if that is before `end`.
+    /// Processes the next event if it occurs before `end`. Returns true if there was one.
     pub fn next(&mut self, end: Time) -> bool {
         self.depart();
         let arrival = self.flights.first_key_value().map(|((at, _), _)| *at);
@@ -45,7 +46,7 @@ impl Delayed {
         }
         self.world.now = self.world.now.max(next);
         if arrival == Some(next) {
-            let (_, flight) = self.flights.pop_first().expect("it arrives");
+            let (_, flight) = self.flights.pop_first().expect("a message should be in flight");
             self.world.deliver(flight);
         } else if timer == Some(next) {
             for id in self.world.due() {

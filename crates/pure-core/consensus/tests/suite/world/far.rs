@@ -1,5 +1,7 @@
-//! Replicas that are far apart: connections as TCP makes them, ordered streams with a delay and
-//! a width, one for entries and one for all else between each two; and disks that take their time.
+//! A test cluster on a wide-area network with slow disks.
+//!
+//! Connections behave like TCP streams with a fixed delay and bandwidth. Each pair of nodes has one
+//! connection for bulk messages and one for all other messages.
 
 use super::{Flight, TIMING, World};
 use base::{Lsn, NodeId, Time};
@@ -9,44 +11,44 @@ use consensus::protocol::ProtocolKind;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// What a message costs beside its bytes: the frame, and the head of its group.
+/// The per-message overhead of the frame and the group header, in bytes.
 const OVERHEAD: usize = 30;
 
-/// Unsent bytes from which on a connection takes no more entries, and those from which on it
-/// takes some again.
+/// The high and low watermarks for unsent bytes. A connection stops accepting entries at the first,
+/// and resumes at the second.
 const CAPACITY: [usize; 2] = [1 << 20, 256 << 10];
 
-/// What all connections are like.
+/// The properties shared by all connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Links {
-    /// One way.
+    /// The one-way delay.
     pub delay: Duration,
-    /// Bytes in a second.
+    /// The bandwidth, in bytes per second.
     pub rate: u64,
 }
 
-/// From whom, to whom, and whether it is the one for entries.
+/// Identifies a connection by its sender, its receiver, and whether it is the bulk connection.
 type Name = (NodeId, NodeId, bool);
 
 #[derive(Debug, Default)]
 struct Line {
-    /// When each message arrives.
+    /// The messages in flight, with their arrival times.
     messages: VecDeque<(Time, ProtocolMessage)>,
-    /// When the last byte leaves.
+    /// The time at which the last queued byte will have been sent.
     busy: Time,
     bytes: usize,
     full: bool,
-    /// The next messages are lost without a word, as no real connection loses any.
+    /// The number of upcoming messages to drop silently, which a real connection would never do.
     loses: usize,
 }
 
 pub struct Far {
     pub world: World,
     pub links: Links,
-    /// How long a sync takes.
+    /// The duration of a disk sync.
     pub sync: Duration,
     lines: BTreeMap<Name, Line>,
-    /// Which syncs are under way: until when, and of which writes.
+    /// The sync in progress on each node, with its completion time and the last LSN that it covers.
     syncs: BTreeMap<NodeId, (Time, Lsn)>,
     tick: Time,
 }
@@ -63,14 +65,14 @@ impl Far {
         Self { world, links, sync, lines, syncs, tick }
     }
 
-    /// The bytes that this node has sent to that one.
+    /// Returns the number of bytes sent from node `from` to node `to`.
     pub fn bytes(&self, from: u64, to: u64) -> usize {
         let lines = self.lines.iter().filter(|((a, b, _), _)| (a.0, b.0) == (from, to));
         lines.map(|(_, line)| line.bytes).sum()
     }
 
-    /// Both connections from this node to that one are replaced: what is on its way is lost, and
-    /// that is told.
+    /// Replaces both connections from `from` to `to`. Messages in flight are lost, and the sender
+    /// is notified.
     pub fn reconnect(&mut self, from: u64, to: u64) {
         for bulk in [false, true] {
             let from = NodeId(from);
@@ -84,7 +86,7 @@ impl Far {
         }
     }
 
-    /// The next messages with entries from this node to that one are lost without a word.
+    /// Silently drops the next `count` bulk messages from `from` to `to`.
     pub fn lose(&mut self, from: u64, to: u64, count: usize) {
         self.lines.entry((NodeId(from), NodeId(to), true)).or_default().loses = count;
     }
@@ -94,7 +96,7 @@ impl Far {
         self.carry();
     }
 
-    /// Time passes, with all that happens in it.
+    /// Runs the simulation for `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.world.now + span;
         while let Some(next) = self.next().filter(|next| *next <= end) {
@@ -139,17 +141,20 @@ impl Far {
         }
     }
 
-    /// When so little waits that the connection takes more.
+    /// Returns the time at which the connection will have drained enough to accept more entries.
     fn drained(&self, line: &Line) -> Time {
         let least = self.takes(CAPACITY[1]);
-        Time(line.busy.0.saturating_sub(u64::try_from(least.as_nanos()).expect("it is short")))
+        Time(line.busy.0.saturating_sub(
+            u64::try_from(least.as_nanos()).expect("the duration should fit in a u64"),
+        ))
     }
 
     fn takes(&self, bytes: usize) -> Duration {
         Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.links.rate)
     }
 
-    /// What replicas have said enters the connections, and disks that are free begin to sync.
+    /// Queues the replicas' outgoing messages on their connections, and starts a sync on each idle
+    /// disk that has pending writes.
     fn carry(&mut self) {
         let now = self.world.now;
         for Flight { from, to, message } in std::mem::take(&mut self.world.net) {

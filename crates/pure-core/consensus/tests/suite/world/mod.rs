@@ -1,9 +1,9 @@
-//! A cluster in one process: replicas, their disks and the messages between
-//! them, all moved by hand. Nothing happens that a test did not ask for.
+//! An in-process test cluster of replicas, disks and in-flight messages. Nothing happens unless a
+//! test triggers it explicitly.
 //!
-//! A checkpoint is its place here: what a state machine would be is known from
-//! the entries up to there.
-#![allow(dead_code, unreachable_pub, reason = "every test file uses its own part of it")]
+//! There is no state machine. A checkpoint is represented by its log position, since the entries up
+//! to that position determine the state.
+#![allow(dead_code, unreachable_pub, reason = "each test file uses only some of these helpers")]
 
 pub mod content;
 pub mod delayed;
@@ -27,23 +27,27 @@ use std::time::Duration;
 pub const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(100), election: Duration::from_millis(1000) };
 
-/// `TRIMARAN_MUTANT=Name` with the feature `mutants` of `base` shows which test sees that bug.
+/// Enables the mutant named by `TRIMARAN_MUTANT`, to show which tests detect it. This requires the
+/// `mutants` feature of `base`.
 pub fn choose_mutant() {
     let name = std::env::var("TRIMARAN_MUTANT").unwrap_or_default();
     let wanted = Mutant::ALL.iter().find(|mutant| format!("{mutant:?}") == name);
     wanted.copied().unwrap_or(Mutant::None).choose();
 }
 
-/// All protocols, or the one that `TRIMARAN_PROTOCOL` names. Also switches on the mutant, if one is named.
+/// Returns the protocol named by `TRIMARAN_PROTOCOL`, or all protocols if it is not set. Also
+/// enables the selected mutant, if any.
 pub fn protocols() -> Vec<ProtocolKind> {
     choose_mutant();
     match std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default().as_str() {
         "" => ProtocolKind::ALL.into(),
-        name => vec![ProtocolKind::named(name).expect("TRIMARAN_PROTOCOL names a protocol")],
+        name => vec![
+            ProtocolKind::named(name).expect("TRIMARAN_PROTOCOL should be the name of a protocol"),
+        ],
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub struct Flight {
     pub from: NodeId,
@@ -53,37 +57,38 @@ pub struct Flight {
 
 pub struct Node {
     pub id: NodeId,
-    /// Nothing while the node is down.
+    /// The replica, or `None` while the node is down.
     pub replica: Option<Protocol>,
-    /// Whether the disk waits to be told; else it is as fast as the turn.
+    /// If true, writes only become durable when the test syncs them. Otherwise they are synced at
+    /// the end of each turn.
     pub slow_disk: bool,
-    /// Whether the log of its protocol has gaps.
+    /// True if the protocol allows gaps in the log.
     pub gaps: bool,
     pub setup: Setup,
-    /// Everything written and not lost, in order of serials.
+    /// All writes that have not been lost, in LSN order.
     pub disk: Vec<(Lsn, Write)>,
     pub lsn: Lsn,
     pub durable: Lsn,
-    /// Messages that wait for the disk.
+    /// The messages that are waiting for a write to become durable.
     pub gated: Vec<Parcel>,
     pub commit: Index,
     pub responses: Vec<InputResponse>,
-    /// The newest checkpoint on the disk.
+    /// The latest checkpoint on disk.
     pub checkpoint: Checkpoint,
-    /// What was on a disk that was lost.
+    /// The writes that were on this node's lost disks.
     pub lost: Vec<Write>,
-    /// Whom this leader named as behind, and what they have.
+    /// The peers that this replica has reported as needing a checkpoint, with their match indexes.
     pub behind: Vec<(NodeId, Index)>,
-    /// Whose connections take no more entries now.
+    /// The peers whose connections currently have no capacity for entries.
     pub full: Vec<NodeId>,
 }
 
-/// A place and the log time of the entry there.
+/// A checkpoint's log position, and the log time at that position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Checkpoint {
     pub place: Place,
     pub log_time: u64,
-    /// Who took part then; as at the beginning if it is not said.
+    /// The membership at that position, or `None` for the initial membership.
     pub members: Option<Members>,
 }
 
@@ -115,7 +120,7 @@ impl World {
         Self { kind, now: Time::ZERO, nodes, net, asks: 0, lives: 0 }
     }
 
-    /// Everybody starts anew on empty disks and keeps less in memory.
+    /// Restarts every node with an empty disk and the given retention limits.
     pub fn retain(&mut self, retention: Retention) {
         for node in self.nodes.values_mut() {
             node.setup.retention = retention;
@@ -123,31 +128,32 @@ impl World {
         }
     }
 
-    /// Another node, with an empty disk, that knows nothing of the group.
+    /// Starts a new node with an empty disk. It is not added to the group's membership.
     pub fn join(&mut self, id: u64) {
         let members = Members::new(Voters::majority([]));
-        let known = self.nodes.values().next().expect("a node").setup.clone();
+        let known =
+            self.nodes.values().next().expect("the cluster should have a node").setup.clone();
         let setup = Setup { me: NodeId(id), members, ..known };
         self.nodes.insert(NodeId(id), Node::new(self.kind, setup));
     }
 
-    /// Asks this leader to let somebody come or go, and says whether it began to.
+    /// Proposes a membership change on node `id`, and returns the response.
     pub fn change(&mut self, id: u64, change: Change) -> InputResponse {
         let ask = self.ask();
         self.turn(id, Input::Change { id: ask, change });
-        *self.node(id).responses.last().expect("an answer")
+        *self.node(id).responses.last().expect("the change should get a response")
     }
 
     pub fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&NodeId(id)).expect("the node exists")
+        self.nodes.get_mut(&NodeId(id)).expect("the node should exist")
     }
 
     pub fn replica(&mut self, id: u64) -> &mut Protocol {
-        self.node(id).replica.as_mut().expect("the node is up")
+        self.node(id).replica.as_mut().expect("the node should be up")
     }
 
-    /// One input and the end of its turn; returns what the replica wanted, for
-    /// those who read along. The disk answers at once if it is fast.
+    /// Steps a replica with one input, ends the turn, and returns the output. On a fast disk,
+    /// writes are synced immediately.
     pub fn turn(&mut self, id: u64, input: Input) -> Vec<Output> {
         let mut seen = Vec::new();
         self.step(id, input, &mut seen);
@@ -170,7 +176,7 @@ impl World {
 
     pub fn step(&mut self, id: u64, input: Input, seen: &mut Vec<Output>) {
         let now = self.now;
-        let node = self.nodes.get_mut(&NodeId(id)).expect("the node exists");
+        let node = self.nodes.get_mut(&NodeId(id)).expect("the node should exist");
         let Some(replica) = &mut node.replica else { return };
         if let Input::Durable(lsn) = &input {
             node.durable = node.durable.max(*lsn);
@@ -195,16 +201,16 @@ impl World {
         self.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body })
     }
 
-    /// A checkpoint of all that is applied, and the log is trimmed to it.
+    /// Takes a checkpoint of everything applied, and trims the log.
     pub fn checkpoint(&mut self, id: u64) -> Vec<Output> {
         let upto = self.take_checkpoint(id);
         self.turn(id, Input::Trim { upto })
     }
 
-    /// Only the disk has it.
+    /// Stores a checkpoint on disk without notifying the replica.
     pub fn take_checkpoint(&mut self, id: u64) -> Index {
         let node = self.node(id);
-        // No checkpoint of more than the log on the same disk has.
+        // A checkpoint must not extend beyond the durable log.
         let durable = node.replica.as_ref().map_or(Index::ZERO, Protocol::durable);
         let upto = node.commit.min(durable);
         if let Some(entry) = node.replica.as_ref().and_then(|replica| replica.entry(upto)) {
@@ -216,7 +222,7 @@ impl World {
         node.checkpoint.place.index
     }
 
-    /// A checkpoint comes to a node, which puts it in force if it is of use.
+    /// Delivers a checkpoint to a node, which restores it if the replica accepts it.
     pub fn install(&mut self, id: u64, checkpoint: Checkpoint) -> Vec<Output> {
         if !self.flip(id, checkpoint.clone()) {
             return Vec::new();
@@ -228,7 +234,8 @@ impl World {
         self.turn(id, Input::Restore { place, log_time, members })
     }
 
-    /// Only the disk has it: the machine is not replaced yet.
+    /// Stores a received checkpoint on disk without restoring it. Returns false if the replica does
+    /// not accept it.
     pub fn flip(&mut self, id: u64, checkpoint: Checkpoint) -> bool {
         let node = self.node(id);
         let takes = node.replica.as_ref().is_some_and(|replica| replica.takes(checkpoint.place));
@@ -248,7 +255,7 @@ impl World {
         self.turn(to.0, Input::ProtocolMessage { from, message })
     }
 
-    /// Delivers everything that is on its way, and what follows from it.
+    /// Delivers messages until none are in flight.
     pub fn settle(&mut self) {
         while !self.net.is_empty() {
             let flight = self.net.remove(0);
@@ -271,7 +278,7 @@ impl World {
         assert!(self.replica(id).status().leads, "n{id} leads");
     }
 
-    /// Time passes for everybody; deadlines on the way are kept.
+    /// Advances the clock by `span`, firing any deadlines along the way.
     pub fn pass(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some(next) = self.next_deadline().filter(|next| *next <= end) {
@@ -295,8 +302,7 @@ impl World {
         self.nodes.values().filter(due).map(|node| node.id.0).collect()
     }
 
-    /// The power goes; of what was not synced, the first `keep` writes happen
-    /// to be on the disk.
+    /// Simulates a power failure. Only the first `keep` unsynced writes survive.
     pub fn crash(&mut self, id: u64, keep: usize) {
         let node = self.node(id);
         let synced = node.disk.partition_point(|(lsn, _)| *lsn <= node.durable);
@@ -308,13 +314,12 @@ impl World {
         node.commit = Index::ZERO;
     }
 
-    /// The disk is gone, with every promise on it. The next life begins on an
-    /// empty one.
+    /// Wipes the node's disk, including all of its promises.
     pub fn lose_disk(&mut self, id: u64) {
         self.crash(id, 0);
         let node = self.node(id);
         let writes = std::mem::take(&mut node.disk).into_iter().map(|(_, write)| write);
-        // What a non-voting replica wrote never counted.
+        // Writes by a non-voting replica never counted toward a quorum.
         node.lost.extend(writes.filter(|_| !node.setup.non_voting));
         node.lsn = Lsn::ZERO;
         node.durable = Lsn::ZERO;
@@ -333,12 +338,12 @@ impl World {
         let stable = node.stable();
         node.commit = stable.base.index;
         let opened = Protocol::open(kind, setup, stable);
-        node.replica = Some(opened.expect("what was written can be read"));
-        // Whoever speaks with it does so over new connections.
+        node.replica = Some(opened.expect("recovery should succeed"));
+        // The other nodes have to reconnect after the restart.
         self.reconnect(id);
     }
 
-    /// The connections of the others to this node are replaced. What was on its way is lost.
+    /// Replaces the other nodes' connections to node `id`. Messages in flight on them are lost.
     pub fn reconnect(&mut self, id: u64) {
         let peer = NodeId(id);
         let others: Vec<u64> = self.nodes.keys().filter(|it| **it != peer).map(|it| it.0).collect();
@@ -356,7 +361,7 @@ impl World {
     }
 }
 
-/// What a step wanted, in the order in which people read it.
+/// One effect of a step, in the form in which transcripts show it.
 #[derive(Clone, Debug)]
 pub enum Output {
     Write(Lsn, Write),
@@ -366,12 +371,12 @@ pub enum Output {
         after: Lsn,
         gated: bool,
     },
-    /// A message that waited for the disk and leaves now.
+    /// A message that was waiting for a sync and has now been released.
     Leaves(NodeId, ProtocolMessage),
     Commit(Index),
     Response(InputResponse),
     Lead(consensus::contract::Lead),
-    /// A follower that needs a checkpoint, and what it has.
+    /// A follower that needs a checkpoint, with its match index.
     Behind(NodeId, Index),
     Dropped(&'static str),
 }
@@ -381,7 +386,7 @@ impl Node {
         let replica = Protocol::open(kind, setup.clone(), Stable::default());
         Self {
             id: setup.me,
-            replica: Some(replica.expect("an empty disk is a first start")),
+            replica: Some(replica.expect("opening an empty disk should succeed")),
             slow_disk: false,
             gaps: kind.has_gaps(),
             setup,
@@ -421,7 +426,7 @@ impl Node {
             seen.push(Output::Lead(lead));
         }
         if let Some(commit) = out.commit {
-            assert!(commit > self.commit, "the commit index grows");
+            assert!(commit > self.commit, "the commit index should increase");
             self.commit = commit;
             seen.push(Output::Commit(commit));
         }
@@ -437,7 +442,7 @@ impl Node {
     fn route(&mut self, parcel: Parcel, seen: &mut Vec<Output>, net: &mut Vec<Flight>) {
         let after = parcel.after();
         let all = parcel.clone().release(Lsn(u64::MAX));
-        let (to, message) = all.expect("everything is durable in the end");
+        let (to, message) = all.expect("the message should be released at the maximum LSN");
         let gated = after > self.durable;
         seen.push(Output::ProtocolMessage { to, message: message.clone(), after, gated });
         if gated {
@@ -447,12 +452,12 @@ impl Node {
         }
     }
 
-    /// Whether writes wait for the disk.
+    /// Returns true if there are unsynced writes.
     pub fn waits(&self) -> bool {
         self.durable < self.lsn
     }
 
-    /// What a recovery makes of the disk.
+    /// Recovers the persistent state from the simulated disk.
     pub fn stable(&self) -> Stable {
         let mut stable = Stable { durable: self.lsn, ..Stable::default() };
         let mut slots = BTreeMap::new();
@@ -493,8 +498,8 @@ impl Node {
         stable
     }
 
-    /// The log goes on from the checkpoint, if it has that place or begins
-    /// right behind it; else it is void.
+    /// Aligns the recovered log with the checkpoint. The log is kept if it contains the
+    /// checkpoint's position or starts right after it, and is discarded otherwise.
     fn begin(&self, stable: &mut Stable) {
         let Checkpoint { place, log_time, .. } = self.checkpoint;
         stable.base = place;
@@ -509,7 +514,7 @@ impl Node {
         }
     }
 
-    /// The log as the replica has it in memory.
+    /// Returns the entries in the replica's in-memory log.
     pub fn log(&self) -> Vec<Entry> {
         let Some(replica) = &self.replica else { return Vec::new() };
         let first = replica.status().first.0;
@@ -520,6 +525,6 @@ impl Node {
 fn put(entries: &mut Vec<Entry>, entry: &Entry, cut: bool) {
     let before = entries.len();
     entries.retain(|old| old.index < entry.index);
-    assert_eq!(cut, before != entries.len(), "a record says whether it cuts");
+    assert_eq!(cut, before != entries.len(), "the record's `cut` flag should match its effect");
     entries.push(entry.clone());
 }

@@ -1,6 +1,5 @@
-//! A run that chance decides: leaders that come and go, messages that are lost and
-//! overtaken; and what was broadcast and delivered in it, for whoever asks a paper's
-//! questions.
+//! Randomized runs with leader changes and lost or reordered messages. Each run records what was
+//! broadcast and delivered, so that tests can check the properties from the papers.
 
 use super::World;
 use base::prng::Prng;
@@ -13,36 +12,36 @@ use std::time::Duration;
 const NODES: u64 = 3;
 const STEPS: usize = 400;
 
-/// What a leader gave to the others.
+/// An entry that a leader proposed.
 #[derive(Clone, Debug)]
 pub struct Broadcast {
-    /// Under which ballot.
+    /// The leader's ballot.
     pub ballot: Ballot,
     pub body: String,
-    /// What it had delivered itself before that.
+    /// The entries that the leader had delivered before this proposal.
     pub delivered: Vec<Entry>,
 }
 
-/// What happened.
+/// The history of a run.
 #[derive(Debug, Default)]
 pub struct Run {
-    /// In the order in which it was given out.
+    /// All proposals, in the order in which they were made.
     pub broadcast: Vec<Broadcast>,
-    /// What a node had delivered when it had delivered something new.
+    /// A snapshot of a node's delivered entries, taken each time that it delivered a new one.
     pub delivered: Vec<Vec<Entry>>,
-    /// The disks at the end.
+    /// The contents of each disk at the end of the run.
     pub disks: Vec<Vec<consensus::contract::Write>>,
 }
 
 impl Run {
-    /// What chance makes of three nodes.
+    /// Performs a randomized run on three nodes.
     pub fn new(kind: ProtocolKind, seed: u64) -> Self {
         let mut world = World::new(kind, NODES, seed);
         let mut prng = Prng::new(seed);
         let mut run = Self::default();
         for step in 0..STEPS {
             match prng.below(20) {
-                // Silence for so long that a leader is given up, most of the time.
+                // Let enough time pass that the followers usually give up on the leader.
                 0 if prng.chance(1, 2) => {
                     world.now += Duration::from_millis(prng.between(900, 1_500));
                     (1..=NODES).for_each(|id| drop(world.turn(id, Input::Timeout)));
@@ -95,7 +94,7 @@ impl Run {
     }
 }
 
-/// The commands that a node has delivered.
+/// Returns the commands that a node has delivered.
 fn committed_entries(world: &mut World, id: u64) -> Vec<Entry> {
     let commit = world.node(id).commit.0;
     let replica = world.replica(id);

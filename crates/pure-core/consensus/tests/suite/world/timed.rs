@@ -1,5 +1,5 @@
-//! A world in which time passes by itself: a disk syncs what was written together and takes its
-//! time for it, and messages are on their way for a while and come in order.
+//! A test cluster with a simulated clock, slow disks and message delays. Each sync covers all
+//! writes that were pending when it started, and messages arrive in order.
 
 use super::{Flight, Node, World};
 use base::{Lsn, NodeId, Time};
@@ -12,18 +12,18 @@ const TICK: Duration = super::TIMING.heartbeat;
 
 pub struct Timed {
     pub world: World,
-    /// How long each node's disk syncs.
+    /// The sync duration of each node's disk.
     pub syncs: BTreeMap<u64, Duration>,
-    /// How long a message is on its way.
+    /// The one-way message delay.
     pub delay: Duration,
-    /// The sync that runs on a disk: when it ends, and what is durable then.
+    /// The sync in progress on each node, with its completion time and the last LSN that it covers.
     syncing: BTreeMap<u64, (Time, Lsn)>,
     messages: VecDeque<(Time, Flight)>,
     tick: Time,
 }
 
 impl Timed {
-    /// Goes on from a world that was arranged by hand.
+    /// Continues from a cluster that was set up manually.
     pub fn new(mut world: World, syncs: &[Duration], delay: Duration) -> Self {
         world.nodes.values_mut().for_each(|node| node.slow_disk = true);
         let syncing = BTreeMap::new();
@@ -40,7 +40,7 @@ impl Timed {
         self.end_turn();
     }
 
-    /// Messages leave, and disks that have something to do begin.
+    /// Sends the pending messages, and starts a sync on each idle disk that has pending writes.
     fn end_turn(&mut self) {
         let now = self.world.now;
         let delay = self.delay;
@@ -53,7 +53,7 @@ impl Timed {
         }
     }
 
-    /// The process of a node is killed, and the others see its sockets close.
+    /// Kills a node's process. The other nodes see its connections close.
     pub fn kill(&mut self, id: u64) {
         self.world.crash(id, 0);
         self.syncing.remove(&id);
@@ -64,8 +64,8 @@ impl Timed {
         }
     }
 
-    /// Lets things happen until `done`, which sees the world after each; says how long that took,
-    /// or nothing if it was not so within `span`.
+    /// Processes events until `done` returns true. Returns the elapsed time, or `None` if that did
+    /// not happen within `span`.
     pub fn run(
         &mut self,
         span: Duration,
@@ -91,7 +91,7 @@ impl Timed {
         syncs.chain(messages).chain(timers).chain([self.tick]).min().unwrap_or_default()
     }
 
-    /// What happens next: one thing at a time, whatever is due at the same moment.
+    /// Processes the next event. Simultaneous events are processed one at a time.
     fn happen(&mut self) {
         let now = self.world.now;
         let arrives = self.messages.front().is_some_and(|(at, _)| *at <= now);
@@ -113,8 +113,8 @@ impl Timed {
         self.end_turn();
     }
 
-    /// Every node's heartbeat. Who knows no leader is told to claim, as `coordinator` may do at any tick
-    /// unless it is a candidate that can still win.
+    /// Ticks every node. A node without a leader also gets `Input::Claim`, which the real
+    /// coordinator may send on any tick unless the node is a candidate that can still win.
     fn ticks(&mut self) {
         let runs = |id| self.world.nodes.get(&id).is_some_and(|node| node.replica.is_some());
         let leaderless = |node: &Node| {
@@ -132,8 +132,8 @@ impl Timed {
         }
     }
 
-    /// A client's write, as often as it is refused: says whether it is committed. `ask` is the
-    /// one that is waited for.
+    /// Drives a client write, retrying whenever it is rejected. Returns true once the write is
+    /// committed. `placed` tracks the proposal that is being waited for.
     pub fn write(&mut self, placed: &mut Option<(u64, base::Index)>) -> bool {
         if let Some((leader, index)) = *placed {
             return self.world.node(leader).commit >= index;

@@ -114,7 +114,7 @@ fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
         .env("WATCHDOG_USEC", "400000");
     let mut server = Running::start(command);
     ["READY=1", "WATCHDOG=1", "WATCHDOG=1"].into_iter().for_each(expect);
-    logged(&dir.join("a.log"), "--config-file replaces");
+    logged(&dir.join("a.log"), "ignored when --config-file is set");
     assert!(dir.join("a.etcd").exists());
     fs::rename(dir.join("a.log"), dir.join("a.log.1")).expect("it is rotated");
     configure("info").expect("it is written");

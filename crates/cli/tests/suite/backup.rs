@@ -121,10 +121,10 @@ fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
         assert!(!data.exists(), "{part}");
     };
     for (bytes, part) in [
-        (&whole[..whole.len() - 1], "ends too early"),
-        (&[&whole[..], &[0]].concat(), "goes on behind its end"),
+        (&whole[..whole.len() - 1], "is truncated"),
+        (&[&whole[..], &[0]].concat(), "has trailing data"),
         (&[&whole[..200], &[whole[200] ^ 1], &whole[201..]].concat(), "is damaged"),
-        (&[7; 1000], "is no snapshot"),
+        (&[7; 1000], "not a Trimaran or etcd snapshot"),
     ] {
         fs::write(&file, bytes).expect("it is written");
         refused(part);

@@ -28,7 +28,7 @@ fn with_verify_server_hostname_an_agent_refuses_a_certificate_for_an_address() {
         Host::start(&dir, "127.76.1.3", &format!("{join} -hcl verify_server_hostname=true"));
     wait_until("the agent refuses the certificate", || {
         assert_ne!(strict.call("PUT /v1/kv/k", "").map(|it| it.status), Some(200));
-        fs::read_to_string(&strict.log).unwrap().contains("is not for server.dc1.consul")
+        fs::read_to_string(&strict.log).unwrap().contains("is not valid for server.dc1.consul")
     });
 }
 
@@ -44,7 +44,7 @@ fn flags_that_would_bypass_verify_server_hostname_are_refused() {
     let [agent, server] =
         [agent, server].map(|it| output(called("trimaran", &dir), &words(it)).err);
     assert!(
-        agent.contains("has no TLS") && server.contains("verify_server_hostname is set"),
+        agent.contains("does not use TLS") && server.contains("verify_server_hostname is set"),
         "{agent}{server}"
     );
 }
@@ -65,14 +65,14 @@ fn join_logs(name: &str, line: &str, text: &str) {
 #[test]
 fn the_servers_name_follows_the_flags_of_an_agent() {
     let line = "agent --config-dir tls.hcl --listen-dns-urls none --consul-datacenter east --consul-domain example";
-    join_logs("names-datacenter", line, "is not for server.east.example");
+    join_logs("names-datacenter", line, "is not valid for server.east.example");
 }
 
 /// It trusted the system's CAs. A name is checked only after its chain was accepted.
 #[test]
 fn an_agent_with_a_certificate_in_its_flags_keeps_the_ca_of_its_files() {
     let line = "agent --config-dir tls.hcl --listen-dns-urls none --cert n1.crt --key n1.key";
-    join_logs("names-ca", line, "is not for server.dc1.consul");
+    join_logs("names-ca", line, "is not valid for server.dc1.consul");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
          --listen-peer-urls https://127.0.0.1:{peer} --peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt \
          --peer-cert-allowed-cn n1"
     );
-    join_logs("names-join", &line, "is not for server.dc1.consul");
+    join_logs("names-join", &line, "is not valid for server.dc1.consul");
     join_logs("names-plain", &format!("{line} --join http://127.0.0.1:1"), "does not use TLS");
 }
 
@@ -140,7 +140,10 @@ fn a_node_warns_if_its_own_chain_is_too_large() {
     write(&dir, "n1.crt", &(own + &root.repeat(5)));
     let (_server, _, log) = serving("names-chain-data", &files(&dir, &N1));
     let log = fs::read_to_string(log).unwrap();
-    assert!(log.lines().any(|it| it.contains("n1.crt") && it.contains("5 others")), "{log}");
+    assert!(
+        log.lines().any(|it| it.contains("n1.crt") && it.contains("5 additional certificates")),
+        "{log}"
+    );
 }
 
 #[test]

@@ -93,19 +93,19 @@ fn doctor_names_the_refused_property_and_how_to_reissue() {
     };
     for (chain, problem, remedy) in [
         (Chain { node: for_servers, ..USUAL }, "extended key usage", "serverAuth,clientAuth"),
-        (Chain { root: for_servers, ..USUAL }, "or that of a CA", "serverAuth,clientAuth"),
-        (Chain { node: "-addext basicConstraints=CA:TRUE", ..USUAL }, "that of a CA", "CA:FALSE"),
+        (Chain { root: for_servers, ..USUAL }, "or one of its CAs", "serverAuth,clientAuth"),
         (
-            Chain { node: policy, ..USUAL },
-            "certificatePolicies of \"CN=node\"",
-            "without `critical`",
+            Chain { node: "-addext basicConstraints=CA:TRUE", ..USUAL },
+            "is a CA certificate",
+            "CA:FALSE",
         ),
-        (Chain { sub: policy, ..USUAL }, "certificatePolicies of \"CN=sub\"", "without `critical`"),
-        (Chain { root_key: "rsa:1024", ..USUAL }, "1024 bits, that of \"CN=ca\"", "rsa:3072"),
-        (Chain { key: "rsa:1024", ..USUAL }, "kind of key is not supported", "openssl genpkey"),
+        (Chain { node: policy, ..USUAL }, "certificatePolicies in \"CN=node\"", "as `critical`"),
+        (Chain { sub: policy, ..USUAL }, "certificatePolicies in \"CN=sub\"", "as `critical`"),
+        (Chain { root_key: "rsa:1024", ..USUAL }, "1024-bit RSA key in \"CN=ca\"", "rsa:3072"),
+        (Chain { key: "rsa:1024", ..USUAL }, "unsupported key type", "openssl genpkey"),
         (Chain { node: "-sha1", ..USUAL }, "such as SHA-1", "-sha256"),
         (Chain { node: "-addext subjectAltName=DNS:127.0.0.1", ..USUAL }, "as a DNS name", "=IP:"),
-        (uri, "name constraint of \"CN=sub\" for URIs", "anew without it"),
+        (uri, "name constraint for URIs in \"CN=sub\"", "without the constraint"),
     ] {
         let found = doctor(&chain.issue("variants-refused"), "127.0.0.1", "", "");
         assert_refused(&found, &[" node.", problem, remedy]);
@@ -125,10 +125,10 @@ fn doctor_tries_the_flags_the_peer_rules_and_a_client_of_a_start_line() {
     let app = "--cacert ca.crt --cert app.crt --key app.key";
     assert_eq!(check(app, "").ok(), "4 checks, no problems found\n");
     assert!(check("", "").ok().contains("not enough data for: client-tls"));
-    assert_refused(&check("--cacert ca.crt", ""), &["it shows no certificate"]);
+    assert_refused(&check("--cacert ca.crt", ""), &["did not present a certificate"]);
     let open =
         "--wal-dir /w --listen-client-http-urls http://0.0.0.0:3 --peer-cert-allowed-cn other";
-    let parts = ["--wal-dir is rejected", "from other machines", "not an allowed peer name"];
+    let parts = ["--wal-dir is not supported", "from other machines", "not an allowed peer name"];
     assert_refused(&check(app, open), &parts);
     let dials = "--peer-client-cert-file app.crt --peer-client-key-file app.key";
     assert_refused(&check(app, dials), &["app.crt: ", "client-only certificate"]);
@@ -139,9 +139,9 @@ fn doctor_tries_the_flags_the_peer_rules_and_a_client_of_a_start_line() {
 #[ignore = "needs openssl"]
 fn a_trusted_certificate_signs_others_only_if_it_is_a_ca() {
     for (root, problem) in [
-        (LEAF, "not that of a CA"),
-        ("-addext keyUsage=digitalSignature", "not that of a CA"),
-        ("-addext basicConstraints=CA:TRUE,pathlen:0", "length of the chain"),
+        (LEAF, "that is not a CA"),
+        ("-addext keyUsage=digitalSignature", "that is not a CA"),
+        ("-addext basicConstraints=CA:TRUE,pathlen:0", "path length constraint"),
     ] {
         let dir = Chain { root, ..USUAL }.issue("variants-no-authority");
         assert_refused(&doctor(&dir, "127.0.0.1", "", ""), &[" node.", problem]);

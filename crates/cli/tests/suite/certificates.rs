@@ -146,7 +146,7 @@ fn every_revocation_list_in_a_pem_file_is_enforced() {
         let (_server, at, _) = serving("two-lists-data", &flags);
         call(&dir, "good", &at, &["get", "k"]).ok();
         let got = call(&dir, revoked, &at, &["get", "k"]);
-        assert!(got.err.contains("ours is revoked"), "{revoked}: {got:?}");
+        assert!(got.err.contains("our certificate has been revoked"), "{revoked}: {got:?}");
     }
 }
 
@@ -180,7 +180,7 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     let away = dir.join("ca.away");
     let get = |name| call(&dir, name, &at, &["--cacert", text(&away), "get", "k"]);
     wait_until("the others are served again", || get("good").code == Some(0));
-    assert!(get("bad").err.contains("ours is revoked"));
+    assert!(get("bad").err.contains("our certificate has been revoked"));
     let doctor = call(&dir, "good", &at, &["--cacert", text(&away), "doctor"]);
     assert!(doctor.out.contains("cannot load its trusted CAs for clients"), "{doctor:?}");
 }
@@ -198,11 +198,11 @@ fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
     let at = format!("https://{}", cluster.leader().endpoint);
     // Loading the list of another CA would undo every revocation.
     fs::rename(other.join("crl.pem"), &list).unwrap();
-    logged(&cluster.dir.join("n1.log"), "cannot load a changed");
+    logged(&cluster.dir.join("n1.log"), "failed to reload a TLS file");
     let doctor = call(&dir, "root", &at, &["doctor"]);
     assert!(doctor.out.contains("n1 cannot load its revocation list for peers"), "{doctor:?}");
     assert_eq!(doctor.code, Some(5));
-    logged(&cluster.dir.join("n1.log"), "all certificates are refused");
+    logged(&cluster.dir.join("n1.log"), "rejecting all certificates");
     call(&dir, "root", &at, &["put", "replication", "goes on"]).ok();
 }
 
@@ -218,9 +218,9 @@ fn a_self_signed_certificate_that_is_trusted_as_itself_is_accepted_for_its_hosts
     let (_server, at, log) = serving("self-signed-data", &files(&dir, &own));
     assert_eq!(call(&dir, "ca", &at, &["put", "k", "v"]).ok(), "OK\n");
     let elsewhere = call(&dir, "ca", &at.replace("127.0.0.1", "localhost"), &["get", "k"]);
-    assert!(elsewhere.err.contains("is for 127.0.0.1, not for localhost"), "{elsewhere:?}");
+    assert!(elsewhere.err.contains("is valid for 127.0.0.1, not localhost"), "{elsewhere:?}");
     assert_ne!(call(&dir, "other", &at, &["get", "k"]).code, Some(0));
-    logged(&log, "is not itself trusted; add it to the trusted file");
+    logged(&log, "is not directly trusted; add it to the trusted CA file");
     let other = run(&["--endpoints", &at, "--cacert", text(&dir.join("other.crt")), "get", "k"]);
     assert!(other.err.contains("basicConstraints=CA:FALSE"), "{other:?}");
 }

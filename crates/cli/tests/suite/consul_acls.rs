@@ -156,7 +156,7 @@ fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
     assert_eq!(server.status("PUT /v1/kv/k", ""), 200);
 
     let both = output(server.command("--consul-config-dir=deny.hcl"), &[ALLOW]);
-    assert!(both.err.contains("is deny in Consul's files"), "{both:?}");
+    assert!(both.err.contains("is deny in the Consul configuration"), "{both:?}");
 }
 
 /// Each request proposed a write of its own.

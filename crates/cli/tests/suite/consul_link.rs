@@ -368,7 +368,7 @@ fn servers_and_clients_use_the_certificates_of_their_files() {
         tls { https { ca_file = "ca.crt" cert_file = "s.crt" key_file = "s.key" verify_incoming = true } }"#;
     write(&dir, "https.hcl", only_https);
     let refusal = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file https.hcl");
-    assert!(refusal.err.contains("would verify less"), "{refusal:?}");
+    assert!(refusal.err.contains("not every port of this server would enforce it"), "{refusal:?}");
     write(&dir, "other.hcl", &tls("other"));
     let refusal = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file other.hcl");
     assert!(refusal.err.contains("a certificate for server.dc1.consul"), "{refusal:?}");
@@ -386,13 +386,13 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
             format!("{server} -bootstrap-expect 1 -join 127.56.7.1 -join 127.56.7.2"),
             "they list 2 servers including this one, but bootstrap_expect is 1",
         ),
-        (format!("{server} -bootstrap -data-dir old"), "has the data of a Consul server"),
+        (format!("{server} -bootstrap -data-dir old"), "contains Consul server data"),
         (
             format!("{server} -bootstrap -bind 192.0.2.1 -hcl acl{{enabled=true}}"),
-            "needs TLS between the servers",
+            "requires TLS between the servers",
         ),
-        (format!("{server} -bootstrap -config-file tls.hcl"), "need cert_file"),
-        ("agent -dev -join a".to_owned(), "a cluster of its own"),
+        (format!("{server} -bootstrap -config-file tls.hcl"), "requires cert_file"),
+        ("agent -dev -join a".to_owned(), "a standalone cluster"),
         ("agent -data-dir d -join 127.56.7.1 -config-file down.hcl".to_owned(), "extend-cache"),
     ] {
         let refusal = consul(&dir, &line);
@@ -401,5 +401,5 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
     assert!(!dir.join("d").exists());
     let line = "server --listen-consul-urls http://127.0.0.1:0 --consul-config-dir tls.hcl";
     let refusal = output(called("trimaran", &dir), &words(line));
-    assert!(refusal.err.contains("would verify less"), "{refusal:?}");
+    assert!(refusal.err.contains("not every port of this server would enforce it"), "{refusal:?}");
 }

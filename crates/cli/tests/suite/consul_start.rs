@@ -120,12 +120,18 @@ fn dry_runs_fail_as_the_start_does_and_write_nothing() {
         );
         write(&dir, "a", &valid);
         let verdict = consul(&dir, "validate -config-format hcl a");
-        assert!(verdict.code == Some(0) && verdict.err.contains("encrypts nothing"), "{verdict:?}");
+        assert!(
+            verdict.code == Some(0) && verdict.err.contains("provides no encryption"),
+            "{verdict:?}"
+        );
         for (mistake, part) in [
             (r#"service { name = "a" prot = 1 }"#, "prot"),
             (r#"service { name = "a" port = "x" }"#, "Port must be"),
             (r#"service { name = "a" tagged_addresses { lan { prot = 1 } } }"#, "prot"),
-            (r#"service { name = "a" connect { sidecar_service {} } }"#, "no service mesh"),
+            (
+                r#"service { name = "a" connect { sidecar_service {} } }"#,
+                "service mesh is not implemented",
+            ),
             (r#"check { name = "serfHealth" ttl = "1s" }"#, "reserved"),
             (r#"check { name = "a" args = ["true"] interval = "1s" }"#, "Scripts are disabled"),
             (

@@ -239,6 +239,6 @@ fn ui_flag_makes_the_dashboard_read_only_or_disables_it() {
             assert_eq!(call(&page_of(&cluster).0, "dev", None, json!(["load", "on"])).0, 403);
         }
         let refused = run(&["server", "--data-dir", text(&cluster.dir), "--ui", "sometimes"]);
-        assert!(refused.err.contains("use on, read-only or off"), "{refused:?}");
+        assert!(refused.err.contains("expected on, read-only or off"), "{refused:?}");
     }
 }

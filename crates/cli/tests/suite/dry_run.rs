@@ -75,7 +75,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         "--listen-client-urls http://127.0.0.1:{port} --listen-metrics-urls http://0.0.0.0:{port}"
     );
     for [flags, cause] in [
-        ["--wal-dir w", "--wal-dir is rejected"],
+        ["--wal-dir w", "--wal-dir is not supported"],
         ["--config-file absent", "absent"],
         ["--cert-file n1.crt --key-file app.key", "app.key"],
         [&format!("{HTTPS} --auto-tls --trusted-ca-file absent"), "absent"],
@@ -83,10 +83,10 @@ fn the_dry_run_refuses_what_the_start_refuses() {
             &format!("{HTTPS} --auto-tls --trusted-ca-file ca.crt --client-crl-file absent"),
             "absent",
         ],
-        [&format!("{HTTPS} {N1} --client-crl-file other/crl.pem"), "no trusted CA issued it"],
+        [&format!("{HTTPS} {N1} --client-crl-file other/crl.pem"), "not issued by a trusted CA"],
         [
             &format!("{HTTPS} {N1} --trusted-ca-file other/ca.crt --client-crl-file crl.pem"),
-            "no trusted CA issued it",
+            "not issued by a trusted CA",
         ],
         ["--trusted-ca-file ca.crt", "has no effect without TLS"],
         [&format!("{N1} --client-cert-auth"), "has no effect without TLS"],
@@ -95,7 +95,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
             "--peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt",
             "has no effect without TLS",
         ],
-        ["--config-file plain.yml --client-crl-file crl.pem", "--client-crl-file is rejected"],
+        ["--config-file plain.yml --client-crl-file crl.pem", "--client-crl-file is not supported"],
         ["--zookeeper-config need.cfg", "ssl.clientAuth=need has no effect"],
         ["--quorums 2/2", "was removed"],
         ["--votes n1=2", "was removed"],
@@ -134,7 +134,7 @@ fn assert_other_programs_refuse(dir: &Path) {
         ["zkServer.sh start-foreground", "`java` wrapper"],
         ["consul agent -dev -config-file acl.hcl", "prot"],
         ["trimaran proxy --listen 0.0.0.0:0", "--insecure"],
-        ["consul agent -dev -config-file deny.hcl", "protects nothing"],
+        ["consul agent -dev -config-file deny.hcl", "while ACLs are disabled"],
         ["trimaran proxy --listen nonsense", "cannot listen on"],
         [
             &format!("trimaran agent --join 127.0.0.1:1 --data-dir a {N1}"),
@@ -143,7 +143,7 @@ fn assert_other_programs_refuse(dir: &Path) {
         ["trimaran proxy --cacert absent", "absent"],
         [
             &format!("trimaran proxy {N1} --client-crl-file other/crl.pem"),
-            "no trusted CA issued it",
+            "not issued by a trusted CA",
         ],
         ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy itself"],
         ["trimaran proxy --log-level loud", "--log-level"],

@@ -168,8 +168,8 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
         ("--log-level=info".to_owned(), "no key was given"),
         (other.flag(), "but the given key is"),
         ("--encryption-key-file=/nowhere".into(), "cannot be read"),
-        (format!("--encryption-key-command=echo {secret}; exit 1"), "has failed"),
-        (format!("--encryption-key-command=echo {}", &secret[1..]), "neither 32 bytes"),
+        (format!("--encryption-key-command=echo {secret}; exit 1"), "the key command failed"),
+        (format!("--encryption-key-command=echo {}", &secret[1..]), "expected 32 raw bytes"),
         // Any 32 bytes were taken for a key.
         ("--encryption-key-command=echo 'Error: the vault is sealed now.'".into(), "bytes of text"),
         ("--encryption-key-command=head -c 32 /dev/zero".into(), "bytes of text"),

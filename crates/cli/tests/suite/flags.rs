@@ -24,9 +24,9 @@ fn startup_reports_all_rejected_flags_at_once() {
     let output = crate::harness::output(server, &flags);
     assert_eq!(output.code, Some(4), "{output:?}");
     for name in ["--wal-dir", "--force-new-cluster", "ETCD_ENABLE_V2", "TRIMARAN_PROXY"] {
-        assert!(output.err.contains(&format!("{name} is rejected: ")), "{output:?}");
+        assert!(output.err.contains(&format!("{name} is not supported: ")), "{output:?}");
     }
-    assert!(output.err.contains("--max-txn-ops is \"0\""), "{output:?}");
+    assert!(output.err.contains("invalid value \"0\" for --max-txn-ops"), "{output:?}");
     assert_eq!(output.err.matches("\n  try: ").count(), 4, "{output:?}");
 }
 
@@ -50,7 +50,10 @@ fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
     let output = run(&[&open[..], &["http://10.0.0.1:2379"]].concat());
     assert_eq!(output.code, Some(128));
     assert!(output.err.contains("can be reached from other machines"), "{output:?}");
-    assert!(output.err.contains("try: --listen-client-urls http://127.0.0.1:"), "{output:?}");
+    assert!(
+        output.err.contains("try: listen on loopback with --listen-client-urls http://127.0.0.1:"),
+        "{output:?}"
+    );
     assert!(output.err.contains("add --insecure"), "{output:?}");
 }
 

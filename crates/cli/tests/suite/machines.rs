@@ -94,12 +94,12 @@ for number in 1 2 3; do
 done
 serves n1
 terminal n1 'until [ $(trimaran ctl member list | grep -c localhost:2379) = 3 ]; do sleep 0.1; done'
-terminal n1 'grep -o "this node advertises a loopback address" /var/log/trimaran.log'
+terminal n1 'grep -o "this member advertises a loopback address" /var/log/trimaran.log'
 stop n3
 terminal n1 'trimaran status || true; trimaran ctl endpoint health --cluster 2>&1 || echo "and fails"'
 "#,
     );
-    assert!(output.contains("this node advertises a loopback address"), "{output}");
+    assert!(output.contains("this member advertises a loopback address"), "{output}");
     assert!(!output.contains("healthy: can tolerate"), "{output}");
     for name in ["n2", "n3"] {
         let told = format!(

@@ -38,7 +38,7 @@ const BOTH: &str = r"10.0.0.101 n1.test\n10.0.0.102 n2.test\n";
 fn a_cluster_forms_though_a_name_server_is_silent() {
     let script = "node 1; node 2; serves n1; on n1 cat /var/log/trimaran.log";
     let output = play(&(world("dns files", BOTH) + script));
-    assert!(output.contains("the DNS lookup of n2.test has had no answer yet"), "{output}");
+    assert!(output.contains("the DNS lookup of n2.test has not completed yet"), "{output}");
 }
 
 #[test]

@@ -99,9 +99,12 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
         command(),
         &[&at[..], &["--cacert", text(&dir.join("ca.crt")), "get", "k"]].concat(),
     );
-    assert!(nobody.err.contains("it wants a certificate and we have shown none"), "{nobody:?}");
+    assert!(
+        nobody.err.contains("requires a client certificate, but none was provided"),
+        "{nobody:?}"
+    );
     let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
-    assert!(untrusted.err.contains("not signed by an authority that is trusted"), "{untrusted:?}");
+    assert!(untrusted.err.contains("not signed by a trusted CA"), "{untrusted:?}");
     for refused in [nobody, untrusted] {
         assert!(refused.err.contains("try: pass --cacert FILE"), "{refused:?}");
     }
@@ -176,15 +179,17 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
     let get = |name| output(showing(command(), &dir, name), &["--endpoints", &at, "get", "k"]);
     assert_eq!((get("good").code, get("bad").code), (Some(0), Some(0)));
     for name in ["old", "leaked-old", "leaked-good"] {
-        assert!(get(name).err.contains("it says that ours is revoked"), "{name}");
+        assert!(get(name).err.contains("our certificate has been revoked"), "{name}");
     }
-    logged(&log, "its certificate is revoked");
+    logged(&log, "the certificate has been revoked");
     let mut watch = showing(command(), &dir, "bad");
     watch.args(["--endpoints", &at, "watch", "k"]);
     let _watch = Running::start(watch);
     logged(&log, "ready to serve client requests");
     certs(&dir, &["revoke", "bad"]).ok();
-    wait_until("the new list counts", || get("bad").err.contains("ours is revoked"));
+    wait_until("the new list counts", || {
+        get("bad").err.contains("our certificate has been revoked")
+    });
     assert_eq!(get("good").code, Some(0));
 }
 
@@ -219,7 +224,7 @@ fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
     assert!(health.contains("\"health\":\"true\""), "{health}");
     let plain = crate::harness::http::page(&address, "/health");
     assert!(plain.contains("Client sent an HTTP request to an HTTPS server"), "{plain}");
-    logged(&log, "without TLS where TLS is needed");
+    logged(&log, "plaintext request on a TLS port");
     assert!(begun.iter().all(crate::connections::is_closed), "when their time is over");
 }
 
@@ -230,12 +235,12 @@ fn directory_of(name: &str) -> PathBuf {
 #[test]
 fn insecure_or_incomplete_tls_flags_are_rejected() {
     for (flags, part) in [
-        (&["--client-cert-auth"][..], "needs --trusted-ca-file"),
-        (&["--client-cert-auth", "--trusted-ca-file=x"], "needs --cert-file"),
-        (&["--peer-client-cert-auth"], "needs --peer-cert-file"),
-        (&["--cert-file=x"], "--cert-file needs --key-file"),
-        (&["--listen-client-urls=https://127.0.0.1:0"], "needs --cert-file and --key-file"),
-        (&["--listen-peer-urls=https://127.0.0.1:0"], "needs --peer-cert-file"),
+        (&["--client-cert-auth"][..], "requires --trusted-ca-file"),
+        (&["--client-cert-auth", "--trusted-ca-file=x"], "requires --cert-file"),
+        (&["--peer-client-cert-auth"], "requires --peer-cert-file"),
+        (&["--cert-file=x"], "--cert-file requires --key-file"),
+        (&["--listen-client-urls=https://127.0.0.1:0"], "requires --cert-file and --key-file"),
+        (&["--listen-peer-urls=https://127.0.0.1:0"], "requires --peer-cert-file"),
         (&["--tls-min-version=TLS1.1"], "older versions are not secure"),
     ] {
         let output = run(&[&["server", "--data-dir=/dev/null/x"], flags].concat());

@@ -200,7 +200,7 @@ fn each_start_command_passes_its_properties_on() {
         let _node = Running::start(start);
         wait_until("it answers", || word(site.port, "isro").is_ok_and(|it| it == "rw"));
     }
-    assert!(run(&["server", ISRO]).err.contains("need --zookeeper-config"));
+    assert!(run(&["server", ISRO]).err.contains("require --zookeeper-config"));
 }
 
 #[test]

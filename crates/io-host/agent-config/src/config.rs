@@ -1,4 +1,5 @@
-//! The settings of an agent, after all sources were merged. A setting that no source names is `None` or empty.
+//! Defines an agent's configuration after all sources have been merged. A setting that does not
+//! appear in any source is `None` or empty.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,91 +11,97 @@ use treatment::Notices;
 
 use crate::definition::Definition;
 
-/// The obeyed settings, and notices about the others.
+/// The supported Consul settings, along with notices about any others that were given.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     /// The node's name in the catalog.
     pub node_name: Option<String>,
-    /// The node's UUID, in lower case.
+    /// The node's UUID, in lowercase.
     pub node_id: Option<String>,
     /// The node's metadata.
     pub node_meta: BTreeMap<String, String>,
-    /// The datacenter, in lower case.
+    /// The datacenter name, in lowercase.
     pub datacenter: Option<String>,
-    /// The DNS domain, in lower case and without a final dot.
+    /// The DNS domain, in lowercase and without a trailing dot.
     pub domain: Option<String>,
     /// The data directory.
     pub data_dir: Option<PathBuf>,
-    /// `server`. `-dev` does not set it.
+    /// The value of `server`. `-dev` does not set this field.
     pub is_server: Option<bool>,
-    /// `-dev`. It changes no other field.
+    /// True if `-dev` was passed. It does not affect any other field.
     pub is_dev: bool,
-    /// Whether `trimaran server` reads the files.
+    /// True if the files are being read by `trimaran server` for its embedded agent.
     pub is_embedded: bool,
-    /// Whether `encrypt` is given, which in Consul keeps strangers from joining.
+    /// True if `encrypt` is set. In Consul, the gossip key prevents unauthorized agents from
+    /// joining.
     pub has_gossip_key: bool,
-    /// Whether this server starts a cluster alone, which others may join.
+    /// Whether this server bootstraps a cluster on its own, which other servers can then join.
     pub bootstrap: Option<bool>,
-    /// How many servers start the cluster together. Never zero.
+    /// The number of servers that bootstrap the cluster together. Never zero.
     pub bootstrap_expect: Option<u32>,
-    /// `start_join` and `retry_join`, each as `HOST`, `HOST:PORT` or a bare IPv6 address, without duplicates.
+    /// The deduplicated addresses from `start_join` and `retry_join`. Each is `HOST`, `HOST:PORT`
+    /// or a bare IPv6 address.
     pub join: Vec<String>,
-    /// The address for traffic within the cluster. It may be unspecified (`0.0.0.0`).
+    /// The address to bind for internal cluster traffic. It may be the wildcard address
+    /// (`0.0.0.0`).
     pub bind_addr: Option<IpAddr>,
-    /// The address that others are told. It is never unspecified.
+    /// The address advertised to other nodes. It is never a wildcard address.
     pub advertise_addr: Option<IpAddr>,
-    /// The addresses of those listeners that `addresses` does not name. The list is never empty.
+    /// The default addresses for client listeners that are not overridden in `addresses`. The list
+    /// is never empty.
     pub client_addr: Option<Vec<IpAddr>>,
-    /// The addresses of single listeners.
+    /// Address overrides for individual listeners.
     pub addresses: Addresses,
-    /// The ports.
+    /// The listener ports.
     pub ports: Ports,
-    /// The certificates, and what is verified.
+    /// The certificates and TLS verification settings.
     pub tls: Tls,
     /// The ACL settings and the agent's tokens.
     pub acl: Acl,
-    /// Whether checks in files may run scripts. `enable_script_checks` also turns it on.
+    /// Whether checks defined in files may run scripts. Also enabled by `enable_script_checks`.
     pub enable_local_script_checks: Option<bool>,
-    /// Whether SIGTERM makes the agent leave.
+    /// Whether the agent leaves the cluster on SIGTERM.
     pub leave_on_terminate: Option<bool>,
-    /// Whether SIGINT stops the agent without leaving.
+    /// Whether the agent stops without leaving the cluster on SIGINT.
     pub skip_leave_on_interrupt: Option<bool>,
-    /// `autopilot.cleanup_dead_servers`: whether a new server may take the vote of a dead one.
+    /// Whether a new server may take over the vote of a dead server
+    /// (`autopilot.cleanup_dead_servers`).
     pub cleanup_dead_servers: Option<bool>,
-    /// `autopilot.min_quorum`: how many servers must stay when one leaves.
+    /// The minimum number of servers that must remain when one leaves (`autopilot.min_quorum`).
     pub min_quorum: Option<u32>,
-    /// The shortest TTL of a session.
+    /// The minimum session TTL.
     pub session_ttl_min: Option<Duration>,
-    /// `limits.kv_max_value_size`, in bytes.
+    /// The maximum size of a value in bytes (`limits.kv_max_value_size`).
     pub kv_max_value_size: Option<u64>,
-    /// `dns_config.max_stale`.
+    /// How long cached DNS results may be served (`dns_config.max_stale`).
     pub dns_max_stale: Option<Duration>,
-    /// The settings in `dns_config` that shape answers.
+    /// The `dns_config` settings that affect DNS responses.
     pub dns: DnsConfig,
-    /// Where the log goes beside standard error.
+    /// The log destinations in addition to standard error.
     pub log: LogOutputs,
-    /// The least severe level that is logged.
+    /// The minimum log level.
     pub log_level: Option<LogLevel>,
-    /// Whether the log is written as JSON.
+    /// Whether to log in JSON format.
     pub log_json: Option<bool>,
-    /// The file for the process id.
+    /// The file that the process ID is written to.
     pub pid_file: Option<PathBuf>,
-    /// `service` and `services`, in the order of the sources.
+    /// The definitions from `service` and `services`, in source order.
     pub services: Vec<Definition>,
-    /// `check` and `checks` outside of services, in the order of the sources.
+    /// The definitions from the top-level `check` and `checks` keys, in source order.
     pub checks: Vec<Definition>,
-    /// What is not obeyed. Its refusals are those of fields in services and checks.
+    /// Notices about ignored and unsupported settings. The only rejections recorded here are for
+    /// fields in service and check definitions.
     pub notices: Notices,
 }
 
-/// The settings in `dns_config` that shape answers. All times are in seconds.
+/// The `dns_config` settings that affect DNS responses. All durations are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are Consul's")]
 pub struct DnsConfig {
     pub only_passing: Option<bool>,
     pub a_record_limit: Option<usize>,
     pub node_ttl: Option<u32>,
-    /// The keys are in lower case.
+    /// The TTL for each service, keyed by lowercase service name.
     pub service_ttl: BTreeMap<String, u32>,
     pub soa_refresh: Option<i32>,
     pub soa_retry: Option<i32>,
@@ -102,24 +109,24 @@ pub struct DnsConfig {
     pub soa_min_ttl: Option<u32>,
 }
 
-/// `log_file`, `log_rotate_…` and syslog. No count is zero.
+/// The log file, log rotation and syslog settings. A numeric setting of zero is stored as `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOutputs {
-    /// A file, or a directory for `consul.log`.
+    /// The log file, or a directory in which to create `consul.log`.
     pub file: Option<PathBuf>,
-    /// The size at which the file is rotated. A negative one is no limit.
+    /// The size in bytes at which the file is rotated. A negative value means no limit.
     pub rotate_bytes: Option<i64>,
-    /// The age at which it is rotated.
+    /// The age at which the file is rotated.
     pub rotate_duration: Option<Duration>,
-    /// How many old files are kept. A negative number keeps none.
+    /// The number of rotated files to keep. A negative value keeps none.
     pub rotate_max_files: Option<i64>,
-    /// Whether the log goes to syslog.
+    /// Whether to log to syslog.
     pub enable_syslog: Option<bool>,
-    /// The code of the facility.
+    /// The syslog facility code.
     pub syslog_facility: Option<u8>,
 }
 
-/// The addresses of the listeners for clients. No list is empty.
+/// The addresses for each client listener. The lists are never empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Addresses {
@@ -128,45 +135,46 @@ pub struct Addresses {
     pub dns: Option<Vec<IpAddr>>,
 }
 
-/// The ports of the listeners.
+/// The port for each listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Ports {
     pub http: Option<Port>,
     pub https: Option<Port>,
     pub dns: Option<Port>,
-    /// For what servers send to each other.
+    /// The port for traffic between servers.
     pub server: Option<Port>,
-    /// For what agents send to a server. It is also the port of a join address that has none.
+    /// The port for traffic from agents to servers. It is also the default port for join addresses.
     pub serf_lan: Option<Port>,
 }
 
-/// The port of a listener.
+/// The port setting for a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// Zero or a negative number: there is no listener.
+    /// The listener is disabled, because the port was zero or negative.
     Disabled,
-    /// A port from 1.
+    /// A nonzero port number.
     Number(u16),
 }
 
-/// The TLS settings. `tls.defaults` and the old flat keys are already applied to both endpoints.
+/// The TLS settings. `tls.defaults` and the legacy top-level keys have already been applied to both
+/// endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// For the HTTPS listener.
+    /// The settings for the HTTPS listener.
     pub https: TlsEndpoint,
-    /// For connections to and between servers.
+    /// The settings for connections to and between servers.
     pub internal_rpc: TlsEndpoint,
-    /// Whether connections to servers must use TLS. `verify_server_hostname` also turns it on.
+    /// Whether connections to servers must use TLS. Also enabled by `verify_server_hostname`.
     pub verify_outgoing: Option<bool>,
     /// Whether a server's certificate must have the name `server.DATACENTER.DOMAIN`.
     pub verify_server_hostname: Option<bool>,
 }
 
-/// The TLS settings of one kind of connection.
+/// The TLS settings for one type of connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsEndpoint {
-    /// A file of trusted certificates.
+    /// The file containing the trusted CA certificates.
     pub ca_file: Option<PathBuf>,
     /// Whether `tls_min_version` excludes TLS 1.2.
     pub requires_tls_13: Option<bool>,
@@ -174,26 +182,27 @@ pub struct TlsEndpoint {
     pub cert_file: Option<PathBuf>,
     /// This node's private key.
     pub key_file: Option<PathBuf>,
-    /// Whether callers must show a trusted certificate.
+    /// Whether clients must present a trusted certificate.
     pub verify_incoming: Option<bool>,
 }
 
 /// The ACL settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acl {
-    /// Whether ACLs are enforced. As in Consul, the old `acl_datacenter` also turns it on.
+    /// Whether ACLs are enforced. As in Consul, the legacy `acl_datacenter` setting also enables
+    /// them.
     pub enabled: Option<bool>,
-    /// What holds where no rule matches.
+    /// The policy to apply when no ACL rule matches.
     pub default_policy: Option<DefaultPolicy>,
-    /// What holds while no server can be reached.
+    /// The policy to apply when no server is reachable.
     pub down_policy: Option<DownPolicy>,
-    /// Whether a token that is set through the API outlasts a restart.
+    /// Whether tokens set through the API persist across restarts.
     pub enable_token_persistence: Option<bool>,
     /// The agent's tokens.
     pub tokens: Tokens,
 }
 
-/// `acl.default_policy`.
+/// The value of `acl.default_policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefaultPolicy {
     /// `allow`.
@@ -202,7 +211,7 @@ pub enum DefaultPolicy {
     Deny,
 }
 
-/// `acl.down_policy`.
+/// The value of `acl.down_policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DownPolicy {
     /// `allow`.
@@ -215,29 +224,31 @@ pub enum DownPolicy {
     AsyncCache,
 }
 
-/// `acl.tokens`.
+/// The tokens in `acl.tokens`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// For requests without a token, and wherever a more specific token is missing.
+    /// The token for requests that do not provide one, and the fallback when a more specific token
+    /// is not set.
     pub default: Option<Token>,
-    /// For the agent's own node.
+    /// The token that the agent uses for operations on its own node.
     pub agent: Option<Token>,
-    /// Lets its holder control the agent of a host, also while no server answers.
+    /// A token that grants control over the local agent, even when no server is reachable.
     pub agent_recovery: Option<Token>,
-    /// For DNS queries.
+    /// The token for DNS queries.
     pub dns: Option<Token>,
-    /// For the services and checks in files that have no token of their own.
+    /// The token for registering services and checks from files that do not specify their own
+    /// token.
     pub config_file_service_registration: Option<Token>,
-    /// The management token that servers create at their first start.
+    /// The management token that servers create when they first start.
     pub initial_management: Option<Token>,
 }
 
-/// The secret of a token. `Debug` hides it.
+/// The secret of an ACL token. It is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(pub(crate) String);
 
 impl Token {
-    /// The secret. Only that of `initial_management` can be empty.
+    /// Returns the secret. It is never empty, except possibly for the `initial_management` token.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.0
@@ -250,7 +261,7 @@ impl fmt::Debug for Token {
     }
 }
 
-/// `log_level`.
+/// The value of `log_level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogLevel {
     /// `trace`.
@@ -266,11 +277,12 @@ pub enum LogLevel {
 }
 
 impl Config {
-    /// Names the settings that differ in `new` and that a reload does not apply: all but the services, the checks,
-    /// `node_meta` and the tokens.
+    /// Returns the names of the settings that differ in `new` and only take effect after a restart.
+    /// A reload applies only services, checks, `node_meta` and tokens.
     #[must_use]
     pub fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
-        // The pattern is exhaustive, so a new field does not compile until it is listed here.
+        // The destructuring is exhaustive, so adding a field causes a compile error until it is
+        // listed here.
         macro_rules! compare {
             ($($field:ident: $name:literal,)*) => {{
                 let Self { $($field,)* acl, node_meta: _, services: _, checks: _, notices: _, is_embedded: _ } = self;

@@ -1,4 +1,5 @@
-//! Gives the definitions of services and checks one shape, whichever format and spelling their file uses.
+//! Normalizes service and check definitions, regardless of the file format and key spelling that
+//! they use.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,22 +9,25 @@ use serde_json::{Map, Value as Json};
 use crate::error::{Origin, Problem};
 use crate::syntax::{Node, Value};
 
-/// A service or a check from a file. Its fields are not validated. `Debug` hides them, since they may hold a token.
+/// A service or check definition from a file. Its fields have not been validated. They are omitted
+/// from `Debug` output, because they may contain a token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Definition {
-    /// The file.
+    /// The file that contains the definition.
     pub file: PathBuf,
     /// The line on which the definition begins.
     pub line: usize,
-    /// An object with Consul's snake_case keys, without those that were `null`. Unknown keys are as they were written.
+    /// The definition as a JSON object, with keys normalized to Consul's snake_case names and
+    /// `null` values removed. Unknown keys keep their original spelling.
     ///
-    /// `check`, `meta`, `weights`, `header`, `tagged_addresses` and its values, `connect`, `proxy` and `locality` are
-    /// objects. `checks` is a list of objects, and also takes the checks of a service that has `check` several times.
+    /// `check`, `meta`, `weights`, `header`, `tagged_addresses` and its values, `connect`, `proxy`
+    /// and `locality` are objects. `checks` is a list of objects. If a service has more than one
+    /// `check`, they are moved into `checks`.
     pub json: Json,
 }
 
 impl Definition {
-    /// Its file and line, for messages.
+    /// Returns the definition's location as `FILE:LINE`, for use in messages.
     #[must_use]
     pub fn place(&self) -> String {
         format!("{}:{}", self.file.display(), self.line)
@@ -36,7 +40,7 @@ impl fmt::Debug for Definition {
     }
 }
 
-/// The fields of services and checks. They are matched without regard to case and underscores.
+/// The known service and check fields. Matching ignores case and underscores.
 pub(crate) const FIELDS: &str = "address alias_node alias_service args body check checks connect \
     deregister_critical_service_after disable_redirects docker_container_id enable_tag_override \
     failures_before_critical failures_before_warning grpc grpc_use_tls h2ping h2ping_use_tls header http id \
@@ -44,14 +48,14 @@ pub(crate) const FIELDS: &str = "address alias_node alias_service args body chec
     service_id shell sidecar_service socket_path status success_before_passing tagged_addresses tags tcp \
     tcp_use_tls timeout tls_server_name tls_skip_verify token ttl udp warning weights";
 
-/// The definitions in one object or in a list of them.
+/// Parses the definitions in `node`, which is either a single object or a list of objects.
 pub(crate) fn definitions(
     key: &str,
     node: &Node,
     origin: &Origin,
 ) -> Result<Vec<Definition>, Problem> {
     let Origin::Line { file, .. } = origin else {
-        return Err(origin.problem("a definition must be in a file"));
+        return Err(origin.problem("services and checks must be defined in a file"));
     };
     let definition = |item: &Node| {
         let json = fields(key, item, origin)?;
@@ -91,7 +95,7 @@ fn fields(key: &str, node: &Node, origin: &Origin) -> Result<Json, Problem> {
     Ok(Json::Object(object))
 }
 
-/// An object whose keys are the user's own.
+/// Converts an object with user-defined keys, which are kept as written.
 fn map(
     key: &str,
     node: &Node,
@@ -106,7 +110,7 @@ fn map(
 }
 
 fn not_an_object(key: &str, node: &Node, origin: &Origin) -> Problem {
-    origin.at(node.line).problem(format!("`{key}` must hold an object"))
+    origin.at(node.line).problem(format!("`{key}` must be an object"))
 }
 
 fn field_name(key: &str) -> &str {
@@ -132,7 +136,8 @@ fn verbatim(node: &Node) -> Json {
     }
 }
 
-/// Adds a key that may be there already: lists append, objects merge, and otherwise the later value wins.
+/// Inserts a key that may already exist. Lists are concatenated and objects are merged. For any
+/// other type, the later value wins.
 fn merge(object: &mut Map<String, Json>, key: &str, value: Json) {
     match (object.entry(key).or_insert(Json::Null), value) {
         (Json::Array(old), Json::Array(new)) => old.extend(new),

@@ -1,29 +1,30 @@
-//! What is wrong with a configuration, and where.
+//! Defines configuration errors and their source locations.
 
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Where a setting was written.
+/// The source location of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The command line as a whole.
     CommandLine,
-    /// A flag, named without its dash.
+    /// A flag, identified by its name without the dash.
     Flag(&'static str),
     /// A file or a directory as a whole.
     Path(Arc<Path>),
-    /// A line of a file. The text of the second `-hcl` flag counts as the file `-hcl[2]`.
+    /// A line in a file. `-hcl` flags are treated as files, so that the second one is named
+    /// `-hcl[2]`.
     Line {
-        /// The file.
+        /// The path of the file.
         file: Arc<Path>,
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
 
 impl Origin {
-    /// Another line of the same source.
+    /// Returns the location of another line in the same source.
     pub(crate) fn at(&self, line: usize) -> Self {
         match self {
             Self::Path(file) | Self::Line { file, .. } => Self::Line { file: file.clone(), line },
@@ -47,12 +48,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One mistake or refusal.
+/// A single invalid or unsupported setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Where it is.
+    /// The location of the problem.
     pub origin: Origin,
-    /// What is wrong. It names keys, but never repeats a value.
+    /// A description of the problem. It may name keys, but never includes a value.
     pub message: String,
 }
 
@@ -62,7 +63,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Why there is no configuration. It is displayed with one problem on each line.
+/// An error loading the configuration. It is displayed with one problem per line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     /// At least one problem, and at most [`PROBLEMS_MAX`](crate::limits::PROBLEMS_MAX).
@@ -84,7 +85,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Words the error for an unknown key or flag, with the most similar known name.
+/// Formats the error for an unknown key or flag, suggesting the most similar known name.
 pub(crate) fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a str>) -> String {
     let name: String = name.chars().take(64).flat_map(char::escape_debug).collect();
     let scored = known.map(|it| (strsim::normalized_damerau_levenshtein(&name, it), it));

@@ -1,4 +1,4 @@
-//! Finds and reads the configuration files, within the limits.
+//! Finds and reads configuration files, enforcing limits on their size and number.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -32,7 +32,7 @@ impl Format {
     }
 }
 
-/// The text of a file or of an `-hcl` flag.
+/// The contents of a configuration file or an `-hcl` flag.
 #[derive(Clone)]
 pub(crate) struct Document {
     pub(crate) origin: Origin,
@@ -41,7 +41,8 @@ pub(crate) struct Document {
 }
 
 impl Document {
-    /// As in Consul, an empty file is an empty configuration in both formats.
+    /// Parses the document. As in Consul, an empty file is a valid, empty configuration in both
+    /// formats.
     pub(crate) fn parse(&self) -> Result<Node, Problem> {
         let text = self.text.trim_start_matches('\u{feff}');
         let parsed = match self.format {
@@ -54,7 +55,7 @@ impl Document {
     }
 }
 
-/// The files that one load has read.
+/// The files read while loading a configuration.
 #[derive(Default)]
 pub(crate) struct Files {
     pub(crate) documents: Vec<Document>,
@@ -63,8 +64,8 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Reads a file, or the files of a directory in lexical order. As in Consul, a given `format` holds for all files,
-    /// whatever their names are.
+    /// Reads a file, or all files in a directory in lexical order. As in Consul, an explicit
+    /// `format` applies to every file regardless of its extension.
     pub(crate) fn add(&mut self, path: &Path, format: Option<Format>) -> Result<(), Problem> {
         if !fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir() {
             match format.or(Format::of(path)) {
@@ -72,7 +73,7 @@ impl Files {
                 None => self.skipped.warn(
                     path.to_string_lossy(),
                     SKIPPED,
-                    "rename it, or add -config-format",
+                    "rename the file, or set -config-format",
                 ),
             }
             return Ok(());
@@ -88,12 +89,17 @@ impl Files {
 
     fn add_file(&mut self, path: &Path, format: Format) -> Result<(), Problem> {
         if self.documents.len() == FILES_MAX {
-            return Err(problem(path, format!("there are more than {FILES_MAX} files")));
+            return Err(problem(
+                path,
+                format!("too many configuration files (the limit is {FILES_MAX})"),
+            ));
         }
         let text = read(path)?;
         self.bytes += text.len();
         if self.bytes > TOTAL_BYTES_MAX {
-            let message = format!("the files have more than {TOTAL_BYTES_MAX} bytes together");
+            let message = format!(
+                "the combined size of the configuration files exceeds {TOTAL_BYTES_MAX} bytes"
+            );
             return Err(problem(path, message));
         }
         self.documents.push(Document { origin: Origin::Path(path.into()), format, text });
@@ -114,28 +120,28 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, Problem> {
 }
 
 fn read(path: &Path) -> Result<String, Problem> {
-    // Opening a FIFO would wait for a writer.
+    // Opening a FIFO would block until it has a writer.
     if !fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_file() {
-        return Err(problem(path, "it is not a regular file"));
+        return Err(problem(path, "not a regular file"));
     }
     let limit = u64::try_from(FILE_BYTES_MAX + 1).unwrap_or(u64::MAX);
     let mut bytes = Vec::new();
     let outcome = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     if outcome.map_err(|error| unreadable(path, &error))? > FILE_BYTES_MAX {
-        return Err(problem(path, format!("the file has more than {FILE_BYTES_MAX} bytes")));
+        return Err(problem(path, format!("the file is larger than {FILE_BYTES_MAX} bytes")));
     }
     String::from_utf8(bytes).map_err(|error| {
         let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
         let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-        Origin::Path(path.into()).at(line).problem("the text is not UTF-8")
+        Origin::Path(path.into()).at(line).problem("invalid UTF-8")
     })
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Problem {
     if error.kind() == io::ErrorKind::NotFound && path.is_symlink() {
-        return problem(path, "it is a link to something that does not exist");
+        return problem(path, "broken symlink");
     }
-    problem(path, format!("it cannot be read: {error}"))
+    problem(path, format!("failed to read: {error}"))
 }
 
 fn problem(path: &Path, message: impl Into<String>) -> Problem {

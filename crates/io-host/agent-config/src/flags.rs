@@ -1,26 +1,28 @@
-//! Reads the flags of `consul agent` in Go's syntax. Most flags are other names for a key of the files.
+//! Parses the flags of `consul agent`, which use Go's flag syntax. Most flags are aliases for a
+//! configuration key.
 
 use std::ffi::OsString;
 
 use crate::error::{Origin, Problem, unknown};
 use crate::syntax::{Entry, Node, Value};
 
-/// What a flag's value is.
+/// The type of a flag's value.
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// A boolean, which is true if no `=` follows.
+    /// A boolean. It is true unless a value is given with `=`.
     Switch,
     Text,
     Integer,
-    /// One item of a list.
+    /// One item in a list.
     Item,
-    /// One `key:value` of a map.
+    /// One `key:value` pair in a map.
     Pair,
 }
 
 use Kind::{Integer, Item, Pair, Switch, Text};
 
-/// The flags of Consul 1.7 to 1.20: name, value, and key. A flag without a key says where the settings come from.
+/// The flags in Consul 1.7 to 1.20, as tuples of name, value type and configuration key. Flags
+/// without a key control where settings are loaded from.
 const FLAGS: &[(&str, Kind, &str)] = &[
     ("advertise", Text, "advertise_addr"),
     ("advertise-wan", Text, "advertise_addr_wan"),
@@ -92,23 +94,23 @@ const FLAGS: &[(&str, Kind, &str)] = &[
     ("ui-dir", Text, "ui_dir"),
 ];
 
-/// The flags that stand for a key, with their dashes.
+/// Returns the flags that set a configuration key, including their leading dash.
 pub(crate) fn flags_of(key: &str) -> impl Iterator<Item = String> {
     FLAGS.iter().filter(move |(_, _, own)| *own == key).map(|(name, ..)| format!("-{name}"))
 }
 
-/// A flag that was given.
+/// A flag parsed from the command line.
 #[derive(Clone)]
 pub(crate) struct Flag {
     pub(crate) name: &'static str,
-    /// The setting that it stands for, with dots.
+    /// The dotted configuration key that the flag sets.
     pub(crate) key: &'static str,
     pub(crate) node: Node,
 }
 
 pub(crate) fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Vec<Flag>, Problem> {
     let texts: Result<Vec<_>, _> = arguments.map(OsString::into_string).collect();
-    let texts = texts.map_err(|_| Origin::CommandLine.problem("an argument is not UTF-8"))?;
+    let texts = texts.map_err(|_| Origin::CommandLine.problem("an argument is not valid UTF-8"))?;
     let mut rest = texts.iter().map(String::as_str);
     let mut flags: Vec<Flag> = Vec::new();
     while let Some(argument) = rest.next() {
@@ -122,19 +124,23 @@ pub(crate) fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Vec<Fla
             Origin::CommandLine.problem(unknown("flag", name, FLAGS.iter().map(|row| row.0)))
         })?;
         let text = attached.or_else(|| if kind == Switch { Some("true") } else { rest.next() });
-        let value = text.ok_or("the flag needs a value").and_then(|text| value(kind, text));
+        let value = text.ok_or("the flag requires a value").and_then(|text| value(kind, text));
         let value = value.map_err(|message| Origin::Flag(name).problem(message))?;
         flags.push(Flag { name, key, node: node(value) });
     }
     Ok(flags)
 }
 
-/// The error for an argument that is not a flag. It may be a misplaced secret, so the error names its neighbour.
+/// Builds the error for an argument that is not a flag. The argument may be a misplaced secret, so
+/// the error identifies it by the preceding flag instead of quoting it.
 fn stray(previous: Option<&Flag>) -> Problem {
     let message = match previous {
         None => "the first argument is not a flag".to_owned(),
         Some(Flag { name, node: Node { value: Value::Bool(_), .. }, .. }) => {
-            format!("the argument after -{name} is not a flag; write a boolean as -{name}=false")
+            format!(
+                "the argument after -{name} is not a flag; boolean flags take their value as \
+                 -{name}=false"
+            )
         }
         Some(Flag { name, .. }) => format!("the argument after the value of -{name} is not a flag"),
     };
@@ -155,7 +161,8 @@ fn value(kind: Kind, text: &str) -> Result<Value, &'static str> {
         }
         Item => Value::List(vec![node(string(text))]),
         Pair => {
-            let (key, text) = text.split_once(':').ok_or("the value must be key:value")?;
+            let (key, text) =
+                text.split_once(':').ok_or("the value must have the form key:value")?;
             Value::Object(vec![Entry { key: key.to_owned(), node: node(string(text)) }])
         }
     })

@@ -1,9 +1,10 @@
-//! Turns the command line and the configuration files of a Consul agent into typed settings.
+//! Parses the command line and configuration files of a Consul agent into typed settings.
 //!
-//! [`Sources`] holds the flags and the paths. Each [`Sources::load`] reads the files anew and returns a [`Config`], so
-//! a reload is one more call. `settings` says of every setting whether it is obeyed, ignored, warned of or refused.
+//! [`Sources`] holds the flags and file paths. Each call to [`Sources::load`] re-reads the files
+//! and returns a [`Config`], so reloading is just another call. The `settings` module defines
+//! whether each setting is supported, ignored, accepted with a warning, or rejected.
 //!
-//! No error, notice or `Debug` output contains a token or the value of a refused setting.
+//! Errors, notices and `Debug` output never contain a token or the value of a rejected setting.
 
 mod address;
 mod config;

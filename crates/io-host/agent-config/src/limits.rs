@@ -1,21 +1,23 @@
-//! The bounds on what one load reads and reports.
+//! Defines the limits that apply when loading a configuration.
 
-/// The size of one file.
+/// The maximum size of a single file, in bytes.
 pub const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// The size of all files together.
+/// The maximum combined size of all files, in bytes.
 pub const TOTAL_BYTES_MAX: usize = 8 << 20;
 
-/// The number of files, and the number of entries of any kind in one directory.
+/// The maximum number of files. This also limits the number of entries of any type in one
+/// directory.
 pub const FILES_MAX: usize = 4096;
 
-/// How deep objects and lists may nest. The parsers recurse.
+/// The maximum nesting depth of objects and lists. The parsers are recursive, so this bounds their
+/// stack usage.
 pub const DEPTH_MAX: usize = 16;
 
-/// The addresses of servers to join.
+/// The maximum number of join addresses.
 pub const JOIN_ADDRESSES_MAX: usize = 256;
 
-/// The problems that one error reports.
+/// The maximum number of problems reported in one error.
 pub const PROBLEMS_MAX: usize = 32;
 
 const _: () = assert!(FILE_BYTES_MAX <= TOTAL_BYTES_MAX);

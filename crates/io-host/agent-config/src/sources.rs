@@ -1,4 +1,5 @@
-//! The flags and paths that a configuration is loaded from, and the order in which they are merged.
+//! Defines the flags and paths that a configuration is loaded from, and the order in which they are
+//! merged.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -11,7 +12,8 @@ use crate::flags::{self, Flag};
 use crate::settings::Merger;
 use crate::syntax::Value;
 
-/// Where the settings come from. Keep it, and load it again for a reload. `Debug` shows only the paths.
+/// The sources of an agent's configuration. Keep this value and call [`Self::load`] again to
+/// reload. `Debug` output shows only the paths.
 #[derive(Clone, Default)]
 pub struct Sources {
     paths: Vec<PathBuf>,
@@ -19,25 +21,29 @@ pub struct Sources {
     is_dev: bool,
     is_embedded: bool,
     flags: Vec<Flag>,
-    /// The texts of `-hcl`.
+    /// The values of the `-hcl` flags.
     fragments: Vec<Document>,
 }
 
 impl Sources {
-    /// Files and directories without any flags, in the order in which they are merged.
+    /// Creates sources from files and directories, without any flags. They are merged in the given
+    /// order.
     pub fn from_paths(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
         Self { paths: paths.into_iter().map(Into::into).collect(), ..Self::default() }
     }
 
-    /// The same for `trimaran server`, whose process only flags configure.
+    /// Like [`Self::from_paths`], but for the embedded agent in `trimaran server`, where
+    /// process-level settings can only be set with flags.
     pub fn embedded(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
         Self { is_embedded: true, ..Self::from_paths(paths) }
     }
 
-    /// Reads the arguments after `consul agent`. It opens no file. The caller handles `-h` and `-help`.
+    /// Parses the arguments that follow `consul agent`, without opening any files. The caller must
+    /// handle `-h` and `-help`.
     ///
     /// # Errors
-    /// An argument is not a known flag, or a flag's value is missing or has the wrong type.
+    /// Fails if an argument is not a known flag, or if a flag's value is missing or has the wrong
+    /// type.
     pub fn from_args(
         arguments: impl IntoIterator<Item = impl Into<OsString>>,
     ) -> Result<Self, Error> {
@@ -67,7 +73,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// The same without the arguments that are wrong, for [`Self::salvage`].
+    /// Like [`Self::from_args`], but skips invalid arguments. Intended for use with
+    /// [`Self::salvage`].
     #[must_use]
     pub fn from_valid_args(mut arguments: &[OsString]) -> Self {
         let mut valid = Vec::new();
@@ -80,11 +87,12 @@ impl Sources {
         Self::from_args(valid).unwrap_or_default()
     }
 
-    /// Reads the files, then applies the flags, then `-hcl`. A later value replaces an earlier one, lists append, and
-    /// maps merge. It blocks while it reads.
+    /// Loads the configuration by reading the files, then applying the flags, and finally any
+    /// `-hcl` fragments. Later values replace earlier ones, lists are concatenated, and maps are
+    /// merged. This call performs blocking I/O.
     ///
     /// # Errors
-    /// A file cannot be read, or settings are malformed, unknown or refused.
+    /// Fails if a file cannot be read, or if a setting is malformed, unknown or unsupported.
     pub fn load(&self) -> Result<Config, Error> {
         let mut files = Files::default();
         for path in &self.paths {
@@ -98,7 +106,8 @@ impl Sources {
         })
     }
 
-    /// What can still be read of a configuration that may not load. It is only good for finding the log of a failed start.
+    /// Loads as much of the configuration as possible, ignoring errors. The result should only be
+    /// used to decide where to log a startup failure.
     #[must_use]
     pub fn salvage(&self) -> Config {
         let mut files = Files::default();

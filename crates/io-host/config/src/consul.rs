@@ -1,4 +1,4 @@
-//! The settings of the listeners for Consul's clients and for DNS.
+//! Defines the configuration for the Consul API and DNS listeners.
 
 use super::listen::Listen;
 use api::consul::AclSetup;
@@ -7,36 +7,40 @@ pub use consul::DefaultPolicy as AclDefaultPolicy;
 pub use consul::Secret as AclSecret;
 use std::net::SocketAddr;
 
-/// The keyspace that Consul's clients use. The first of them creates it.
+/// The keyspace used by Consul clients. It is created on first use.
 pub const CONSUL_KEYSPACE: &str = "consul";
 
-/// Where and how a node serves Consul's clients. By default it does not.
+/// The Consul API and DNS configuration of a node. Both are disabled by default.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct ConsulConfig {
-    /// Listeners for the HTTP API. Their `keyspace` is ignored.
-    /// If there is one, the client ports serve `/v1/` too, and the node runs an agent.
+    /// The listeners for the HTTP API. Their `keyspace` field is ignored. If there is at least one
+    /// listener, the client ports also serve `/v1/` and the node runs an embedded agent.
     pub listen: Vec<Listen>,
-    /// The TLS settings of the secure ones, unless they are those of the client port.
+    /// The TLS settings for the HTTPS listeners, or `None` to use the client port's settings.
     pub tls: Option<tls::Options>,
-    /// Addresses at which it answers DNS queries, over UDP and TCP.
+    /// The addresses to listen on for DNS queries, over UDP and TCP.
     pub listen_dns: Vec<SocketAddr>,
-    /// The secret of the token with which DNS queries are authorized; `None` is the agent's default token.
+    /// The secret of the ACL token used to authorize DNS queries, or `None` to use the agent's
+    /// default token.
     pub dns_token: Option<String>,
-    /// The configuration files of the node's agent, if it has any.
+    /// The configuration files for the embedded agent, if any.
     pub files: Option<agent_runtime::Files>,
-    /// The management token with which the node bootstraps ACLs, before it serves more than `/v1/status`.
+    /// The management token used to bootstrap ACLs. The node serves only `/v1/status` until the
+    /// bootstrap is complete.
     pub initial_management: Option<AclSecret>,
-    /// The secrets of the tokens that a new server offers when it asks a closed cluster to admit it.
+    /// The secrets of the ACL tokens that a new server presents when it requests to join a closed
+    /// cluster.
     pub admission_tokens: Vec<String>,
-    /// `/v1/agent/leave` removes the member if so many others run, and otherwise ends the wait of `Server::leave_asked`. With
-    /// `None` it is refused.
+    /// The number of other servers that must be running for `/v1/agent/leave` to remove this
+    /// member. With fewer servers, the call only stops the node, by completing
+    /// `Server::leave_asked`. If `None`, the call is rejected.
     pub servers_kept: Option<usize>,
-    /// What all of them share.
+    /// The settings shared by all Consul listeners.
     pub settings: ConsulSettings,
 }
 
 impl ConsulConfig {
-    /// How the node bootstraps the ACLs.
+    /// Returns the settings used to bootstrap ACLs.
     pub const fn acls(&self) -> AclSetup {
         AclSetup {
             default_policy: self.settings.acl_default_policy,

@@ -1,24 +1,24 @@
-//! Why a secret that the configuration names cannot be used.
+//! Defines the errors from loading the secrets that the configuration refers to.
 
 use node::lane::boot::BootError;
 use std::io;
 use std::path::PathBuf;
 
-/// Why a key or a password cannot be used.
+/// An error loading the master keys or the root password.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// The master keys cannot be read. Nothing was changed.
+    /// The master keys could not be read. Nothing was modified.
     #[error("{0}")]
     Key(encryption::KeyError),
-    /// The password of the first user cannot be read. Nothing was changed.
-    #[error("the password of root, {}: {why}", path.display())]
+    /// The root password could not be read. Nothing was modified.
+    #[error("cannot read the root password from {}: {why}", path.display())]
     RootPassword {
-        /// Its file.
+        /// The path of the password file.
         path: PathBuf,
-        /// The cause.
+        /// The underlying error.
         why: io::Error,
     },
-    /// The master keys do not open the data directory. Nothing was changed.
+    /// The master keys do not decrypt the data directory. Nothing was modified.
     #[error("cannot start: {0}")]
     WrongKey(BootError),
 }

@@ -1,4 +1,5 @@
-//! The resolved configuration of a node. `flags` makes it, and `server` and `offline` act on it.
+//! Defines the resolved configuration of a node. It is built by the `flags` crate, and used by the
+//! `server` and `offline` crates.
 
 mod consul;
 mod error;
@@ -46,66 +47,76 @@ use treatment::Notices;
 /// The configuration of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerConfig {
-    /// Its name, unique in the cluster.
+    /// The member name, which must be unique in the cluster.
     pub name: String,
-    /// The data directory; created if missing.
+    /// The data directory. It is created if it does not exist.
     pub data_dir: PathBuf,
-    /// Where it listens for clients.
+    /// The listeners for client traffic.
     pub listen_client: Vec<Listen>,
-    /// Where it serves HTTP and no gRPC. If there are such listeners, only they have the JSON gateway.
+    /// The listeners that serve HTTP but not gRPC. If there are any, the JSON gateway is served
+    /// only on these listeners.
     pub listen_http: Vec<Listen>,
-    /// Who may call its HTTP listeners. The node adds the names that it advertises.
+    /// The origins and hostnames allowed in HTTP requests. The node adds its advertised hostnames
+    /// to them.
     pub guard: Guard,
-    /// Whether it has the JSON gateway.
+    /// Whether the JSON gateway is enabled.
     pub has_gateway: bool,
-    /// The dashboard, which is served wherever the gateway is; `None` turns it off.
+    /// The dashboard settings, or `None` to disable the dashboard. It is served alongside the JSON
+    /// gateway.
     pub dashboard: Option<DashboardConfig>,
-    /// Where it listens for other nodes.
+    /// The listeners for peer traffic.
     pub listen_peer: Vec<Listen>,
-    /// Where it serves only health and metrics, without requiring client certificates.
+    /// The listeners that serve only health checks and metrics. They do not require client
+    /// certificates.
     pub listen_metrics: Vec<Listen>,
-    /// Where and how it serves ZooKeeper's clients.
+    /// The ZooKeeper API configuration.
     pub zookeeper: ZooKeeperConfig,
-    /// Where and how it serves Consul's clients and DNS.
+    /// The Consul API and DNS configuration.
     pub consul: ConsulConfig,
-    /// What opens or closes the cluster, beside the settings that [`Self::effective_access`] finds in the other fields.
+    /// The explicit settings that determine whether administration requires authentication.
+    /// [`Self::effective_access`] also takes the other fields into account.
     pub access: AccessConfig,
-    /// `--insecure`: the operator declares the network trusted. It permits unprotected listeners, and grants no rights.
+    /// True if `--insecure` is set, meaning that the operator trusts the network. This allows
+    /// unauthenticated listeners, but does not grant any permissions.
     pub trusts_network: bool,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
-    /// Whether the common name of a verified client certificate is a user.
+    /// Whether the common name in a verified client certificate is used as the username.
     pub client_cert_auth: bool,
-    /// The proxies that may name their callers, each by the common name of its certificate or by its IP address. One
-    /// that is listed by its address may name only its callers' addresses.
+    /// The proxies that are trusted to forward client identities, each given by certificate common
+    /// name or by IP address. A proxy given by IP address is only trusted to forward client
+    /// addresses.
     pub trusted_proxies: Vec<String>,
     /// TLS settings for peer connections.
     pub peer_tls: Option<tls::Options>,
-    /// TLS settings for dialling peers, if that takes another certificate.
+    /// TLS settings for outgoing peer connections, if they use a separate certificate.
     pub peer_client_tls: Option<tls::Options>,
     /// The names allowed in peer certificates.
     pub peer_names: PeerNames,
     /// The URLs advertised to clients.
     pub advertise_client_urls: Vec<String>,
-    /// The URLs advertised to the clients of keyspace listeners, each after the name of its keyspace.
+    /// The URLs advertised for keyspace listeners, as pairs of keyspace name and URL.
     pub advertise_keyspace_urls: Vec<(String, String)>,
     /// The URLs advertised to other nodes.
     pub initial_advertise_peer_urls: Vec<String>,
     /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
     pub initial_cluster: Vec<MemberSpec>,
-    /// The servers that its `zoo.cfg` lists. With them, nodes join and are admitted without `member add`.
+    /// The servers listed in the `zoo.cfg`, if any. Listed servers can join the cluster without
+    /// `member add`.
     pub server_file: Option<ServerFile>,
-    /// Where the node moves its data when it is removed, so that it can come back. With `None` the data stays, and is obsolete.
+    /// The directory that the node moves its data to when it is removed from the cluster, so that
+    /// it can rejoin later. If `None`, the obsolete data is left in place.
     pub removed_dir: Option<PathBuf>,
-    /// Where it looks for its cluster, and whether it may found one.
+    /// The rules for how the node finds its cluster, and whether it may bootstrap a new one.
     pub policy: StartPolicy,
-    /// Its name in `initial_cluster`, if that is another one.
+    /// The node's name in `initial_cluster`, if it differs from `name`.
     pub listed_as: Option<String>,
     /// The existing cluster that this node joins, if it has no data yet.
     pub joining: Option<Joining>,
-    /// Distinguishes clusters that have the same members. Ignored if this node has data.
+    /// The token that distinguishes clusters with the same initial members. Ignored if this node
+    /// has data.
     pub token: String,
-    /// The consensus protocol. `None`: the stored one, or Raft for a new node.
+    /// The consensus protocol. If `None`, the stored protocol is used, or Raft for a new node.
     pub protocol: Option<ProtocolKind>,
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
@@ -113,65 +124,70 @@ pub struct ServerConfig {
     pub election: Duration,
     /// The request timeout. Two election timeouts are added to it to allow for a leader change.
     pub request_timeout: Duration,
-    /// How large a request may be.
+    /// The limits on request size.
     pub request_limits: RequestLimits,
-    /// A read or write that takes longer is logged.
+    /// Reads and writes that take longer than this are logged.
     pub slow_request: Duration,
-    /// A turn of the event loop that takes longer is logged and counted.
+    /// Event loop iterations that take longer than this are logged and counted.
     pub slow_apply: Duration,
-    /// Whether `member add` is refused while too few members run for a quorum that counts the new one.
+    /// Whether to reject `member add` if the running members would not form a quorum of the
+    /// enlarged cluster.
     pub strict_reconfig_check: bool,
-    /// Bytes of data and history that a keyspace without a quota of its own may hold; `None` is no limit.
+    /// The default size limit for a keyspace's data and history, in bytes. `None` means no limit.
     pub quota: Option<u64>,
-    /// Bytes of memory that the node may use; `None` if that is unknown.
+    /// The amount of memory that the node may use, in bytes, or `None` if unknown.
     pub memory_limit: Option<u64>,
-    /// How long history is kept; `None`: until it is compacted explicitly.
+    /// How long history is retained, or `None` to disable time-based compaction.
     pub keep_history: Option<Duration>,
-    /// How many revisions are kept, if `keep_history` is `None`.
+    /// The number of revisions to retain. Only used if `keep_history` is `None`.
     pub keep_revisions: Option<u64>,
     /// The interval between watch progress notifications, before jitter is added.
     pub progress_notices: Duration,
-    /// Its zone and weight.
+    /// The node's zone and placement weight.
     pub site: Site,
-    /// How the cluster repairs itself while this node leads it.
+    /// The policy for replacing and removing failed members. It applies while this node is the
+    /// leader.
     pub repair: RepairPolicy,
-    /// The size of one file of the log.
+    /// The size of a log segment file, in bytes.
     pub segment_bytes: u64,
-    /// Log bytes since the last checkpoint that trigger the next one, provided that they exceed half the size of the
-    /// last one.
+    /// The number of log bytes that trigger a new checkpoint. The log must also have grown by more
+    /// than half the size of the previous checkpoint.
     pub checkpoint_bytes: u64,
-    /// The size of the cache of large values; `None` chooses it by the memory limit.
+    /// The size of the large-value cache in bytes, or `None` to derive it from the memory limit.
     pub cache_bytes: Option<u64>,
     /// HTTP/2 keepalive settings for client connections.
     pub keepalive: Keepalive,
     /// The kind of token issued at login.
     pub token_kind: TokenKind,
-    /// The bcrypt cost: each step doubles the work of checking a password.
+    /// The bcrypt cost. Each increment doubles the work needed to check a password.
     pub password_cost: u32,
-    /// The audit log policy.
+    /// The audit log configuration, or `None` if auditing is disabled.
     pub audit: Option<AuditConfig>,
-    /// A file with the password of `root`. With it, the node either finds or enables authentication, or refuses to start.
+    /// The file containing the `root` password. If set, the node ensures that authentication is
+    /// enabled, and refuses to start if it cannot.
     pub root_password: Option<PathBuf>,
-    /// The master keys that encrypt the data directory.
+    /// The source of the master keys that encrypt the data directory.
     pub key_source: Option<KeySource>,
-    /// What that source has just given, if it was read before the start.
+    /// The master keys, if they were already loaded from `key_source` before startup.
     pub loaded_keys: Option<MasterKeys>,
-    /// The settings that are not obeyed. The start logs them, and the node reports the warnings to `doctor`.
+    /// Notices about ignored and unsupported settings. They are logged at startup, and the warnings
+    /// are also reported to `doctor`.
     pub notices: Notices,
 }
 
 /// The kind of token issued at login.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TokenKind {
-    /// A token that only the cluster issues and verifies. It expires on each node this long after its last use there.
+    /// A token that is issued and verified only by the cluster. On each node, it expires after
+    /// going unused there for this long.
     Simple(Duration),
     /// A JSON Web Token (RFC 7519), which other services can also issue and verify.
     Jwt {
-        /// Its algorithm, as in `RS256`.
+        /// The signing algorithm, such as `RS256`.
         method: String,
-        /// The signing key file. Without it this node only verifies tokens.
+        /// The signing key file. If `None`, this node can only verify tokens.
         private_key: Option<PathBuf>,
-        /// The verification key file. Without it the public key is derived from the signing key.
+        /// The verification key file. If `None`, the public key is derived from the signing key.
         public_key: Option<PathBuf>,
         /// The token's lifetime.
         ttl: Duration,
@@ -179,47 +195,50 @@ pub enum TokenKind {
 }
 
 impl Default for TokenKind {
-    /// etcd's default.
+    /// Returns the same default as etcd.
     fn default() -> Self {
         Self::Simple(Duration::from_secs(300))
     }
 }
 
-/// The audit log policy. Logins, administration and denied requests are always logged.
+/// The audit log configuration. Logins, administrative actions and denied requests are always
+/// logged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AuditConfig {
-    /// Where: a file to which lines are appended. `None` is standard error.
+    /// The file to append records to, or `None` for standard error.
     pub file: Option<PathBuf>,
-    /// Also all reads.
+    /// Whether to also log reads.
     pub reads: bool,
-    /// Also all writes.
+    /// Whether to also log writes.
     pub writes: bool,
-    /// Log only reads and writes of keys with this prefix.
+    /// Reads and writes are logged only for keys with this prefix.
     pub prefix: Vec<u8>,
 }
 
-/// Names allowed in peer certificates. If empty, a certificate must cover a host in the node's peer URLs.
+/// The names allowed in peer certificates. If both lists are empty, a peer's certificate must be
+/// valid for a host in its peer URLs.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct PeerNames {
     /// Allowed common names.
     pub common_names: Vec<String>,
-    /// Allowed hosts.
+    /// Allowed hostnames.
     pub hosts: Vec<String>,
 }
 
 /// HTTP/2 keepalive settings for client connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Keepalive {
-    /// A client that pings more often, or without an active call, is disconnected.
+    /// The minimum interval between client pings. A client that pings more often, or without an
+    /// active call, is disconnected.
     pub min_time: Duration,
-    /// How often the node pings; zero: never.
+    /// The interval between server-to-client pings. Zero disables pings.
     pub interval: Duration,
-    /// How long a client may take to answer.
+    /// How long to wait for a ping response.
     pub timeout: Duration,
 }
 
 impl Default for Keepalive {
-    /// etcd's defaults.
+    /// Returns the same defaults as etcd.
     fn default() -> Self {
         Self {
             min_time: Duration::from_secs(5),
@@ -229,16 +248,18 @@ impl Default for Keepalive {
     }
 }
 
-/// bcrypt ignores any further bytes.
+/// The maximum password length in bytes. bcrypt ignores anything beyond it.
 pub const PASSWORD_BYTES_MAX: usize = 72;
 
-/// A node that has been down this long is unlikely to return soon.
+/// The default for `--replace-after`. A node that has been down this long is unlikely to return
+/// soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
-/// A removed member cannot return with its data. A machine that is being repaired should have a day for that.
+/// The default for `--remove-after`. A removed member cannot rejoin with its data, so this allows a
+/// day to repair the machine.
 const REMOVE_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// The data model that a new keyspace of this name gets.
+/// Returns the data model for a new keyspace with the given name.
 pub fn service_named(name: &str) -> ServiceKind {
     match name {
         ZOOKEEPER_KEYSPACE => ServiceKind::ZooKeeper,
@@ -247,13 +268,14 @@ pub fn service_named(name: &str) -> ServiceKind {
     }
 }
 
-/// Whether the keyspace of this name can have several shards.
+/// Returns true if the keyspace with the given name can have multiple shards.
 #[must_use]
 pub fn is_sharded(name: &str) -> bool {
     service_named(name).is_sharded()
 }
 
-/// Those of a member's [published URLs](ServerConfig::published_urls) that lead to listeners of `keyspace`.
+/// Filters a member's [published URLs](ServerConfig::published_urls), returning the URLs that serve
+/// `keyspace`.
 pub fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String> {
     let url = |text: &String| {
         let named = text.split_once('=').filter(|(name, _)| is_keyspace_name(name));
@@ -264,7 +286,7 @@ pub fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String> {
 }
 
 impl ServerConfig {
-    /// What the node's start decides by.
+    /// Returns the settings that determine whether the node bootstraps, joins or restarts.
     pub fn startup(&self) -> startup::StartConfig {
         let verifies_peers =
             self.peer_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
@@ -287,7 +309,8 @@ impl ServerConfig {
         }
     }
 
-    /// [`Self::access`], with all the settings that close a cluster.
+    /// Returns [`Self::access`], updated with every other setting that makes administration require
+    /// authentication.
     #[must_use]
     pub fn effective_access(&self) -> AccessConfig {
         let Self { zookeeper, consul, .. } = self;
@@ -301,22 +324,23 @@ impl ServerConfig {
         access
     }
 
-    /// The TLS settings of the secure listeners for Consul's clients.
+    /// Returns the TLS settings for the Consul HTTPS listeners.
     pub fn consul_tls(&self) -> Option<&tls::Options> {
         self.consul.tls.as_ref().or(self.client_tls.as_ref())
     }
 
-    /// Whether those listeners require a client certificate.
+    /// Returns true if the Consul HTTPS listeners require a client certificate.
     pub fn verifies_consul_clients(&self) -> bool {
         self.consul_tls().is_some_and(|it| it.files.authorities.is_some())
     }
 
-    /// Whether its other secure listeners require a client certificate.
+    /// Returns true if the TLS client listeners require a client certificate.
     pub fn verifies_clients(&self) -> bool {
         self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
     }
 
-    /// How many voters the files of Consul or ZooKeeper name. With `reconfig` a file may be outdated, and names none.
+    /// Returns the number of voters specified by the Consul or ZooKeeper configuration. The
+    /// `zoo.cfg` is not used if `reconfig` is enabled, because it may be out of date.
     pub fn expected_voters(&self) -> Option<usize> {
         match &self.server_file {
             Some(file) if !self.zookeeper.settings.has_reconfig => {
@@ -326,15 +350,17 @@ impl ServerConfig {
         }
     }
 
-    /// What this node tells the cluster of its client listeners: the client URLs, then `NAME=URL` for each listener of
-    /// a keyspace. The cluster takes at most [`URLS_MAX`], of [`URL_BYTES_MAX`] each.
+    /// Returns the URLs that this node publishes to the cluster: its client URLs, followed by
+    /// `NAME=URL` for each keyspace listener. The cluster accepts at most [`URLS_MAX`] URLs of up
+    /// to [`URL_BYTES_MAX`] bytes each.
     #[must_use]
     pub fn published_urls(&self) -> Vec<String> {
         let named = self.advertise_keyspace_urls.iter().map(|(name, url)| format!("{name}={url}"));
         self.advertise_client_urls.iter().cloned().chain(named).collect()
     }
 
-    /// Takes the address that another server has for this node, whose own `server.N` line has a wildcard.
+    /// Sets this node's peer URL. This is used when the node's own `server.N` line has a wildcard
+    /// address, and it learns its real address from another server.
     pub fn set_peer_url(&mut self, url: String) {
         if let Some(file) = &mut self.server_file {
             file.own.peer_url.clone_from(&url);
@@ -343,13 +369,14 @@ impl ServerConfig {
         self.initial_advertise_peer_urls = vec![url];
     }
 
-    /// [`Self::removed_dir`], if the node was removed and has not come back yet.
+    /// Returns [`Self::removed_dir`] if the node was removed from the cluster and has not rejoined
+    /// yet.
     #[must_use]
     pub fn former_member(&self) -> Option<&Path> {
         self.removed_dir.as_deref().filter(|it| it.exists() && !has_node(&self.data_dir))
     }
 
-    /// [`Self::guard`], with the host names of the advertised URLs.
+    /// Returns [`Self::guard`] with the hostnames from the advertised URLs added.
     pub fn completed_guard(&self) -> Guard {
         let of_keyspaces = self.advertise_keyspace_urls.iter().map(|(_, url)| url);
         let urls = self.advertise_client_urls.iter().chain(of_keyspaces);
@@ -357,20 +384,22 @@ impl ServerConfig {
         Guard { own_names, ..self.guard.clone() }
     }
 
-    /// Reads the master keys, if the directory is to be encrypted, and checks that they open it. It blocks, and changes nothing.
+    /// Loads the master keys if encryption is configured, and checks that they decrypt the data
+    /// directory. This call blocks, and does not modify anything.
     pub fn master_keys(&self) -> Result<Option<MasterKeys>, SecretError> {
         let keys = match (&self.loaded_keys, &self.key_source) {
             (None, Some(source)) => Some(source.load().map_err(SecretError::Key)?),
             (loaded, _) => loaded.clone(),
         };
-        // The start reports a file that cannot be read.
+        // If the key file is unreadable, the error is reported later during startup.
         if let Ok(file) = std::fs::read(files_in(&self.data_dir).join(KEY_FILE)) {
             check_keys(&file, keys.as_ref()).map_err(SecretError::WrongKey)?;
         }
         Ok(keys)
     }
 
-    /// The password of the user `root`: the first line of the configured file, if any.
+    /// Reads the `root` password from the first line of the password file. Returns `None` if no
+    /// file is configured.
     pub fn root_password(&self) -> Result<Option<String>, SecretError> {
         let Some(path) = &self.root_password else { return Ok(None) };
         let wrong = |why| SecretError::RootPassword { path: path.clone(), why };
@@ -378,14 +407,14 @@ impl ServerConfig {
         match text.lines().next().unwrap_or_default() {
             "" => Err(wrong(io::Error::other("the first line is empty"))),
             long if long.len() > PASSWORD_BYTES_MAX => {
-                let why = format!("use a password of at most {PASSWORD_BYTES_MAX} bytes");
+                let why = format!("the password is longer than {PASSWORD_BYTES_MAX} bytes");
                 Err(wrong(io::Error::other(why)))
             }
             password => Ok(Some(password.to_owned())),
         }
     }
 
-    /// A configuration with etcd's default timeouts and no listen addresses.
+    /// Creates a configuration with etcd's default timeouts and no listeners.
     #[must_use]
     pub fn new(name: &str, data_dir: impl Into<PathBuf>) -> Self {
         Self {

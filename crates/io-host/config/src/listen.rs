@@ -1,19 +1,20 @@
-//! Says where a node listens.
+//! Defines listeners and their addresses.
 
 use base::KeyspaceId;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// A listener.
+/// The configuration of a listening socket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listen {
-    /// Its socket.
+    /// The address to listen on.
     pub address: Address,
     /// Whether TLS is required.
     pub secure: bool,
-    /// The keyspace of calls that name none; unless it is `default`, they may name no other. Readiness and `Status`
-    /// describe it. Peer listeners ignore it.
+    /// The keyspace for requests that do not specify one. If this is not `default`, requests cannot
+    /// use any other keyspace. Readiness checks and `Status` report on this keyspace. Peer
+    /// listeners ignore this field.
     pub keyspace: KeyspaceId,
 }
 
@@ -22,19 +23,19 @@ pub struct Listen {
 pub enum Address {
     /// An IP address and a port.
     Tcp(SocketAddr),
-    /// The path of a Unix socket. Its clients count as callers from 127.0.0.1.
+    /// The path of a Unix socket. Its clients are treated as connecting from 127.0.0.1.
     Unix(PathBuf),
 }
 
 impl From<SocketAddr> for Listen {
-    /// Without TLS, and for the keyspace `default`.
+    /// Creates a plaintext listener for the `default` keyspace.
     fn from(address: SocketAddr) -> Self {
         Self { address: Address::Tcp(address), secure: false, keyspace: KeyspaceId::DEFAULT }
     }
 }
 
 impl Address {
-    /// The IP address and the port, unless it is a Unix socket.
+    /// Returns the IP address and port, or `None` for a Unix socket.
     #[must_use]
     pub const fn tcp(&self) -> Option<SocketAddr> {
         match self {
@@ -43,7 +44,7 @@ impl Address {
         }
     }
 
-    /// Whether only this machine can reach it.
+    /// Returns true if the address is reachable only from this machine.
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.tcp().is_none_or(|address| address.ip().is_loopback())

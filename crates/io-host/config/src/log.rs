@@ -1,44 +1,45 @@
-//! Where a process writes its log.
+//! Defines log destinations and log rotation.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// One destination of the log.
+/// A log destination.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogOutput {
     /// Standard error.
     Stderr,
     /// Standard output.
     Stdout,
-    /// A file, to which lines are appended.
+    /// A file that log lines are appended to.
     File {
-        /// The name of the current file.
+        /// The path of the active log file.
         path: PathBuf,
-        /// With a rotation, the process also makes the file's directory.
+        /// The rotation settings. If set, the file's parent directory is also created if necessary.
         rotation: Option<Rotation>,
     },
-    /// The syslog daemon of this machine.
+    /// The local syslog daemon.
     Syslog {
-        /// The code of the facility.
+        /// The syslog facility code.
         facility: u8,
     },
 }
 
-/// When a log file is renamed to `NAME-NANOSECONDS.EXTENSION`, and when such old files are deleted. `None` is no limit.
+/// Log rotation settings. A rotated file is renamed to `NAME-NANOSECONDS.EXTENSION`. For each
+/// field, `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Rotation {
-    /// The size of the current file.
+    /// The size in bytes at which the active file is rotated.
     pub bytes_max: Option<u64>,
-    /// The age of the current file.
+    /// The age at which the active file is rotated.
     pub age_max: Option<Duration>,
-    /// The number of old files.
+    /// The maximum number of rotated files to keep.
     pub files_kept: Option<usize>,
-    /// The age of an old file.
+    /// How long to keep rotated files.
     pub kept_for: Option<Duration>,
 }
 
 impl LogOutput {
-    /// The outputs that etcd's `--log-outputs` names, without duplicates.
+    /// Parses the values of `--log-outputs`, dropping duplicates.
     #[must_use]
     pub fn list(names: &[String], rotation: Option<Rotation>) -> Vec<Self> {
         let mut outputs = Vec::new();

@@ -1,9 +1,10 @@
-//! How much memory a node may use.
+//! Detects how much memory is available to the process.
 
 use std::fs;
 use std::path::Path;
 
-/// The memory that this process may use: that of the machine, or the lowest limit of its control groups.
+/// Returns the memory available to this process in bytes: the machine's total memory or the lowest
+/// cgroup limit, whichever is less.
 #[must_use]
 pub fn limit() -> Option<u64> {
     limit_under(Path::new("/"))
@@ -15,7 +16,8 @@ fn limit_under(root: &Path) -> Option<u64> {
     let kibibytes = machine.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let mut lowest =
         kibibytes.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)?;
-    // `0::/system.slice/trimaran.service` in version 2, `4:memory:/docker/4f1c` in version 1.
+    // Lines look like `0::/system.slice/trimaran.service` in cgroup v2, and `4:memory:/docker/4f1c`
+    // in cgroup v1.
     for line in read("proc/self/cgroup".as_ref()).unwrap_or_default().lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (mount, file) = match fields.next() {
@@ -25,7 +27,8 @@ fn limit_under(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
-        // The limits of all ancestors apply. A container sees its own group at the root of the mount.
+        // The limits of all ancestor cgroups apply. A container sees its own cgroup at the root of
+        // the mount.
         for group in
             Path::new(fields.next().unwrap_or_default().trim_start_matches('/')).ancestors()
         {

@@ -1,4 +1,5 @@
-//! The servers that a `zoo.cfg` lists, and who of them founds the cluster (docs/decisions/0077-server-list.md).
+//! Represents the servers listed in a `zoo.cfg`, and determines which of them bootstrap the cluster
+//! (docs/decisions/0077-server-list.md).
 
 use api::zookeeper::server_line;
 pub use api::zookeeper::{client_address, parse_server};
@@ -12,14 +13,15 @@ pub use model::servers::{Server as ListedServer, is_wildcard};
 pub struct ServerFile {
     /// This node's line.
     pub own: ListedServer,
-    /// The peer URL as that line has it. `own` has the one at which the others reach this node, if that is known.
+    /// The peer URL as written in this node's line. It may differ from the URL in `own`, which is
+    /// the address that other servers use to reach this node, if known.
     pub written_url: String,
-    /// The other lines.
+    /// The lines for the other servers.
     pub others: Vec<ListedServer>,
 }
 
 impl ServerFile {
-    /// All lines, ascending by number.
+    /// Returns all servers, sorted by server ID.
     #[must_use]
     pub fn all(&self) -> Vec<ListedServer> {
         let mut all: Vec<_> = self.others.iter().chain([&self.own]).cloned().collect();
@@ -27,25 +29,29 @@ impl ServerFile {
         all
     }
 
-    /// The first participants. The other servers join once these have founded the cluster.
+    /// Returns the initial members, which are the participants with the lowest IDs. The remaining
+    /// servers join after the cluster has been bootstrapped.
     fn founders(&self) -> Vec<ListedServer> {
         self.all().into_iter().filter(|it| !it.is_observer).take(VOTERS_MAX).collect()
     }
 
-    /// Whether this node is one of those that found a new cluster.
+    /// Returns true if this node is one of the initial members that bootstrap a new cluster.
     #[must_use]
     pub fn is_founder(&self) -> bool {
         self.founders().contains(&self.own)
     }
 
-    /// Whether this node's line has a wildcard where the others' files must have its address.
+    /// Returns true if this node's line has a wildcard address, so that its real address must be
+    /// learned from another server's configuration.
     #[must_use]
     pub fn lacks_own_address(&self) -> bool {
         is_wildcard(&self.own.peer_url) && !self.others.iter().all(|it| is_wildcard(&it.peer_url))
     }
 
-    /// The names and peer URLs of the initial members. A node that is no founder gets a list that no other one has, so it
-    /// runs and answers probes, but founds nothing.
+    /// Returns the names and peer URLs of the initial members.
+    ///
+    /// A node that is not an initial member gets a list that differs from every other node's. It
+    /// can therefore run and respond to probes, but never bootstraps a cluster.
     #[must_use]
     pub fn initial_cluster(&self) -> Vec<MemberSpec> {
         let mut members = self.founders();
@@ -56,13 +62,13 @@ impl ServerFile {
         members.into_iter().map(member_of).collect()
     }
 
-    /// The other lines whose servers are not in the list.
+    /// Returns the other servers in the file that are not in `list`.
     #[must_use]
     pub fn strangers(&self, list: &ServerList) -> Vec<&ListedServer> {
         self.others.iter().filter(|it| !is_listed(it, list)).collect()
     }
 
-    /// Whether most of its participants are in the list.
+    /// Returns true if a majority of the file's participants are in `list`.
     #[must_use]
     pub fn has_majority_in(&self, list: &ServerList) -> bool {
         let mut participants = self.all();
@@ -70,8 +76,9 @@ impl ServerFile {
         2 * participants.iter().filter(|it| is_listed(it, list)).count() > participants.len()
     }
 
-    /// The list as the content of a `dynamicConfigFile`; `None` if this node could not start from that. Its own line keeps
-    /// the addresses on which it listens, and the servers that have yet to join keep their lines.
+    /// Formats `list` as the contents of a `dynamicConfigFile`. Returns `None` if this node could
+    /// not start from the result. This node's line keeps its listen addresses, and the lines for
+    /// servers that have not joined yet are preserved.
     #[must_use]
     pub fn lines_of(&self, list: &ServerList) -> Option<String> {
         let mut servers = list.servers.clone();
@@ -84,7 +91,7 @@ impl ServerFile {
         }
         servers.extend(self.strangers(list).into_iter().cloned());
         servers.sort_by_key(|it| it.number);
-        // `trimaran member add` takes URLs that no line can express.
+        // `trimaran member add` accepts URLs that cannot be expressed as a `server.N` line.
         let is_readable = |line: &String| {
             line.split_once('=').and_then(|(_, value)| parse_server("0", value, "http")).is_some()
         };
@@ -96,7 +103,7 @@ fn is_listed(line: &ListedServer, list: &ServerList) -> bool {
     list.servers.iter().any(|it| it.number == line.number)
 }
 
-/// The member that a `server.N` line stands for.
+/// Converts a `server.N` line to a member name and peer URL.
 pub fn member_of(line: ListedServer) -> MemberSpec {
     MemberSpec { name: startup::server_name(line.number), peer_urls: vec![line.peer_url] }
 }

@@ -1,25 +1,27 @@
-//! The settings of the listeners for ZooKeeper's clients.
+//! Defines the configuration for the ZooKeeper API listeners.
 
 use super::listen::Listen;
 pub use api::zookeeper::{Settings as ZooKeeperSettings, WORDS as ZOOKEEPER_WORDS};
 use std::path::PathBuf;
 
-/// The keyspace that ZooKeeper's clients use. The first of them creates it.
+/// The keyspace used by ZooKeeper clients. It is created on first use.
 pub const ZOOKEEPER_KEYSPACE: &str = "zookeeper";
 
-/// Where and how a node serves ZooKeeper's clients. By default it does not.
+/// The ZooKeeper API configuration of a node. The API is disabled by default.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct ZooKeeperConfig {
-    /// Listeners whose reads are local. A secure one has the TLS settings of the client port. Their `keyspace` is ignored.
+    /// The listeners that serve reads locally. TLS listeners use the client port's TLS settings.
+    /// Their `keyspace` field is ignored.
     pub listen: Vec<Listen>,
-    /// Listeners whose reads are linearizable.
+    /// The listeners that serve linearizable reads.
     pub listen_linearizable: Vec<Listen>,
-    /// What all of them share.
+    /// The settings shared by all ZooKeeper listeners.
     pub settings: ZooKeeperSettings,
-    /// The `dataDir` and the `dataLogDir` of the ZooKeeper whose place this node takes.
+    /// The `dataDir` and `dataLogDir` of the ZooKeeper server that this node replaces.
     pub directories: Option<[PathBuf; 2]>,
-    /// Its `zoo.cfg`, whose lines a member reads again.
+    /// The path of the `zoo.cfg`. A running member re-reads the `server.N` lines from it.
     pub file: Option<PathBuf>,
-    /// Its `dynamicConfigFile`, which the node keeps current if `reconfig` is enabled.
+    /// The path of the `dynamicConfigFile`. The node keeps this file up to date if `reconfig` is
+    /// enabled.
     pub dynamic_file: Option<PathBuf>,
 }

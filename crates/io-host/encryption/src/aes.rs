@@ -1,7 +1,9 @@
-//! AES-256-GCM (NIST SP 800-38D) and HMAC-SHA-256 (RFC 2104), by the library that TLS uses.
+//! Implements AES-256-GCM (NIST SP 800-38D) and HMAC-SHA-256 (RFC 2104) with the same crypto
+//! library that is used for TLS.
 //!
-//! The library fails only for a key or a text of an impossible size, and the system only if it has no source of randomness.
-//! Nothing could be written safely then, so both panic.
+//! The library fails only if a key or plaintext has an impossible size, and the operating system
+//! fails only if it has no source of randomness. Nothing could be written safely in either case, so
+//! both cause a panic.
 
 #![expect(clippy::expect_used, reason = "see above")]
 
@@ -15,19 +17,20 @@ pub(crate) struct Aes;
 struct Gcm(LessSafeKey);
 
 impl Cipher for Aes {
-    /// From the kernel each time: a generator in this process would repeat itself in a cloned virtual machine.
+    /// Reads random bytes from the kernel on every call. A userspace generator would repeat its
+    /// output in a cloned virtual machine.
     fn random(&self, bytes: &mut [u8]) {
-        getrandom::fill(bytes).expect("the system has random bytes");
+        getrandom::fill(bytes).expect("the operating system provides random bytes");
     }
 
     fn derive(&self, key: &[u8; KEY_BYTES], message: &[u8]) -> [u8; KEY_BYTES] {
         let code = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message);
-        code.as_ref().try_into().expect("SHA-256 has the size of a key")
+        code.as_ref().try_into().expect("a SHA-256 digest is the same size as a key")
     }
 
     fn aead(&self, key: &[u8; KEY_BYTES]) -> Box<dyn Aead> {
         Box::new(Gcm(LessSafeKey::new(
-            UnboundKey::new(&AES_256_GCM, key).expect("a key of 256 bits"),
+            UnboundKey::new(&AES_256_GCM, key).expect("the key is 256 bits long"),
         )))
     }
 }
@@ -41,7 +44,9 @@ impl Aead for Gcm {
     ) -> [u8; TAG_BYTES] {
         let nonce = Nonce::assume_unique_for_key(nonce);
         let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(associated), text);
-        tag.ok().and_then(|it| it.as_ref().try_into().ok()).expect("a text of less than 64 GiB")
+        tag.ok()
+            .and_then(|it| it.as_ref().try_into().ok())
+            .expect("the plaintext is smaller than 64 GiB")
     }
 
     fn open(

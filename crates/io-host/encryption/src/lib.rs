@@ -1,6 +1,7 @@
-//! Provides the real cipher for encryption at rest, and reads an operator's master keys from a file or a command.
+//! Provides the production cipher for encryption at rest, and loads master keys from a file or a
+//! command.
 //!
-//! What is encrypted, and how, is decided by `base::cipher` and `journal`.
+//! `base::cipher` and `journal` determine what is encrypted and how.
 
 mod aes;
 mod source;

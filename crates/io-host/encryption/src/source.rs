@@ -1,4 +1,5 @@
-//! Reads master keys. No error and no debug output shows a key, a command or what it has printed.
+//! Loads master keys. Errors and debug output never include a key, the key command, or the
+//! command's output.
 
 use crate::aes::Aes;
 use base::cipher::{Cipher, KEY_BYTES, Key, MasterKeys};
@@ -12,21 +13,22 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// How long a file or a command may take.
+/// The timeout for reading the key file or running the key command.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The most that is read: room for about sixty keys.
+/// The maximum number of bytes to read, which is enough for about sixty keys.
 const BYTES_MAX: u64 = 4096;
 
-/// Where the master keys come from: 32 raw bytes, or lines of 64 hexadecimal digits. The first key is the current one.
+/// A source of master keys. It must provide either 32 raw bytes, or one or more lines of 64
+/// hexadecimal digits. The first key is the current key.
 #[derive(Clone, PartialEq, Eq)]
 pub enum KeySource {
-    /// The content of a file.
+    /// The contents of a file.
     File(PathBuf),
-    /// The standard output of a command of `sh`.
+    /// The standard output of a shell command.
     Command(String),
 }
 
-/// Why a source has given no keys.
+/// An error loading master keys from a source.
 #[derive(Debug, thiserror::Error)]
 #[error("{origin} {problem}")]
 pub struct KeyError {
@@ -39,27 +41,34 @@ enum Problem {
     #[error("cannot be read: {0}")]
     Unreadable(#[from] io::Error),
     #[error(
-        "has failed ({0})\n  try: run it by hand; what it prints is not shown here, because that may have a key"
+        "failed ({0})\n  \
+         try: run the command manually; its output is not shown here because it may contain a \
+         key"
     )]
     Failed(ExitStatus),
     #[error(
-        "gives nothing\n  try: a file or a command in place of a pipe, which can be read only once"
+        "returned no data\n  \
+         try: if it is a pipe, use a regular file or a command instead, because a pipe can be \
+         read only once"
     )]
     Empty,
-    #[error("has given no key within {0:?}")]
+    #[error("timed out after {0:?}")]
     Late(Duration),
     #[error(
-        "gives neither 32 bytes nor lines of 64 hexadecimal digits\n  try: trimaran encryption keygen FILE"
+        "did not return a valid key: expected 32 raw bytes or lines of 64 hexadecimal digits\n  \
+         try: trimaran encryption keygen FILE"
     )]
     Malformed,
     #[error(
-        "gives 32 bytes of text, which may be a message and is no random key\n  try: trimaran encryption keygen FILE; if \
-         data is encrypted with this text already, give it in hexadecimal: od -An -v -tx1 | tr -d ' \\n'"
+        "returned 32 bytes of text, which is not a random key and may be an error message\n  \
+         try: create a key with `trimaran encryption keygen FILE`; if your data is already \
+         encrypted with this text, convert it to hexadecimal with: od -An -v -tx1 | tr -d ' \\n'"
     )]
     Text,
 }
 
-/// Whether a name has as many hexadecimal digits in a row as half a key. It may be the content of the file by mistake.
+/// Returns true if a file name contains at least half a key's worth of consecutive hexadecimal
+/// digits. The operator may have passed the key itself instead of its path by mistake.
 fn may_contain_key(name: &[u8]) -> bool {
     name.split(|it| !it.is_ascii_hexdigit()).any(|digits| digits.len() >= 32)
 }
@@ -68,7 +77,7 @@ impl fmt::Debug for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) if may_contain_key(path.as_os_str().as_encoded_bytes()) => {
-                f.write_str("the key file, whose name looks like a key,")
+                f.write_str("the key file (path hidden because it looks like a key)")
             }
             Self::File(path) => write!(f, "the key file {}", path.display()),
             Self::Command(_) => f.write_str("the key command"),
@@ -77,10 +86,10 @@ impl fmt::Debug for KeySource {
 }
 
 impl KeySource {
-    /// Reads the keys. It blocks for at most 20 seconds.
+    /// Loads the keys, blocking for at most 20 seconds.
     ///
     /// # Errors
-    /// The source fails, is late, or gives something else.
+    /// Fails if the source cannot be read, times out, or does not provide valid keys.
     pub fn load(&self) -> Result<MasterKeys, KeyError> {
         self.load_within(TIMEOUT)
     }
@@ -94,7 +103,7 @@ impl KeySource {
             Self::Command(command) => run(command, limit),
         };
         let keys = bytes.and_then(|it| {
-            // Of random keys, about one in a hundred million is valid UTF-8.
+            // Only about one in a hundred million random keys is valid UTF-8.
             if it.len() == KEY_BYTES && str::from_utf8(&it).is_ok() {
                 return Err(Problem::Text);
             }
@@ -104,7 +113,7 @@ impl KeySource {
     }
 }
 
-/// A new key, as a line of a key file.
+/// Generates a new key, formatted as a line for a key file.
 #[must_use]
 pub fn generate() -> String {
     let mut key = [0; KEY_BYTES];
@@ -112,7 +121,7 @@ pub fn generate() -> String {
     to_line(&Key::new(Arc::new(Aes), key))
 }
 
-/// The secret of a key, as a line of a key file.
+/// Formats a key's secret as a line for a key file.
 #[must_use]
 pub fn to_line(key: &Key) -> String {
     let mut line = String::new();
@@ -120,7 +129,8 @@ pub fn to_line(key: &Key) -> String {
     line + "\n"
 }
 
-/// A pipe or a network file system can block for ever, so the work has a thread that can be left behind.
+/// Runs `work` with a timeout. A pipe or a network file system can block forever, so the work runs
+/// on a separate thread that can be abandoned.
 fn within(
     limit: Duration,
     work: impl FnOnce() -> Result<Vec<u8>, Problem> + Send + 'static,
@@ -198,16 +208,16 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_fails_says_so_and_shows_no_key() {
+    fn source_errors_explain_the_failure_without_revealing_the_key() {
         let key = "5e".repeat(32);
         let command = |text: String| KeySource::Command(text);
         assert!(command(format!("echo {key}")).load().is_ok());
         for (source, part) in [
             (command(format!("echo {key}; echo {key} >&2; exit 3")), "exit status: 3"),
-            (command(format!("echo {key}0")), "neither 32 bytes"),
-            (command(format!("yes {key}")), "has failed"),
-            (KeySource::File("/dev/zero".into()), "neither 32 bytes"),
-            (KeySource::File("/dev/null".into()), "gives nothing"),
+            (command(format!("echo {key}0")), "expected 32 raw bytes"),
+            (command(format!("yes {key}")), "the key command failed"),
+            (KeySource::File("/dev/zero".into()), "expected 32 raw bytes"),
+            (KeySource::File("/dev/null".into()), "returned no data"),
             (KeySource::File(key.clone().into()), "looks like a key"),
             (KeySource::File(format!("{key}\n{key}").into()), "looks like a key"),
             (KeySource::File(format!("/etc/0x{key}.key").into()), "looks like a key"),
@@ -217,6 +227,6 @@ mod tests {
             assert!(text.contains(part) && !text.contains(&key), "{text}");
         }
         let late = command(format!("echo {key}; sleep 600")).load_within(Duration::from_millis(50));
-        assert!(late.unwrap_err().to_string().contains("has given no key within"));
+        assert!(late.unwrap_err().to_string().contains("timed out after"));
     }
 }

@@ -1,16 +1,18 @@
-//! Resolves options from environment variables: Trimaran's names first, then etcd's.
+//! Resolves options from environment variables. `TRIMARAN_*` variables take precedence over their
+//! etcd equivalents.
 
-/// A source of environment variables, replaceable in tests.
+/// A source of environment variables. Tests can substitute their own.
 pub trait Environment {
-    /// The value of a variable. An empty value counts as unset.
+    /// Returns the value of a variable. An empty variable is treated as unset.
     fn get(&self, name: &str) -> Option<String>;
 
-    /// Whether a variable exists, but has no value that [`Self::get`] returns: it is empty, or is not UTF-8.
+    /// Returns true if a variable is set but is empty or not valid UTF-8. [`Self::get`] returns
+    /// `None` for such a variable.
     fn is_blank(&self, _name: &str) -> bool {
         false
     }
 
-    /// The names of all variables that are set.
+    /// Returns the names of all variables that are set.
     fn names(&self) -> Vec<String>;
 }
 
@@ -32,7 +34,7 @@ impl Environment for ProcessEnv {
     }
 }
 
-/// An environment with only these names and values.
+/// An environment that consists of a fixed list of name-value pairs.
 pub struct FixedEnv<'a>(pub &'a [(&'a str, &'a str)]);
 
 impl Environment for FixedEnv<'_> {
@@ -45,7 +47,8 @@ impl Environment for FixedEnv<'_> {
     }
 }
 
-/// The value of an option, by precedence: flag, `TRIMARAN_…`, etcd's variable.
+/// Returns the value of an option. The flag takes precedence, followed by the `TRIMARAN_*` variable
+/// and then the variable with the prefix `theirs`, such as `ETCD_`.
 pub fn resolve_option(
     flag: Option<&str>,
     option: &str,
@@ -57,13 +60,15 @@ pub fn resolve_option(
         .or_else(|| environment.get(&variable(theirs, option)))
 }
 
-/// The variable of a server's option that [is blank](Environment::is_blank).
+/// Returns the name of the environment variable for a server option, if that variable [is
+/// blank](Environment::is_blank).
 pub fn blank_variable(option: &str, environment: &dyn Environment) -> Option<String> {
     let mut names = ["TRIMARAN_", "ETCD_"].into_iter().map(|prefix| variable(prefix, option));
     names.find(|it| environment.is_blank(it))
 }
 
-/// `ETCD_` and `initial-cluster` make `ETCD_INITIAL_CLUSTER`.
+/// Returns the environment variable name for an option. For example, the prefix `ETCD_` and the
+/// option `initial-cluster` yield `ETCD_INITIAL_CLUSTER`.
 pub fn variable(prefix: &str, option: &str) -> String {
     format!("{prefix}{}", option.replace('-', "_").to_uppercase())
 }

@@ -1,7 +1,10 @@
-//! Turns the flags, variables and files of etcd, ZooKeeper and Consul into the typed settings of a node, an agent or a proxy.
+//! Converts etcd, ZooKeeper and Consul flags, environment variables and configuration files into
+//! the typed settings for a node, an agent or a proxy.
 //!
-//! Every dialect is first translated into values by the names of etcd's flags (`sources`, [`agent`]). One resolver then
-//! checks them (`resolve`), so a rule holds however its setting was given. Nothing here listens or writes a file.
+//! Every configuration format is first translated into string values keyed by etcd flag name
+//! (`sources`, [`agent`]). A single resolver (`resolve`) then validates those values, so the same
+//! rules apply no matter where a setting came from. This crate never opens a listener or writes a
+//! file.
 
 pub mod agent;
 pub mod duration;

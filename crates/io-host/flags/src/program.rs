@@ -1,35 +1,37 @@
-//! Tells by which name the program was called. Links named like the programs of etcd and Consul stand in for them.
+//! Detects the name under which the binary was invoked. A symlink named after an etcd or Consul
+//! executable acts as a drop-in replacement for that executable.
 
 use std::ffi::OsStr;
 use std::path::Path;
 
-/// The role that the name selects.
+/// The mode that the binary runs in, as selected by its executable name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Program {
-    /// Any other name.
+    /// The native command line, used for any name not listed below.
     Trimaran,
-    /// The server, with etcd's defaults and no output but its log.
+    /// Runs the server with etcd's defaults, and prints only log output.
     Etcd,
-    /// The client commands; they save snapshots in etcd's format.
+    /// Runs the client commands. Snapshots are saved in etcd's format.
     Etcdctl,
-    /// The commands that work on files.
+    /// Runs the offline commands that operate on files.
     Etcdutl,
-    /// The agent or a server, with Consul's flags.
+    /// Runs an agent or a server, configured with Consul flags.
     Consul,
-    /// A start script of ZooKeeper. Release 0.2 could replace these, so such symlinks still exist, and must fail.
+    /// A ZooKeeper startup script. Release 0.2 could replace these scripts, so symlinks with their
+    /// names may still be installed. Invoking one must fail.
     ZooKeeperScript,
 }
 
-/// The version of Consul that `/v1/agent/self` reports too; a test compares them.
+/// The emulated Consul version. A test checks that `/v1/agent/self` reports the same version.
 const CONSUL_VERSION: &str = "1.16.0";
 
 impl Program {
-    /// The role of this process.
+    /// Returns the mode of the current process.
     pub fn current() -> Self {
         Self::named(&std::env::args_os().next().unwrap_or_default())
     }
 
-    /// The role of a process that is called by this path.
+    /// Returns the mode selected by the given executable path.
     pub fn named(path: &OsStr) -> Self {
         match Path::new(path).file_name().and_then(|name| name.to_str()) {
             Some("etcd") => Self::Etcd,
@@ -43,7 +45,8 @@ impl Program {
         }
     }
 
-    /// The response to `version`. Scripts read the first line, so it is that of the program that this one stands in for.
+    /// Returns the output of the `version` command. Scripts parse the first line, so that line
+    /// mimics the tool being replaced.
     pub fn version(self) -> String {
         let own = env!("CARGO_PKG_VERSION");
         let api = config::API_VERSION;

@@ -1,4 +1,4 @@
-//! The flags of `proxy`, and the certificates of a proxy or an agent.
+//! Defines the flags for `trimaran proxy`, and the TLS flags shared by the proxy and the agent.
 
 use crate::env::{Environment, ProcessEnv, variable};
 use crate::resolve::security::{FileFlag, pair};
@@ -10,20 +10,22 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use tls::{Files, Options, Role, Rules, Security};
 
-/// Files that clients cannot take: connections to members, certificates and the log.
+/// The number of file descriptors that are not available to clients. They are reserved for member
+/// connections, certificates and logging.
 const FILES_RESERVED: u64 = 128;
 
-/// Run a proxy that balances the calls of unmodified clients
+/// Run a load-balancing proxy for unmodified clients
 ///
-/// Writes and linearizable reads go to the leader, and weaker reads are spread over the members. When a member fails,
-/// calls are retried and watches resume. The proxy has no rights of its own. It serves /health and /metrics.
+/// The proxy sends writes and linearizable reads to the leader, and spreads weaker reads across the
+/// members. When a member fails, it retries requests and resumes watches. The proxy has no
+/// permissions of its own. It also serves /health and /metrics.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran proxy", args_override_self = true)]
 pub struct ProxyArgs {
-    /// Address for clients
+    /// Address to listen on for client connections
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:23790")]
     pub listen: String,
-    /// Client addresses of members; the others are discovered
+    /// Client addresses of one or more members; the remaining members are discovered automatically
     #[arg(
         long,
         value_name = "HOST:PORT,…",
@@ -31,20 +33,22 @@ pub struct ProxyArgs {
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,
-    /// Keyspace of calls that name none [default: default]
+    /// Keyspace for requests that do not specify one [default: default]
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// Level of reads that name none: linearizable, session, bounded=TIME, eventual, or a list with latency limits
+    /// Consistency level for reads that do not specify one: linearizable, session, bounded=TIME,
+    /// eventual, or a list of levels with latency limits
     #[arg(long, value_name = "LEVEL,…", default_value = "linearizable")]
     consistency: Consistency,
-    /// Spread all calls on keys by random, round-robin, least-outstanding, two-choices or nearest [default: only weak
-    /// reads, by two-choices]
+    /// Load-balancing policy for all key requests: random, round-robin, least-outstanding,
+    /// two-choices or nearest [default: two-choices, applied to weak reads only]
     #[arg(long, value_name = "POLICY")]
     policy: Option<Policy>,
-    /// Memory for the messages of all clients; one connection gets a fifth [default: 1GiB]
+    /// Memory limit for buffered client messages; a single connection can use up to a fifth of it
+    /// [default: 1GiB]
     #[arg(long, value_name = "SIZE", value_parser = buffer_size)]
     buffer_bytes: Option<u64>,
-    /// Listen beyond this machine without verifying clients
+    /// Allow listening on a non-loopback address without verifying client certificates
     #[arg(long)]
     insecure: bool,
     /// Log level: debug, info, warn or error
@@ -59,23 +63,23 @@ fn buffer_size(text: &str) -> Result<u64, String> {
     if (16 << 20..1 << 40).contains(&bytes) {
         Ok(bytes)
     } else {
-        Err("expected at least 16MiB, and less than 1TiB".into())
+        Err("expected a size of at least 16MiB and less than 1TiB".into())
     }
 }
 
-/// The certificates of a proxy or an agent.
+/// The TLS flags shared by the proxy and the agent.
 #[derive(Args, Debug, Default)]
 pub(super) struct TlsArgs {
-    /// Server certificate, in PEM; all TLS files are reloaded when they change
+    /// Server certificate in PEM format; all TLS files are reloaded when they change
     #[arg(long, value_name = "FILE", help_heading = "TLS for clients")]
     pub(super) cert_file: Option<String>,
-    /// Private key of --cert-file
+    /// Private key for --cert-file
     #[arg(long, value_name = "FILE", help_heading = "TLS for clients")]
     pub(super) key_file: Option<String>,
-    /// CA certificates that verify clients; if set, clients must present a certificate
+    /// CA certificates used to verify clients; if set, clients must present a certificate
     #[arg(long, value_name = "FILE", help_heading = "TLS for clients", requires = "cert_file")]
     pub(super) trusted_ca_file: Option<PathBuf>,
-    /// Revocation list for client certificates
+    /// Certificate revocation list (CRL) for client certificates
     #[arg(
         long,
         value_name = "FILE",
@@ -83,22 +87,26 @@ pub(super) struct TlsArgs {
         requires = "trusted_ca_file"
     )]
     pub(super) client_crl_file: Option<PathBuf>,
-    /// CA certificates that verify members [default: the system's]
+    /// CA certificates used to verify members [default: the system trust store]
     #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
     pub(super) cacert: Option<PathBuf>,
-    /// Client certificate; members list its common name in --trusted-proxy
+    /// Client certificate to present to members; add its common name to --trusted-proxy on the
+    /// members
     #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
     pub(super) cert: Option<String>,
-    /// Private key of --cert
+    /// Private key for --cert
     #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
     pub(super) key: Option<String>,
-    /// Revocation list for the certificates of members. Only an agent sets it, from the environment.
+    /// The CRL for member certificates. Only the agent sets this field, from an environment
+    /// variable.
     #[arg(skip)]
     pub(super) server_crl_file: Option<PathBuf>,
 }
 
 impl TlsArgs {
-    /// Only `server` reads its flags from variables. An operator who sets one of these instead of the flag expects protection.
+    /// Returns an error if a TLS setting is given only as an environment variable. Only
+    /// `trimaran server` reads its flags from the environment, and ignoring the variable here would
+    /// leave the listener less secure than the operator expects.
     fn reject_variables(&self) -> Result<(), String> {
         for (flag, is_given) in [
             ("cert-file", self.cert_file.is_some()),
@@ -108,14 +116,16 @@ impl TlsArgs {
             let variable = variable("TRIMARAN_", flag);
             if !is_given && ProcessEnv.get(&variable).is_some() {
                 return Err(format!(
-                    "{variable} has no effect, because only a server reads it\n  try: --{flag}, or unset the variable"
+                    "{variable} has no effect, because only `trimaran server` reads it\n  \
+                     try: pass --{flag} instead, or unset the variable"
                 ));
             }
         }
         Ok(())
     }
 
-    /// The settings for these members, with the certificates loaded. An agent may get its first member later.
+    /// Loads the certificates and builds a proxy configuration for the given endpoints. `endpoints`
+    /// may be empty, because an agent can join a cluster after it has started.
     pub(super) fn config(
         &self,
         endpoints: &[String],
@@ -167,7 +177,7 @@ impl TlsArgs {
 }
 
 impl ProxyArgs {
-    /// The settings of the proxy, with its certificates loaded.
+    /// Loads the certificates and builds the proxy configuration.
     pub fn config(&self) -> Result<Config, String> {
         let config = self.tls.config(&self.endpoints, Rules::default(), Rules::default())?;
         let buffer_bytes = self.buffer_bytes.and_then(|it| usize::try_from(it).ok());
@@ -180,21 +190,25 @@ impl ProxyArgs {
         })
     }
 
-    /// The proxy cannot know whether the cluster has users, so only certificates make it safe to listen openly.
+    /// Rejects a non-loopback listen address unless client certificates are required or
+    /// `--insecure` is set. The proxy cannot tell whether the cluster has authentication enabled,
+    /// so it cannot rely on that.
     pub fn check_exposure(&self, address: SocketAddr) -> Result<(), String> {
         if self.insecure || address.ip().is_loopback() || self.tls.trusted_ca_file.is_some() {
             return Ok(());
         }
         Err(format!(
-            "--listen {address} can be reached from other machines, and lets anybody through to the cluster\n  \
-             try: --listen 127.0.0.1:{}, or --cert-file, --key-file and --trusted-ca-file, or add --insecure if the \
-             network is trusted or the cluster has users",
+            "--listen {address} can be reached from other machines, and would give \
+             unauthenticated clients access to the cluster\n  \
+             try: use --listen 127.0.0.1:{}, or require client certificates with --cert-file, \
+             --key-file and --trusted-ca-file, or add --insecure if the network is trusted or \
+             the cluster has authentication enabled",
             address.port()
         ))
     }
 }
 
-/// Raises the limit of open files as far as allowed, and returns it.
+/// Raises the soft limit on open files to the hard limit, and returns the resulting limit.
 pub fn raise_file_limit() -> u64 {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

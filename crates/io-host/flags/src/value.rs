@@ -1,6 +1,7 @@
-//! Parses booleans and integers as the flags of Go programs do, and sizes with units.
+//! Parses flag values: Go-style booleans and integers, and byte sizes with units.
 
-/// `true`, `t`, `1`, their opposites, and some capitalised forms.
+/// Parses a Go-style boolean: `true`, `t`, `1`, `false`, `f`, `0`, or one of their capitalized
+/// forms.
 pub fn boolean(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -9,12 +10,13 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// [`boolean`] for clap.
+/// Wraps [`boolean`] as a clap value parser.
 pub fn switch(text: &str) -> Result<bool, &'static str> {
     boolean(text).ok_or("expected true or false")
 }
 
-/// A decimal number, or one that begins with `0x`, `0b`, or `0o` or `0` for octal.
+/// Parses a Go-style integer. The prefix `0x` selects hexadecimal, `0b` binary, and `0o` or `0`
+/// octal.
 pub fn integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text).to_lowercase().replace('_', "");
     let (radix, digits) = match digits.split_at_checked(2) {
@@ -29,7 +31,8 @@ pub fn integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     T::try_from(number).map_err(|_| "the number is out of range".to_owned())
 }
 
-/// A number of bytes with an optional unit, such as `4096`, `1.5GiB` or `500MB`. As in Kubernetes, `Gi` is binary and `G` decimal.
+/// Parses a byte size with an optional unit, such as `4096`, `1.5GiB` or `500MB`. As in Kubernetes,
+/// `Gi` is a binary unit and `G` is a decimal unit.
 pub fn size<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     let bytes =
         parse_size::parse_size(text).map_err(|_| "expected a size, such as 4096, 64MiB or 2GB")?;
@@ -51,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_have_the_bases_of_go() {
+    fn integers_accept_go_base_prefixes() {
         for (text, number) in [("0", 0), ("-1", -1), ("010", 8), ("0X1f", 31), ("1_000", 1000)] {
             assert_eq!(integer::<i64>(text), Ok(number), "{text}");
         }

@@ -125,7 +125,7 @@ impl Notices {
     pub fn check(&self) -> Result<(), String> {
         let mut lines = Vec::new();
         for Objection { setting, why, remedy } in &self.refusals {
-            lines.push(format!("{setting} is rejected: {why}\n  try: {remedy}"));
+            lines.push(format!("{setting} is not supported: {why}\n  try: {remedy}"));
         }
         if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
     }

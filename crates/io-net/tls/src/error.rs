@@ -1,4 +1,4 @@
-//! Describes configuration and handshake errors in terms that an operator can act on.
+//! Describes TLS configuration and handshake errors in terms that an operator can act on.
 
 use crate::certificate::date;
 use crate::certificate::flaws::Flaw;
@@ -7,23 +7,23 @@ use rustls::{AlertDescription, CertificateError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why certificates cannot be used.
+/// An error loading the TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file cannot be read.
+    /// A file could not be read.
     #[error("{}: {why}", path.display())]
     Read {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying I/O error.
         why: io::Error,
     },
-    /// A file has invalid content.
+    /// A file has invalid contents.
     #[error("{}: {why}", path.display())]
     Content {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         why: String,
     },
     /// The options are inconsistent.
@@ -37,7 +37,7 @@ impl Error {
     }
 }
 
-/// A TLS failure that closed a connection. Nothing that was sent over it was processed.
+/// A TLS failure that closed a connection. None of the data sent over the connection was processed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TlsFailure(pub(crate) String);
@@ -74,57 +74,63 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
 }
 
 const NOTHING_IN_COMMON: &str =
-    "no version, cipher suite or signature algorithm of TLS is common to both sides";
-const NO_PROTOCOL: &str = "no application protocol (ALPN) is common to both sides";
+    "the two sides have no TLS version, cipher suite or signature algorithm in common";
+const NO_PROTOCOL: &str = "the two sides have no application protocol (ALPN) in common";
 
 pub(crate) fn explain(error: &rustls::Error) -> String {
     match error {
-        rustls::Error::InvalidCertificate(why) => format!("its certificate {}", certificate(why)),
-        rustls::Error::NoCertificatesPresented => "it shows no certificate".into(),
+        rustls::Error::InvalidCertificate(why) => format!("the certificate {}", certificate(why)),
+        rustls::Error::NoCertificatesPresented => "the client did not present a certificate".into(),
         rustls::Error::AlertReceived(alert) => explain_alert(*alert),
-        rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
+        rustls::Error::InvalidMessage(_) => "the remote side is not using TLS".into(),
         rustls::Error::PeerIncompatible(_) => NOTHING_IN_COMMON.into(),
         rustls::Error::NoApplicationProtocol => NO_PROTOCOL.into(),
-        rustls::Error::DecryptError => "its data was changed on the way".into(),
+        rustls::Error::DecryptError => {
+            "received a TLS record that was corrupted or modified in transit".into()
+        }
         rustls::Error::PeerMisbehaved(_)
         | rustls::Error::PeerSentOversizedRecord
         | rustls::Error::InappropriateMessage { .. }
         | rustls::Error::InappropriateHandshakeMessage { .. } => {
-            "it violates the TLS protocol".into()
+            "the remote side violated the TLS protocol".into()
         }
-        // The library's texts contain its debug values.
-        _ => "the TLS handshake failed; `openssl s_client -connect HOST:PORT` shows more".into(),
+        // The rustls error messages contain `Debug` output, so do not show them.
+        _ => {
+            "the TLS handshake failed; run `openssl s_client -connect HOST:PORT` for details".into()
+        }
     }
 }
 
 fn certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::ExpiredContext { not_after, .. } => {
-            format!("expired on {}, or that of its CA did", date(not_after.as_secs()))
+            format!("or one of its CAs expired on {}", date(not_after.as_secs()))
         }
         CertificateError::NotValidYetContext { not_before, .. } => format!(
-            "is valid from {} on, which is in the future for the clock of this machine",
+            "is not valid until {}, which is in the future according to this machine's clock",
             date(not_before.as_secs())
         ),
-        CertificateError::Revoked => "is revoked".into(),
+        CertificateError::Revoked => "has been revoked".into(),
         CertificateError::UnknownIssuer => {
-            "is not signed by an authority that is trusted; add its CA to the trusted file (--cacert, \
-             --trusted-ca-file), and append any intermediate CA to the certificate's own file".into()
-        },
+            "is not signed by a trusted CA; add its CA to the trusted CA file (--cacert, \
+             --trusted-ca-file), and append any intermediate CAs to the certificate file"
+                .into()
+        }
         CertificateError::NotValidForNameContext { expected, presented } => {
             wrong_name(expected, presented)
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "is not made for this side of a connection: its extended key usage, or that of a CA, lacks it; a node \
-             needs `-addext extendedKeyUsage=serverAuth,clientAuth`, which `trimaran certs node` sets"
+            "or one of its CAs has an extended key usage that does not permit this use; a \
+             member certificate requires `-addext extendedKeyUsage=serverAuth,clientAuth`, \
+             which `trimaran certs node` sets"
                 .into()
         }
         CertificateError::ApplicationVerificationFailure => {
             "cannot be checked, because the revocation list cannot be loaded".into()
         }
         CertificateError::BadSignature => {
-            "has a signature that does not verify: another CA of the same name may have signed it; \
-             `openssl verify -CAfile CA FILE` checks that"
+            "has an invalid signature, and may have been signed by a different CA with the same \
+             name; check it with `openssl verify -CAfile CA FILE`"
                 .into()
         }
         CertificateError::Other(other) => match other.0.downcast_ref::<Flaw>() {
@@ -144,77 +150,100 @@ fn wrong_name(expected: &ServerName<'_>, presented: &[String]) -> String {
         domain.is_some() && domain == host.split_once('.').map(|(_, domain)| domain)
     };
     let problem = if names.is_empty() {
-        "names no host, and a common name does not count".into()
+        "has no subject alternative names, and the common name is not used for host verification"
+            .into()
     } else if names.contains(&&*host) {
-        format!("has the address {host} only as a DNS name")
+        format!("lists {host} as a DNS name instead of an IP address")
     } else if let Some(wildcard) = names.iter().copied().find(is_short_wildcard) {
-        format!("is for {wildcard}, and a wildcard counts only with two labels after it")
+        format!("is for {wildcard}, but a wildcard must be followed by at least two labels")
     } else {
-        // The host that was dialled may be what is wrong.
-        return format!("is for {}, not for {host}", names.join(", "));
+        // Do not suggest reissuing the certificate, because the dialed host may be the mistake.
+        return format!("is valid for {}, not {host}", names.join(", "));
     };
     format!(
-        "{problem}; make it anew with `openssl req … -addext subjectAltName={kind}:{host}` or \
+        "{problem}; reissue it with `openssl req … -addext subjectAltName={kind}:{host}` or \
          `trimaran certs node NAME {host}`"
     )
 }
 
-/// Explains the errors of chain verification that rustls has no variant for.
+/// Explains the chain verification errors for which rustls has no dedicated variant.
 const fn chain(why: Option<&webpki::Error>) -> &'static str {
     match why {
         Some(webpki::Error::CaUsedAsEndEntity) => {
-            "is marked as that of a CA and is not itself trusted; add it to the trusted file (--cacert, \
-             --trusted-ca-file), or make it anew with `openssl req … -addext basicConstraints=CA:FALSE`"
+            "is a CA certificate and is not directly trusted; add it to the trusted CA file \
+             (--cacert, --trusted-ca-file), or reissue it with `openssl req … -addext \
+             basicConstraints=CA:FALSE`"
         }
         Some(webpki::Error::EndEntityUsedAsCa) => {
-            "is signed by a certificate that is not that of a CA, or lacks keyCertSign; make that one anew with \
-             `openssl req … -addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign,cRLSign`"
+            "is signed by a certificate that is not a CA or does not have keyCertSign; reissue \
+             the signing certificate with `openssl req … -addext \
+             basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign,cRLSign`"
         }
         Some(webpki::Error::UnsupportedCertVersion) => {
-            "has version 1 of X.509, and version 3 is needed; sign it anew with an extension: \
-             `openssl x509 -req … -extfile <(echo basicConstraints=CA:FALSE)`"
+            "uses X.509 version 1, but version 3 is required; sign it again with an extension, \
+             for example with `openssl x509 -req … -extfile <(echo basicConstraints=CA:FALSE)`"
         }
         Some(
             webpki::Error::UnsupportedSignatureAlgorithmContext(_)
             | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
         ) => {
-            "is signed with an algorithm that is not supported, such as SHA-1, SHA-224, or RSA-PSS with a key for \
-             PSS only or a salt longer than the hash; sign it anew with `openssl x509 -req -sha256` and an ordinary key"
+            "is signed with an unsupported algorithm, such as SHA-1, SHA-224, or RSA-PSS with a \
+             PSS-only key or a salt longer than the hash; sign it again with `openssl x509 -req \
+             -sha256` and a standard key"
         }
         Some(webpki::Error::NameConstraintViolation | webpki::Error::PathLenConstraintViolated) => {
-            "violates a constraint of its CA on names or on the length of the chain; \
-             `openssl verify -CAfile CA FILE` says which"
+            "violates a name constraint or path length constraint of its CA; run `openssl \
+             verify -CAfile CA FILE` for details"
         }
-        _ => "or its chain is malformed; `openssl verify -x509_strict -CAfile CA FILE` says how",
+        _ => {
+            "or its chain is malformed; run `openssl verify -x509_strict -CAfile CA FILE` for \
+             details"
+        }
     }
 }
 
-/// `DnsName("a")` and `IpAddress(10.0.0.1)`, as the library writes names, without their kinds. `None` for a name that
-/// is not a host.
+/// Extracts the host from a name that rustls formatted as `DnsName("a")` or `IpAddress(10.0.0.1)`.
+/// Returns `None` for any other type of name.
 fn bare(name: &str) -> Option<&str> {
     let inner = name.strip_prefix("DnsName(").or_else(|| name.strip_prefix("IpAddress("))?;
     Some(inner.trim_end_matches(')').trim_matches('"'))
 }
 
-/// Explains an alert from the peer.
+/// Explains a TLS alert received from the remote side.
 fn explain_alert(alert: AlertDescription) -> String {
     let why = match alert {
-        AlertDescription::CertificateExpired => "it says that ours has expired or is not valid yet",
-        AlertDescription::CertificateRevoked => "it says that ours is revoked",
-        AlertDescription::UnknownCA => "it does not trust the authority that signed ours",
-        AlertDescription::CertificateRequired => "it wants a certificate and we have shown none",
+        AlertDescription::CertificateExpired => {
+            "the remote side reports that our certificate has expired or is not valid yet"
+        }
+        AlertDescription::CertificateRevoked => {
+            "the remote side reports that our certificate has been revoked"
+        }
+        AlertDescription::UnknownCA => {
+            "the remote side does not trust the CA that signed our certificate"
+        }
+        AlertDescription::CertificateRequired => {
+            "the remote side requires a client certificate, but none was provided"
+        }
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::DecryptError
-        | AlertDescription::UnsupportedCertificate => "it does not accept ours; its log says why",
+        | AlertDescription::UnsupportedCertificate => {
+            "the remote side did not accept our certificate; check its log for the reason"
+        }
         AlertDescription::AccessDenied => {
-            "it denies access, as a node does while it cannot load its revocation list; its log says why"
+            "the remote side denied access, which a member does if it cannot load its \
+             revocation list; check its log for the reason"
         }
         AlertDescription::NoApplicationProtocol => return NO_PROTOCOL.into(),
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
             return NOTHING_IN_COMMON.into();
         }
-        other => return format!("it ended the connection with TLS alert {}", u8::from(other)),
+        other => {
+            return format!(
+                "the remote side closed the connection with TLS alert {}",
+                u8::from(other)
+            );
+        }
     };
-    format!("refused for the certificate: {why}")
+    format!("TLS handshake rejected: {why}")
 }

@@ -1,4 +1,5 @@
-//! Issues certificates, for clusters without a certificate authority and for tests.
+//! Issues certificates for clusters that do not have their own certificate authority, and for
+//! tests.
 
 use crate::certificate::revocations::RevocationLists;
 use rcgen::{
@@ -14,7 +15,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
 const CLOCK_SKEW: Duration = Duration::hours(1);
 
-/// The validity of a CRL, long enough that it applies until it is replaced.
+/// The validity period of a CRL, in days. It is long enough that the CRL does not expire before it
+/// is replaced.
 const CRL_DAYS: i64 = 3650;
 
 const LIST_END: &str = "-----END X509 CRL-----";
@@ -22,44 +24,44 @@ const LIST_END: &str = "-----END X509 CRL-----";
 /// A validity period, in days from now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Days {
-    /// The first; 0 is today.
+    /// The first day of validity, where 0 is today.
     pub from: i64,
-    /// The last.
+    /// The last day of validity.
     pub until: i64,
 }
 
-/// A certificate and its key, in PEM.
+/// A PEM-encoded certificate and its private key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate.
     pub certificate: String,
-    /// Its private key.
+    /// The private key.
     pub key: String,
 }
 
-/// What may be done with a certificate.
+/// The intended use of a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose<'a> {
     /// Server and client authentication for a node at these hosts.
     Node(&'a [String]),
-    /// Client authentication. The certificate names no host, so peer ports reject it.
+    /// Client authentication only. The certificate has no hostnames, so peer ports reject it.
     Client,
 }
 
-/// The algorithm of all keys. Programs in Go are slow with larger curves: etcd 3.5.1 accepted 29 connections a second with
-/// P-384, and 116 with this one.
+/// The algorithm for all generated keys. Go programs are slow with larger curves: etcd 3.5.1
+/// accepted 29 connections per second with P-384, compared to 116 with P-256.
 const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 
 /// A certificate authority (CA).
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its name, as the certificates that it has issued give it.
+    /// The CA's subject, which appears as the issuer in the certificates that it signs.
     subject: String,
 }
 
 impl Authority {
-    /// Creates a self-signed CA. Its key signs all certificates, so store it safely.
+    /// Creates a self-signed CA. Its key can sign any certificate, so it must be stored securely.
     pub fn create(name: &str, days: Days) -> Result<Issued, String> {
         let mut params = params(name, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -73,13 +75,13 @@ impl Authority {
         let first = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).map_err(text)?;
         let (_, parsed) = X509Certificate::from_der(&first).map_err(text)?;
         if *parsed.public_key().subject_public_key.data != *key.public_key_raw() {
-            return Err("its first certificate is not that of the CA's key".into());
+            return Err("the first certificate in the file does not match the CA key".into());
         }
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key).map_err(text)?;
         Ok(Self { issuer, subject: parsed.subject().to_string() })
     }
 
-    /// Signs a certificate with a new key.
+    /// Generates a new key and issues a certificate for it.
     pub fn issue(&self, name: &str, purpose: Purpose<'_>, days: Days) -> Result<Issued, String> {
         let client = ExtendedKeyUsagePurpose::ClientAuth;
         let (hosts, usages) = match purpose {
@@ -100,8 +102,9 @@ impl Authority {
         self.list(&[])
     }
 
-    /// Adds those of `certificates` that name this CA as their issuer to its list among the lists `older`, and keeps the lists
-    /// of other CAs. All are PEM. It never revokes itself.
+    /// Revokes each of `certificates` that was issued by this CA, and returns the updated CRLs.
+    /// `older` contains the existing CRLs, and any from other CAs are preserved. The CA never
+    /// revokes its own certificate. All inputs and outputs are PEM-encoded.
     pub fn revoke(&self, certificates: &str, older: Option<&str>) -> Result<String, String> {
         let is_issued = |it: &ParsedCertificate| {
             it.issuer == self.subject && it.public_key != self.issuer.key().public_key_raw()
@@ -110,7 +113,8 @@ impl Authority {
         self.extend_list(issued.map(|it| it.serial).collect(), older)
     }
 
-    /// Returns the lists `older`, in PEM, with these serial numbers added to the one of this CA. Fails if they cannot be read.
+    /// Adds serial numbers to this CA's CRL, and returns it along with the other CRLs in `older`,
+    /// PEM-encoded. Fails if `older` cannot be parsed.
     pub fn extend_list(
         &self,
         mut serials: Vec<Vec<u8>>,
@@ -118,7 +122,7 @@ impl Authority {
     ) -> Result<String, String> {
         let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
         let mut others = String::new();
-        // A file that cannot be read as a whole is not replaced.
+        // Validate the whole file first, so that a partly unreadable file is never replaced.
         older.map(|it| RevocationLists::read(it.as_bytes())).transpose()?;
         for text in
             older.unwrap_or_default().split_inclusive(LIST_END).filter(|it| it.ends_with(LIST_END))
@@ -180,13 +184,13 @@ fn params(name: &str, hosts: &[String], days: Days) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// Whether the CRL `list` contains all of `certificates`. Both are PEM.
+/// Returns true if the CRL `list` revokes all of `certificates`. Both are PEM-encoded.
 pub fn is_revoked(certificates: &str, list: &str) -> Result<bool, String> {
     let revoked = RevocationLists::read(list.as_bytes())?;
     Ok(parse_certificates(certificates)?.iter().all(|it| revoked.contains(&it.der)))
 }
 
-/// A certificate with the fields that a revocation needs.
+/// The parts of a certificate that are needed to revoke it.
 struct ParsedCertificate {
     der: CertificateDer<'static>,
     issuer: String,
@@ -194,7 +198,7 @@ struct ParsedCertificate {
     public_key: Vec<u8>,
 }
 
-/// Reads one or more certificates.
+/// Parses one or more PEM-encoded certificates.
 fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, String> {
     let read = |der: Result<CertificateDer<'static>, _>| {
         let der = der.map_err(|_| "a certificate is not valid PEM")?;
@@ -207,7 +211,7 @@ fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, Stri
     };
     let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
     let all = all.collect::<Result<Vec<_>, String>>()?;
-    if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
+    if all.is_empty() { Err("no PEM certificate found".into()) } else { Ok(all) }
 }
 
 fn text(why: impl ToString) -> String {

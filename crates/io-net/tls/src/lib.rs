@@ -1,7 +1,8 @@
-//! Provides TLS for all connections: accepting, dialling and certificate management.
+//! Provides TLS for incoming and outgoing connections, and manages certificates.
 //!
-//! A [`Security`] is loaded from files and reloaded when they change. It turns a socket into a [`Stream`], which may
-//! also be plaintext, so callers need only one code path. [`issue`] creates certificates for clusters without a CA.
+//! A [`Security`] is loaded from files and reloaded when they change. It turns a socket into a
+//! [`Stream`], which may also be plaintext, so callers need only one code path. [`issue`] creates
+//! certificates for clusters without a CA.
 
 mod certificate;
 mod config;

@@ -1,8 +1,9 @@
-//! Offline tools for data that leaves or enters a cluster. None of this runs inside a lane.
+//! Provides offline tools for moving data into and out of a cluster. None of this code runs inside
+//! a lane.
 //!
-//! [`backup`] is the file format of a saved state, [`import`] makes a data directory from backups, and [`rescue`] makes
-//! one from the directories that survive a lost majority. [`bolt`] reads and writes the files of etcd, and
-//! [`zk`] those of ZooKeeper.
+//! [`backup`] defines the backup file format, and [`import`] creates a data directory from backups.
+//! [`rescue`] creates one from the data directories that remain after a permanent loss of quorum.
+//! [`bolt`] reads and writes etcd data files, and [`zk`] does the same for ZooKeeper.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,6 +1,8 @@
-//! Converts keyspaces, replicas and members to the messages that describe them to clients and in backups.
+//! Converts keyspaces, replicas and members to the protobuf messages used in client responses and
+//! backups.
 //!
-//! The server and the simulator both use these, so `status` gets the same reports from either.
+//! The server and the simulator share these conversions, so `status` gets the same reports from
+//! both.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -10,12 +12,13 @@ use metadata::member::{Presence, Role};
 use node::event::{self, ShardStatus, Voters};
 use proto::trimaranpb as wire;
 
-/// The position of the last entry of a log.
+/// Builds the message that describes the position of the last log entry.
 pub const fn log_end(ballot: Ballot, index: Index) -> wire::LogEnd {
     wire::LogEnd { round: ballot.round, proposer: ballot.node.0, index: index.0 }
 }
 
-/// `None` unless the delimiter and the depth each fit in a byte.
+/// Converts a partitioning scheme from its wire format. Returns `None` if the delimiter or the
+/// depth does not fit in a byte.
 pub fn from_wire(partition: wire::Partition) -> Option<Partition> {
     let delimiter = partition.delimiter.try_into().ok()?;
     Some(Partition {
@@ -25,7 +28,7 @@ pub fn from_wire(partition: wire::Partition) -> Option<Partition> {
     })
 }
 
-/// Describes a keyspace and its shards.
+/// Converts a keyspace and its shards to the wire format.
 pub fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     let Partition { delimiter, depth, skips_leading_delimiter } = keyspace.partition;
     let partition = wire::Partition {
@@ -53,14 +56,15 @@ pub fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     }
 }
 
-/// The commands of release 0.2 read the thresholds and the weights.
+/// Converts a voter set to the wire format. The thresholds and weights are included because the 0.2
+/// CLI reads them.
 fn quorums_to_wire(voters: &Voters) -> wire::Quorums {
     let size = voters.quorum_size() as u32;
     let members = voters.ids().map(|node| node.0).collect();
     wire::Quorums { elect: size, commit: size, members, weights: alloc::vec![1; voters.len()] }
 }
 
-/// Describes one replica.
+/// Converts the status of a replica to the wire format.
 pub fn held_to_wire(held: ShardStatus) -> wire::Held {
     let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
         held;
@@ -115,7 +119,7 @@ pub fn held_to_wire(held: ShardStatus) -> wire::Held {
     }
 }
 
-/// Describes a member.
+/// Converts a member to the wire format.
 pub fn member_to_wire(member: event::Member) -> proto::etcdserverpb::Member {
     let event::Member { id, name, peer_urls, client_urls, role, presence, site, .. } = member;
     proto::etcdserverpb::Member {

@@ -236,8 +236,8 @@ fn a_protective_variable_that_the_consul_symlink_cannot_honor_stops_the_start() 
     let dir = directory("tls-consul-variables");
     let server = "-server -bootstrap";
     for (flags, variable, why) in [
-        (server, "TRIMARAN_PEER_CRL_FILE", "needs TLS"),
-        ("", "TRIMARAN_PEER_CRL_FILE", "needs TLS"),
+        (server, "TRIMARAN_PEER_CRL_FILE", "requires TLS"),
+        ("", "TRIMARAN_PEER_CRL_FILE", "requires TLS"),
         ("", "TRIMARAN_CLIENT_CRL_FILE", "has no effect"),
         (server, "TRIMARAN_ROOT_PASSWORD_FILE", "has no effect"),
         (server, "TRIMARAN_AUDIT_LOG", "has no effect"),

@@ -1,26 +1,26 @@
-//! Asks the operating system about this host: its boot ID, its network interfaces and its routes.
+//! Queries the operating system for this host's boot ID, network interfaces and routes.
 //!
-//! All of the agent's platform-specific knowledge of those is in this module.
+//! All platform-specific code that the agent needs for this is confined to this module.
 
 use super::interface::Interface;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
-/// The text of the UUID that the kernel generates at each boot.
+/// Returns the UUID that the kernel generates on each boot.
 ///
 /// # Errors
-/// It cannot be read, for example because `/proc/sys` is hidden from this process.
+/// Fails if the ID cannot be read, for example because `/proc/sys` is hidden from this process.
 pub fn boot_id() -> std::io::Result<String> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     Ok(text.trim().to_owned())
 }
 
-/// All addresses of all network interfaces.
+/// Returns every address of every network interface.
 ///
 /// # Errors
-/// The interfaces cannot be listed.
+/// Fails if the interfaces cannot be listed.
 pub fn interfaces() -> Result<Vec<Interface>, String> {
     let found = if_addrs::get_if_addrs()
-        .map_err(|error| format!("the network interfaces cannot be listed: {error}"))?;
+        .map_err(|error| format!("failed to list network interfaces: {error}"))?;
     let default = default_route();
     let interfaces = found.into_iter().map(|it| Interface {
         address: it.ip(),
@@ -35,7 +35,8 @@ pub fn interfaces() -> Result<Vec<Interface>, String> {
     Ok(interfaces.collect())
 }
 
-/// The interface of the default route. Linux lists the routes to one destination by their metric.
+/// Returns the name of the interface used by the default route. Linux sorts routes to the same
+/// destination by metric, so the first match is the preferred route.
 fn default_route() -> Option<String> {
     let routes = std::fs::read_to_string("/proc/net/route").ok()?;
     routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>().as_slice() {
@@ -44,13 +45,14 @@ fn default_route() -> Option<String> {
     })
 }
 
-/// Resolves `HOST:PORT`, or a URL with a port, preferring IPv4. It blocks while DNS is queried.
+/// Resolves `HOST:PORT` or a URL with a port, preferring IPv4. Blocks during the DNS lookup.
 #[must_use]
 pub fn resolve(server: &str) -> Option<SocketAddr> {
     server.rsplit("://").next()?.to_socket_addrs().ok()?.min()
 }
 
-/// The address from which this host would reach `server`, or `None` if it has no route there.
+/// Returns the local address that this host would use to reach `server`, or `None` if there is no
+/// route.
 #[must_use]
 pub fn source_address(server: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr =

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// The networks that can be routed within a site but not on the internet (RFC 6890).
+/// The networks that are routable within a site but not on the internet (RFC 6890).
 const PRIVATE_NETWORKS: &[&str] = &[
     "10.0.0.0/8",
     "100.64.0.0/10",
@@ -22,20 +22,20 @@ const PRIVATE_NETWORKS: &[&str] = &[
 /// One address of a network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interface {
-    /// The name, such as `eth0`.
+    /// The interface name, such as `eth0`.
     pub name: String,
-    /// The address.
+    /// The IP address.
     pub address: IpAddr,
-    /// The length of the network's prefix.
+    /// The length of the network prefix, in bits.
     pub prefix_len: u8,
-    /// Whether the interface is running.
+    /// Whether the interface is up.
     pub is_up: bool,
-    /// Whether the default route for IPv4 uses the interface.
+    /// Whether the default IPv4 route uses this interface.
     pub is_default: bool,
 }
 
 impl Interface {
-    /// Whether a router may forward packets to the address.
+    /// Returns true if a router may forward packets to this address.
     pub(super) fn is_forwardable(&self) -> bool {
         let is_link_local = match self.address {
             IpAddr::V4(address) => address.is_link_local(),
@@ -50,10 +50,11 @@ impl Interface {
     }
 }
 
-/// The only private IPv4 address among `interfaces`.
+/// Returns the only private IPv4 address among `interfaces`.
 ///
 /// # Errors
-/// There is none, or there are several. Like Consul, this does not guess: a wrong address would go into DNS unnoticed.
+/// Fails if there is no such address, or more than one. Like Consul, this function does not guess,
+/// because a wrong address would silently end up in DNS.
 pub fn advertise_address(interfaces: &[Interface]) -> Result<IpAddr, String> {
     let candidates: Vec<_> = interfaces
         .iter()
@@ -61,12 +62,16 @@ pub fn advertise_address(interfaces: &[Interface]) -> Result<IpAddr, String> {
         .collect();
     match candidates.as_slice() {
         [only] => Ok(only.address),
-        [] => Err("this host has no private IPv4 address; set the address to advertise".into()),
+        [] => {
+            Err("this host has no private IPv4 address; set the advertise address explicitly"
+                .into())
+        }
         several => {
             let names: Vec<_> =
                 several.iter().map(|it| format!("{} on {}", it.address, it.name)).collect();
             Err(format!(
-                "this host has several private IPv4 addresses ({}); set the address to advertise",
+                "this host has multiple private IPv4 addresses ({}); set the advertise address \
+                 explicitly",
                 names.join(", ")
             ))
         }

@@ -1,4 +1,5 @@
-//! Finds this host's addresses, for the templates of go-sockaddr and for the address that is advertised by default.
+//! Discovers this host's addresses, which are used for go-sockaddr templates and for the default
+//! advertise address.
 
 pub mod host;
 mod interface;
@@ -8,10 +9,10 @@ pub use interface::{Interface, advertise_address};
 pub(crate) use template::expand;
 pub use template::resolve_template;
 
-/// The address to advertise if neither `advertise_addr` nor a specific `bind_addr` is set.
+/// Returns the address to advertise if neither `advertise_addr` nor a specific `bind_addr` is set.
 ///
 /// # Errors
-/// As for [`advertise_address`], or the interfaces cannot be listed.
+/// Fails if the interfaces cannot be listed, or if [`advertise_address`] fails.
 pub fn default_advertise_address() -> Result<std::net::IpAddr, String> {
     advertise_address(&host::interfaces()?)
 }

@@ -1,7 +1,7 @@
-//! Resolves the common templates of go-sockaddr, such as `{{ GetInterfaceIP "eth0" }}`.
+//! Evaluates common go-sockaddr templates, such as `{{ GetInterfaceIP "eth0" }}`.
 //!
-//! A template is a pipeline: a source of interfaces, then filters, then `attr` or `join`. Go's variables, loops and
-//! regular expressions are not supported.
+//! A template is a pipeline that starts with a list of interfaces, applies filters, and ends with
+//! `attr` or `join`. Go template variables, loops and regular expressions are not supported.
 
 use std::cmp::Ordering;
 
@@ -12,10 +12,10 @@ use super::interface::Interface;
 const UNSUPPORTED: &str = "the template is not supported; use GetPrivateIP, GetPublicIP, GetInterfaceIP \"NAME\", \
     or GetAllInterfaces | include \"network\" \"CIDR\" | attr \"address\"";
 
-/// Bounds the work for one setting.
+/// The maximum length of a template, which bounds the work done for one setting.
 const TEMPLATE_BYTES_MAX: usize = 1024;
 
-/// Resolves the templates in `text` with this host's interfaces.
+/// Evaluates the templates in `text` against this host's interfaces.
 pub(crate) fn expand(text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
@@ -23,13 +23,13 @@ pub(crate) fn expand(text: &str) -> Result<String, String> {
     resolve_template(text, &super::host::interfaces()?)
 }
 
-/// Replaces each `{{ … }}` in `text` with the addresses that it selects among `interfaces`.
+/// Replaces each `{{ … }}` in `text` with the addresses that it selects from `interfaces`.
 ///
 /// # Errors
-/// A template is not supported, or selects no address.
+/// Fails if a template is not supported or does not match any address.
 pub fn resolve_template(text: &str, interfaces: &[Interface]) -> Result<String, String> {
     if text.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("the template has more than {TEMPLATE_BYTES_MAX} bytes"));
+        return Err(format!("the template is longer than {TEMPLATE_BYTES_MAX} bytes"));
     }
     let mut resolved = String::new();
     let mut rest = text;
@@ -37,7 +37,7 @@ pub fn resolve_template(text: &str, interfaces: &[Interface]) -> Result<String, 
         let (action, after) = opened.split_once("}}").ok_or(UNSUPPORTED)?;
         let addresses = evaluate(action.trim_matches('-'), interfaces).ok_or(UNSUPPORTED)?;
         if addresses.is_empty() {
-            return Err("no interface of this host matches the template".into());
+            return Err("no interface on this host matches the template".into());
         }
         resolved.extend([before, &addresses]);
         rest = after;
@@ -45,7 +45,7 @@ pub fn resolve_template(text: &str, interfaces: &[Interface]) -> Result<String, 
     Ok(resolved + rest)
 }
 
-/// The result of a pipeline, or `None` if it is not supported.
+/// Evaluates a pipeline. Returns `None` if it is not supported.
 fn evaluate(action: &str, interfaces: &[Interface]) -> Option<String> {
     let mut stages = stages(action)?;
     let shorthand = longhand(stages.first()?);
@@ -66,7 +66,7 @@ fn evaluate(action: &str, interfaces: &[Interface]) -> Option<String> {
     }
 }
 
-/// Splits a pipeline into stages, and those into words without their quotes.
+/// Splits a pipeline into stages, and each stage into unquoted words.
 fn stages(action: &str) -> Option<Vec<Vec<&str>>> {
     let mut stages = vec![Vec::new()];
     let mut rest = action.trim_start();
@@ -86,7 +86,7 @@ fn stages(action: &str) -> Option<Vec<Vec<&str>>> {
     Some(stages)
 }
 
-/// The pipeline that a function such as `GetPrivateIP` stands for.
+/// Expands a shorthand function such as `GetPrivateIP` into the equivalent pipeline.
 fn longhand<'a>(stage: &[&'a str]) -> Option<Vec<Vec<&'a str>>> {
     let mut stages = match stage {
         ["GetPrivateIP" | "GetPrivateIPs"] => vec![vec!["GetPrivateInterfaces"]],
@@ -130,7 +130,7 @@ fn apply(filter: &[&str], selected: &mut Vec<&Interface>) -> Option<()> {
             }
             *selected = kept;
         }
-        // Stable sorts, from the least significant key to the most significant one.
+        // Sorting is stable, so sort by each key in turn from least to most significant.
         ["sort", keys] => {
             for key in keys.rsplit(',').map(str::trim) {
                 let compare = comparison(key.trim_start_matches(['+', '-']))?;
@@ -144,7 +144,8 @@ fn apply(filter: &[&str], selected: &mut Vec<&Interface>) -> Option<()> {
     Some(())
 }
 
-/// `|` separates alternatives, except that an interface must have all of the flags.
+/// Returns true if an interface matches a filter. `|` separates alternatives, except in a flags
+/// filter, where all of the flags must match.
 fn is_selected(interface: &Interface, selector: &str, argument: &str) -> Option<bool> {
     let address = interface.address;
     let parts = argument.split('|').map(|part| match (selector, &*part.to_ascii_lowercase()) {
@@ -162,7 +163,8 @@ fn is_selected(interface: &Interface, selector: &str, argument: &str) -> Option<
     Some(if selector.starts_with("flag") { !parts.contains(&false) } else { parts.contains(&true) })
 }
 
-/// Matches a regular expression that is a name, with an optional `^` before it and `$` or `.*` after it.
+/// Matches `name` against a restricted regular expression: a literal with an optional leading `^`
+/// and an optional trailing `$` or `.*`. Returns `None` for any other pattern.
 fn matches_name(name: &str, pattern: &str) -> Option<bool> {
     let unanchored = pattern.trim_start_matches('^');
     let literal =

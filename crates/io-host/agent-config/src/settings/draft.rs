@@ -1,4 +1,5 @@
-//! A configuration while it is merged, and the rules that relate several settings.
+//! Holds a configuration while it is being merged, and applies the rules that involve multiple
+//! settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -6,14 +7,15 @@ use std::ops::{Deref, DerefMut};
 use crate::config::{Config, Port, TlsEndpoint};
 use crate::error::{Origin, Problem};
 
-/// Consul's limit on the pairs of `node_meta`.
+/// The maximum number of pairs in `node_meta`. Matches Consul.
 const NODE_META_PAIRS_MAX: usize = 64;
 
-/// A `Config`, and the settings that only act through others.
+/// A `Config` under construction, along with the settings that are only used to derive other
+/// settings.
 #[derive(Default)]
 pub(super) struct Draft {
     config: Config,
-    /// Where each setting was written last.
+    /// The location where each setting was last assigned.
     pub(super) origins: BTreeMap<&'static str, Origin>,
     pub(super) primary_datacenter: Option<String>,
     pub(super) acl_datacenter: Option<String>,
@@ -50,14 +52,15 @@ impl Draft {
         self.acl.enabled == Some(true)
     }
 
-    /// Without ACLs, only the service mesh needs the primary datacenter.
+    /// Returns true if ACLs are enabled and managed in another datacenter. Without ACLs, the
+    /// primary datacenter only matters to the service mesh.
     pub(super) fn has_remote_acls(&self) -> bool {
         let primary = self.primary_datacenter.as_ref().or(self.acl_datacenter.as_ref());
         self.has_acls()
             && primary.is_some_and(|it| it != self.datacenter.as_deref().unwrap_or("dc1"))
     }
 
-    /// Whether certificates are verified for which no file has the authorities.
+    /// Returns true if certificate verification is enabled but no CA file is configured.
     pub(super) fn lacks_ca_file(&self) -> bool {
         let tls = &self.tls;
         let verifies_rpc =
@@ -69,7 +72,7 @@ impl Draft {
         is_missing && !self.is_embedded
     }
 
-    /// Derives the settings that follow from others.
+    /// Fills in the settings that are implied by other settings.
     pub(super) fn resolve(&mut self) {
         self.resolve_tls();
         let mut seen = BTreeSet::new();
@@ -102,7 +105,8 @@ impl Draft {
         tls.verify_outgoing = tls.verify_outgoing.or(self.default_verify_outgoing);
         tls.verify_server_hostname =
             tls.verify_server_hostname.or(self.default_verify_server_hostname);
-        // Servers with the same files require TLS. Consul's clients learn that by gossip, and need no `verify_outgoing`.
+        // Servers that use the same configuration require TLS. Consul clients learn this through
+        // gossip and do not need `verify_outgoing`, so enable it implicitly.
         let expects_tls = verifies_only_rpc && tls.internal_rpc.ca_file.is_some();
         if expects_tls || tls.verify_server_hostname == Some(true) {
             tls.verify_outgoing = Some(true);
@@ -114,8 +118,8 @@ impl Draft {
         let bootstraps = self.bootstrap == Some(true);
         let expects = self.bootstrap_expect.is_some();
         let rules = [
-            ("bootstrap", bootstraps && !is_server, "needs `server = true`"),
-            ("bootstrap_expect", expects && !is_server, "needs `server = true`"),
+            ("bootstrap", bootstraps && !is_server, "requires `server = true`"),
+            ("bootstrap_expect", expects && !is_server, "requires `server = true`"),
             (
                 "bootstrap_expect",
                 self.bootstrap_expect > Some(1) && bootstraps,

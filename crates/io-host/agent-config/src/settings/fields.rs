@@ -1,5 +1,5 @@
-//! Treats the fields of services and checks that are not obeyed, and those that Consul takes only from a file. The reader of
-//! the HTTP API validates what is left.
+//! Handles the service and check fields that are unsupported, or that Consul accepts only in files.
+//! The remaining fields are validated by the HTTP API parser.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,38 +10,45 @@ use super::rule::{Rule, ignore, refuse};
 use crate::config::Config;
 use crate::definition::{Definition, FIELDS};
 
-/// The id of the service that lists the servers, and the one that a file's service gets in its place.
+/// The service ID that is reserved for the servers. A service in a file that uses this ID is
+/// renamed to [`LOCAL_ID`].
 const SERVERS_ID: &str = "consul";
 const LOCAL_ID: &str = "consul-local";
 
-/// Of several targets in one check, Consul probes the first of these.
+/// The fields that specify a check's target. If a check has more than one, Consul uses the first in
+/// this order.
 const TARGETS: [&str; 4] = ["http", "tcp", "grpc", "args"];
 
 #[rustfmt::skip]
 static RULES: &[Rule] = &[
-    refuse("kind proxy connect sidecar_service native socket_path", "there is no service mesh",
-        "let the service use its own address, port and TLS"),
-    refuse("namespace partition", "there are no namespaces and partitions", "put them into the name"),
-    refuse("script docker_container_id h2ping udp os_service", "an agent does not run this kind of check", "a script check with `args`"),
-    ignore("shell h2ping_use_tls locality", "it only qualifies a field that is refused"),
+    refuse("kind proxy connect sidecar_service native socket_path", "the service mesh is not implemented",
+        "configure the service with its own address, port and TLS"),
+    refuse("namespace partition", "namespaces and partitions are not implemented",
+        "include the namespace or partition in the name"),
+    refuse("script docker_container_id h2ping udp os_service", "the agent cannot run this type of check",
+        "use a script check with `args`"),
+    ignore("shell h2ping_use_tls locality", "it only modifies another field that is not supported"),
 ];
 
-const OTHER_STATUS: Treatment = Treatment::Ignored("the check is critical until its first result");
-const ONLY_NAMED: Treatment = Treatment::Ignored("the servers are always listed as this service");
+const OTHER_STATUS: Treatment =
+    Treatment::Ignored("the check starts in the critical state until its first result");
+const ONLY_NAMED: Treatment =
+    Treatment::Ignored("the servers are always registered under this service name");
 const RENAMED: Treatment = Treatment::Warned {
-    why: "this id belongs to the servers, so the service is a further instance with the id `consul-local`",
-    remedy: "give it an `id`",
+    why: "this ID is reserved for the servers, so the service is registered as an additional \
+         instance with the ID `consul-local`",
+    remedy: "give the service a different `id`",
 };
 const REPEATED: Treatment = Treatment::Warned {
-    why: "as in Consul, it replaces the earlier definition with this id",
-    remedy: "give each its own `id`",
+    why: "as in Consul, this definition replaces an earlier one with the same ID",
+    remedy: "give each definition a unique `id`",
 };
 const FURTHER_TARGET: Treatment = Treatment::Warned {
-    why: "as in Consul, a check has only one target",
-    remedy: "one check for each",
+    why: "as in Consul, a check can have only one target",
+    remedy: "define a separate check for each target",
 };
 
-/// Notes and removes what is not obeyed.
+/// Removes unsupported fields from all definitions, and records a notice for each.
 pub(super) fn review(config: &mut Config) {
     avoid_servers_id(config);
     note_repeated_ids(config);
@@ -51,7 +58,7 @@ pub(super) fn review(config: &mut Config) {
     }
 }
 
-/// The checks of all services and of the node share their ids.
+/// Warns about duplicate IDs. Service checks and node checks share a single ID namespace.
 fn note_repeated_ids(config: &mut Config) {
     let mut service_ids = BTreeSet::new();
     let mut check_ids = BTreeSet::new();
@@ -73,7 +80,8 @@ fn note_repeated_ids(config: &mut Config) {
     }
 }
 
-/// The servers overwrite the row with their id, and delete it from any other node.
+/// Renames any service that uses the reserved ID. The servers overwrite the catalog entry with that
+/// ID, and delete it from every other node.
 fn avoid_servers_id(config: &mut Config) {
     let mut has_checks = false;
     for id in config.checks.iter_mut().filter_map(|it| it.json.get_mut("service_id")) {
@@ -106,7 +114,8 @@ fn text_of<'a>(object: &'a Json, key: &str) -> Option<&'a str> {
     object.get(key)?.as_str().filter(|it| !it.is_empty())
 }
 
-/// Reviews a definition, or a list of them, with the checks in it. The parsers have bounded the depth.
+/// Reviews a definition or a list of definitions, including nested checks. The parsers have already
+/// limited the nesting depth.
 fn review_nested(json: &mut Json, place: &str, notices: &mut Notices) {
     match json {
         Json::Array(items) => {
@@ -119,7 +128,7 @@ fn review_nested(json: &mut Json, place: &str, notices: &mut Notices) {
                 notices.add(format!("{place}: `{key}`"), treatment);
                 fields.remove(key);
             }
-            // Unlike in the API, a weight that is left out is 1.
+            // An omitted weight defaults to 1 in a file, unlike in the API.
             if let Some(Json::Object(weights)) = fields.get_mut("weights") {
                 weights.entry("passing").or_insert(1.into());
                 weights.entry("warning").or_insert(1.into());
@@ -134,7 +143,7 @@ fn review_nested(json: &mut Json, place: &str, notices: &mut Notices) {
     }
 }
 
-/// The fields that are not obeyed.
+/// Returns the unsupported fields in a definition, and how each is handled.
 fn exceptions(fields: &Map<String, Json>) -> BTreeMap<&'static str, Treatment> {
     let has = |key: &&str| fields.get(*key).is_some_and(is_set);
     let mut found = BTreeMap::new();
@@ -161,7 +170,7 @@ fn is_set(value: &Json) -> bool {
         Json::Number(_) => *value != 0,
         Json::String(text) => !text.is_empty() && text != "default",
         Json::Array(items) => !items.is_empty(),
-        // An empty `sidecar_service` asks for a proxy with all defaults.
+        // An empty `sidecar_service` requests a proxy with default settings.
         Json::Object(fields) => {
             fields.contains_key("sidecar_service") || fields.values().any(is_set)
         }
@@ -173,13 +182,14 @@ pub(super) fn rows() -> Vec<Row> {
     let obeyed =
         FIELDS.split(' ').filter(|field| RULES.iter().flat_map(Rule::keys).all(|it| it != *field));
     let mut rows = vec![
-        Row::new(obeyed, Treatment::Obeyed("`output_max_size` is at most 4096")).when(WITHIN),
+        Row::new(obeyed, Treatment::Obeyed("`output_max_size` is capped at 4096")).when(WITHIN),
         Row::new(["status"], OTHER_STATUS)
-            .when("in a check, if it is no status, such as `failing`"),
-        Row::new(["service"], ONLY_NAMED).when("if it has nothing but the name `consul`"),
-        Row::new(["service"], RENAMED).when("if it has the id `consul`, and further fields"),
-        Row::new(["service", "check"], REPEATED).when("if another one has its id"),
-        Row::new(TARGETS, FURTHER_TARGET).when("in a check that has an earlier one of these"),
+            .when("in a check, if the value is not a valid status, such as `failing`"),
+        Row::new(["service"], ONLY_NAMED).when("if its only field is the name `consul`"),
+        Row::new(["service"], RENAMED).when("if it has the ID `consul` and other fields"),
+        Row::new(["service", "check"], REPEATED).when("if its ID is already in use"),
+        Row::new(TARGETS, FURTHER_TARGET)
+            .when("in a check that also has a field earlier in this list"),
     ];
     rows.extend(RULES.iter().map(|it| it.row().when(WITHIN)));
     rows

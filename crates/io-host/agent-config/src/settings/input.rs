@@ -1,4 +1,5 @@
-//! Converts the value of one setting to its type. As in Consul, an empty string means that the setting is not set.
+//! Converts the value of a setting to its Rust type. As in Consul, an empty string means that the
+//! setting is not set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,13 +15,13 @@ use crate::error::{Origin, Problem};
 use crate::limits::JOIN_ADDRESSES_MAX;
 use crate::syntax::{Node, Value};
 
-/// Resolvers take a longer time for zero (RFC 2181, section 8).
+/// The maximum DNS TTL, in seconds. Resolvers treat larger values as zero (RFC 2181, section 8).
 const DNS_SECONDS_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// The value of a setting, or `None` if it is not set.
 type Parsed<T> = Result<Option<T>, Problem>;
 
-/// A setting as it was written.
+/// A setting as it appears in its source, before conversion.
 pub(super) struct Input {
     pub(super) name: &'static str,
     pub(super) node: Node,
@@ -28,7 +29,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// A problem whose message is the setting's name and then `predicate`.
+    /// Creates a problem whose message is the setting's name followed by `predicate`.
     pub(super) fn problem(&self, predicate: &str) -> Problem {
         self.problem_at(&self.node, predicate)
     }
@@ -37,12 +38,13 @@ impl Input {
         self.origin.at(node.line).problem(format!("`{}` {predicate}", self.name))
     }
 
-    /// Whether the value asks for nothing: it is false, zero or empty, or holds only such values.
+    /// Returns true if the value is false, zero or empty, or contains only such values.
     pub(super) fn is_off(&self) -> bool {
         is_off(&self.node)
     }
 
-    /// Whether the value, or each item of a list, is empty or equals one of these, as a word, a number or a duration.
+    /// Returns true if the value (or every item, for a list) is empty or equals one of `accepted`.
+    /// Values are compared case-insensitively, and durations are compared by length.
     pub(super) fn is_one_of(&self, accepted: &[&str]) -> bool {
         self.node.items().iter().all(|it| is_one_of(it, accepted))
     }
@@ -66,7 +68,8 @@ impl Input {
         Ok(self.text()?.map(Token))
     }
 
-    /// Keeps an empty token, which only some roles refuse.
+    /// Parses a token, preserving an empty value. Whether an empty token is an error depends on the
+    /// agent's role.
     pub(super) fn token_or_empty(&self) -> Parsed<Token> {
         Ok(Some(Token(self.text()?.unwrap_or_default())))
     }
@@ -75,12 +78,13 @@ impl Input {
         self.parse("a duration such as \"10s\"", parse_duration)
     }
 
-    /// A duration, in the whole seconds of DNS.
+    /// Parses a duration as a DNS TTL, in whole seconds.
     pub(super) fn ttl(&self) -> Parsed<u32> {
         Ok(self.duration()?.map(|it| it.as_secs().min(DNS_SECONDS_MAX.into()) as u32))
     }
 
-    /// An object of such durations. Names in DNS have no case.
+    /// Parses an object that maps names to TTLs. The names are lowercased, because DNS is
+    /// case-insensitive.
     pub(super) fn ttls_by_name(&self) -> Result<BTreeMap<String, u32>, Problem> {
         let mut ttls = BTreeMap::new();
         for entry in self.node.entries().ok_or_else(|| self.problem("must be an object"))? {
@@ -91,7 +95,7 @@ impl Input {
         Ok(ttls)
     }
 
-    /// A time of DNS that is written as a number.
+    /// Parses a DNS time that is given as a number of seconds.
     pub(super) fn seconds<T: TryFrom<u32>>(&self) -> Parsed<T> {
         let seconds: u32 = self.count()?.unwrap_or(0);
         Ok(T::try_from(seconds.min(DNS_SECONDS_MAX)).ok())
@@ -104,7 +108,8 @@ impl Input {
         })
     }
 
-    /// A choice whose default protects less, so that an empty value must not select it.
+    /// Like [`Self::choice`], but rejects an empty value. Use it for settings whose default is less
+    /// secure.
     pub(super) fn required_choice<T: Copy>(&self, choices: &[(&str, T)]) -> Parsed<T> {
         self.choice(choices)?.map(Some).ok_or_else(|| self.problem("cannot be empty"))
     }
@@ -125,7 +130,7 @@ impl Input {
     }
 
     pub(super) fn datacenter(&self) -> Parsed<String> {
-        self.parse("a name of letters, digits, `-` and `_`", |text| {
+        self.parse("a name consisting of letters, digits, `-` and `_`", |text| {
             is_label(text).then(|| text.to_ascii_lowercase())
         })
     }
@@ -154,7 +159,7 @@ impl Input {
         integer.ok_or_else(|| self.problem("must be an integer, without quotes"))
     }
 
-    /// A count, where zero means that it is not set.
+    /// Parses a count. Zero is treated as unset.
     pub(super) fn count<T: TryFrom<i64>>(&self) -> Parsed<T> {
         match self.integer()? {
             0 => Ok(None),
@@ -169,13 +174,13 @@ impl Input {
         Ok(self.count()?.map(Port::Number))
     }
 
-    /// IP addresses and templates, separated by spaces.
+    /// Parses a space-separated list of IP addresses and templates.
     pub(super) fn addresses(&self) -> Parsed<Vec<IpAddr>> {
         let Some(text) = self.text()? else { return Ok(None) };
         let mut addresses = Vec::new();
         for word in self.expand(&self.node, &text)?.split_whitespace() {
             if word.starts_with("unix://") {
-                return Err(self.problem("is refused: there are no Unix sockets; use 127.0.0.1"));
+                return Err(self.problem("does not support Unix sockets; use 127.0.0.1 instead"));
             }
             let bare = word.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(word);
             let error = |_| self.problem("must be an IP address without a port, or a template");
@@ -190,20 +195,22 @@ impl Input {
         match self.addresses()?.as_deref() {
             None => Ok(None),
             Some([address]) => Ok(Some(*address)),
-            Some(_) => Err(self.problem("must be one address, but there are several")),
+            Some(_) => Err(self.problem("must resolve to a single address")),
         }
     }
 
     pub(super) fn advertised_address(&self) -> Parsed<IpAddr> {
         match self.address()? {
             Some(address) if address.is_unspecified() => {
-                Err(self.problem("must be an address that others can reach, not 0.0.0.0 or ::"))
+                Err(self
+                    .problem("must be an address that other nodes can reach, not 0.0.0.0 or ::"))
             }
             address => Ok(address),
         }
     }
 
-    /// A list of hosts with optional ports, which follows `earlier` others.
+    /// Parses a list of hosts with optional ports. `earlier` is the number of hosts already listed,
+    /// which count toward the limit.
     pub(super) fn hosts(&self, earlier: usize) -> Result<Vec<String>, Problem> {
         let Value::List(items) = &self.node.value else {
             return Err(self.problem("must be a list of strings"));
@@ -217,7 +224,8 @@ impl Input {
                 return Err(self.problem_at(item, "must be a list of strings"));
             };
             if text.contains("provider=") {
-                let reason = "is refused: there is no cloud auto-join; list the servers, or a DNS name for them";
+                let reason = "does not support cloud auto-join; list the servers explicitly, or use a \
+                     DNS name";
                 return Err(self.problem_at(item, reason));
             }
             let expanded = self.expand(item, text)?;
@@ -230,21 +238,23 @@ impl Input {
     }
 
     fn expand(&self, node: &Node, text: &str) -> Result<String, Problem> {
-        expand(text).map_err(|reason| self.problem_at(node, &format!("has no address: {reason}")))
+        expand(text).map_err(|reason| {
+            self.problem_at(node, &format!("cannot be resolved to an address: {reason}"))
+        })
     }
 
-    /// The pairs of `node_meta`, within Consul's limits.
+    /// Parses the key-value pairs in `node_meta`, enforcing the same limits as Consul.
     pub(super) fn metadata(&self) -> Result<Vec<(String, String)>, Problem> {
         let entries = self.node.entries().ok_or_else(|| self.problem("must be an object"))?;
         let pairs = entries.into_iter().map(|entry| {
             let key = &entry.key;
             let predicate = match &entry.node.value {
                 _ if !is_label(key) || key.len() > 128 => {
-                    "must have keys of at most 128 letters, digits, `-` and `_`"
+                    "keys must consist of at most 128 letters, digits, `-` and `_`"
                 }
-                _ if key.starts_with("consul-") => "cannot have keys that begin with `consul-`",
+                _ if key.starts_with("consul-") => "keys cannot start with `consul-`",
                 Value::Text(text) if text.len() <= 512 => return Ok((key.clone(), text.clone())),
-                _ => "must have strings of at most 512 bytes as values",
+                _ => "values must be strings of at most 512 bytes",
             };
             Err(self.problem_at(&entry.node, predicate))
         });

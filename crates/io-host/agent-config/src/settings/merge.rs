@@ -1,4 +1,5 @@
-//! Collects the settings of all sources in order, and applies the tables to each one that is still in force.
+//! Collects the settings from all sources in order, and applies the settings tables to each value
+//! that has not been overridden.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use crate::limits::PROBLEMS_MAX;
 use crate::syntax::{Node, Value};
 
 struct Assignment {
-    /// The current name of the setting. `input` has the name that was written.
+    /// The current name of the setting. `input` has the name that was actually used, which may be a
+    /// legacy alias.
     key: &'static str,
     input: Input,
 }
@@ -36,7 +38,7 @@ impl Merger {
             Ok(root) => self.add_section("", &root, &document.origin),
             Err(problem) => self.report(problem),
         }
-        // Within one file, the current name of a setting wins over its old name.
+        // Within a file, the current name of a setting takes precedence over its legacy name.
         if let Some(added) = self.assignments.get_mut(first..) {
             added.sort_by_key(|it| it.key == it.input.name);
         }
@@ -46,7 +48,7 @@ impl Merger {
         self.add(flag.key, &flag.node, Origin::Flag(flag.name));
     }
 
-    /// `prefix` is empty or ends with a dot.
+    /// Adds the entries of a section. `prefix` is either empty or ends with a dot.
     fn add_section(&mut self, prefix: &str, node: &Node, origin: &Origin) {
         let Some(entries) = node.entries() else {
             let what = prefix.strip_suffix('.').map_or("the file".into(), |it| format!("`{it}`"));
@@ -55,7 +57,9 @@ impl Merger {
         for entry in entries {
             let origin = origin.at(entry.node.line);
             if entry.key.contains('.') {
-                self.report(origin.problem("a key cannot contain a dot; nest it in an object"));
+                self.report(
+                    origin.problem("a key cannot contain a dot; use a nested object instead"),
+                );
             } else {
                 let path = format!("{prefix}{}", entry.key.to_ascii_lowercase());
                 self.add(&path, &entry.node, origin);
@@ -92,7 +96,7 @@ impl Merger {
         }
     }
 
-    /// Applies the valid settings, and skips all others.
+    /// Applies the valid settings and skips the rest.
     pub(crate) fn salvage(self) -> Config {
         let mut draft = Draft::default();
         for Assignment { key, input } in in_force(self.assignments) {
@@ -120,13 +124,13 @@ impl Merger {
             }
             draft.origins.insert(key, input.origin.clone());
         }
-        // The scopes of the rules depend on all that is obeyed.
+        // Rule scopes depend on the supported settings, so resolve those first.
         draft.resolve();
         let mut noted = BTreeSet::new();
         for Assignment { key, input } in &assignments {
             match exception(key, input, &draft) {
                 Some(Treatment::Refused { why, remedy }) => {
-                    self.report(input.problem(&format!("is refused: {why}; try: {remedy}")));
+                    self.report(input.problem(&format!("is not supported: {why}; try: {remedy}")));
                 }
                 Some(treatment) if noted.insert(key) => draft.notices.add(input.name, treatment),
                 _ => {}
@@ -141,7 +145,8 @@ impl Merger {
     }
 }
 
-/// `None` if the setting is obeyed, or its value asks for nothing.
+/// Returns how an unsupported setting is handled, or `None` if the setting is supported or its
+/// value is harmless.
 fn exception(key: &str, input: &Input, draft: &Draft) -> Option<Treatment> {
     let mut otherwise = None;
     for rule in rules().filter(|it| it.concerns(key, input)) {
@@ -153,7 +158,8 @@ fn exception(key: &str, input: &Input, draft: &Draft) -> Option<Treatment> {
     otherwise
 }
 
-/// Drops the single values that a later one replaces. Such a value is neither refused nor resolved.
+/// Removes scalar values that are overridden by a later assignment, so that they are neither
+/// validated nor resolved.
 fn in_force(mut assignments: Vec<Assignment>) -> Vec<Assignment> {
     let mut replaced = BTreeSet::new();
     assignments.reverse();
@@ -173,7 +179,7 @@ fn keys() -> impl Iterator<Item = &'static str> {
     obeyed.chain(rules().flat_map(Rule::keys).filter(|key| !key.ends_with('*')))
 }
 
-/// The names of all settings and sections.
+/// Returns the names of all settings and sections.
 fn known_names() -> impl Iterator<Item = &'static str> {
     let keys = keys().chain(ALIASES.iter().map(|(old, _)| *old));
     keys.flat_map(|key| [key, key.rsplit_once('.').map_or(key, |(section, _)| section)])

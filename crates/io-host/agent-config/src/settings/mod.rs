@@ -1,4 +1,4 @@
-//! Knows every setting of Consul, and merges those that the sources name into a `Config`.
+//! Defines every Consul setting, and merges the values from all sources into a `Config`.
 
 mod draft;
 mod exceptions;

@@ -1,4 +1,4 @@
-//! Lists all tables for the generated reference.
+//! Converts the settings tables into rows for the generated reference page.
 
 use treatment::{Row, Treatment};
 
@@ -7,13 +7,17 @@ use super::table::{ALIASES, TABLE};
 use super::{exceptions, fields};
 use crate::flags::flags_of;
 
-/// What becomes of each setting, with its old names and its flag, and of each field of a service or a check.
+/// Returns the reference rows for every setting, including its legacy names and flags, and for
+/// every service and check field.
 #[must_use]
 pub fn rows() -> Vec<Row> {
     let obeyed = TABLE.iter().flat_map(|(keys, _)| *keys).filter(|key| **key != "encrypt");
     let mut rows = vec![
         Row::new(flags_of(""), Treatment::Obeyed("")),
-        Row::new(obeyed, Treatment::Obeyed("but for the conditions in the other tables")),
+        Row::new(
+            obeyed,
+            Treatment::Obeyed("except under the conditions listed in the other tables"),
+        ),
     ];
     rows.extend(exceptions::rules().map(Rule::row));
     for row in &mut rows {

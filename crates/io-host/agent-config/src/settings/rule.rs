@@ -1,4 +1,5 @@
-//! Says for which values, and in which configurations, a setting is not obeyed.
+//! Defines rules that describe for which values, and in which configurations, a setting is
+//! unsupported.
 
 use treatment::{Row, Treatment};
 
@@ -6,26 +7,26 @@ use super::draft::Draft;
 use super::input::Input;
 use crate::config::{Port, TlsEndpoint};
 
-/// Settings that are ignored, warned of or refused for one reason.
+/// A group of settings that are ignored, accepted with a warning, or rejected for the same reason.
 #[derive(Clone, Copy)]
 pub(super) struct Rule {
-    /// They are separated by white space. One that ends with `*` stands for all that begin like it.
+    /// The whitespace-separated keys. A trailing `*` matches any suffix.
     keys: &'static str,
     pub(super) treatment: Treatment,
     pub(super) scope: Scope,
     harmless: Harmless,
 }
 
-/// The values that ask only for what happens anyway.
+/// The values that a rule does not apply to, because they match what Trimaran does anyway.
 #[derive(Clone, Copy)]
 enum Harmless {
     None,
-    /// False, zero and empty ones.
+    /// False, zero and empty values.
     Off,
     OneOf(&'static [&'static str]),
 }
 
-/// The configurations in which a rule holds.
+/// The configurations in which a rule applies.
 #[derive(Clone, Copy)]
 pub(super) struct Scope {
     text: &'static str,
@@ -100,7 +101,7 @@ impl Rule {
         Self { scope, ..self }
     }
 
-    /// These values are harmless, in place of false and zero.
+    /// Exempts these values from the rule, instead of the default of false, zero and empty values.
     pub(super) const fn unless(self, values: &'static [&'static str]) -> Self {
         Self { harmless: Harmless::OneOf(values), ..self }
     }
@@ -109,7 +110,7 @@ impl Rule {
         self.keys.split_whitespace()
     }
 
-    /// Whether it is about this setting with this value, whatever its scope is.
+    /// Returns true if the rule matches this setting and value. The rule's scope is not checked.
     pub(super) fn concerns(&self, key: &str, input: &Input) -> bool {
         let matches =
             |own: &str| own.strip_suffix('*').map_or(own == key, |it| key.starts_with(it));

@@ -1,28 +1,29 @@
-//! The settings of Consul 1.7 to 1.20 that are obeyed, and their old names. `exceptions` has all others.
+//! Lists the supported settings from Consul 1.7 to 1.20, and their legacy names. All other settings
+//! are listed in `exceptions`.
 
 use super::draft::Draft;
 use super::input::Input;
 use crate::config::{DefaultPolicy, DownPolicy, LogLevel};
 use crate::error::Problem;
 
-/// Puts the value of a setting into the draft.
+/// A function that stores the value of a setting in the draft.
 pub(super) type Setter = fn(&mut Draft, &Input) -> Result<(), Problem>;
 
-/// Replaces a field of the draft with what a method of [`Input`] returns.
+/// Creates a setter that assigns the result of an [`Input`] method to a field of the draft.
 macro_rules! set {
     ($($field:ident).+, $($conversion:tt)+) => {
         |draft, input| input.$($conversion)+.map(|value| draft.$($field).+ = value)
     };
 }
 
-/// Adds what a method of [`Input`] returns to a list or a map of the draft.
+/// Creates a setter that adds the result of an [`Input`] method to a list or map in the draft.
 macro_rules! extend {
     ($($field:ident).+, $($conversion:tt)+) => {
         |draft, input| input.$($conversion)+.map(|values| draft.$($field).+.extend(values))
     };
 }
 
-/// The keys, with dots between their sections, and what they set.
+/// The supported keys, written as dotted paths, and their setters.
 #[rustfmt::skip]
 pub(super) static TABLE: &[(&[&str], Setter)] = &[
     (&["node_name"], set!(node_name, node_name())),
@@ -69,10 +70,11 @@ pub(super) static TABLE: &[(&[&str], Setter)] = &[
     (&["tls.internal_rpc.verify_outgoing"], set!(tls.verify_outgoing, boolean())),
     (&["tls.defaults.verify_server_hostname"], set!(default_verify_server_hostname, boolean())),
     (&["tls.internal_rpc.verify_server_hostname"], set!(tls.verify_server_hostname, boolean())),
-    // In Consul 1.7, `false` in these two does not override `verify_incoming`. Later it does. The stricter reading holds.
+    // In Consul 1.7, setting these two keys to `false` does not override `verify_incoming`, but in
+    // later versions it does. We use the stricter behavior.
     (&["verify_incoming_https"], |draft, input| turn_on(&mut draft.tls.https.verify_incoming, input)),
     (&["verify_incoming_rpc"], |draft, input| turn_on(&mut draft.tls.internal_rpc.verify_incoming, input)),
-    // The key itself is not used.
+    // The gossip key itself is not used.
     (&["encrypt"], |draft, _| { draft.has_gossip_key = true; Ok(()) }),
     (&["acl.enabled"], set!(acl.enabled, boolean())),
     (&["acl.default_policy"], set!(acl.default_policy, required_choice(DEFAULT_POLICIES))),
@@ -112,7 +114,7 @@ pub(super) static TABLE: &[(&[&str], Setter)] = &[
     (&["pid_file"], set!(pid_file, path())),
 ];
 
-/// Old names, and the keys of the table that replaced them.
+/// Maps legacy setting names to the keys that replaced them.
 pub(super) const ALIASES: &[(&str, &str)] = &[
     ("acl_token", "acl.tokens.default"),
     ("acl_agent_token", "acl.tokens.agent"),
@@ -148,7 +150,8 @@ const DOWN_POLICIES: &[(&str, DownPolicy)] = &[
     ("async-cache", DownPolicy::AsyncCache),
 ];
 
-/// Whether each minimum excludes TLS 1.2. Older versions are never accepted.
+/// The valid minimum TLS versions, and whether each one excludes TLS 1.2. Versions older than 1.2
+/// are never accepted.
 #[rustfmt::skip]
 const TLS_VERSIONS: &[(&str, bool)] = &[
     ("TLS_AUTO", false), ("TLSv1_0", false), ("TLSv1_1", false), ("TLSv1_2", false), ("TLSv1_3", true),
@@ -164,7 +167,7 @@ const LOG_LEVELS: &[(&str, LogLevel)] = &[
     ("error", LogLevel::Error),
 ];
 
-/// The codes are those of RFC 5424, section 6.2.1.
+/// The syslog facility names and their codes (RFC 5424, section 6.2.1).
 #[rustfmt::skip]
 const SYSLOG_FACILITIES: &[(&str, u8)] = &[
     ("kern", 0), ("user", 1), ("mail", 2), ("daemon", 3), ("auth", 4), ("syslog", 5),

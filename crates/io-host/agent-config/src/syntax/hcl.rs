@@ -1,4 +1,4 @@
-//! Reads HCL 1, the version that Consul reads.
+//! Parses HCL 1, which is the version that Consul uses.
 //!
 //! ```text
 //! file    entry…
@@ -6,8 +6,8 @@
 //! value   string | number | boolean | "[" value… "]" | "{" entry… "}"
 //! ```
 //!
-//! Commas are optional, and each label is one more object around its block. The parser recurses once for each level,
-//! so `depth`, the number of objects and lists around a value, is bounded.
+//! Commas are optional, and each label wraps its block in another object. The parser recurses once
+//! per level, so it limits `depth`, which is the number of objects and lists that enclose a value.
 
 use super::token::{Token, Tokens, invalid};
 use super::tree::{Entry, Node, SyntaxError, Value, too_deep};
@@ -42,7 +42,8 @@ fn entry(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Entr
     Ok(Entry { key, node: Node { line, value } })
 }
 
-/// Reads the labels and the block of the key on `line`. An error blames that line, since later keys pass for labels.
+/// Parses the labels and block for the key on `line`. Errors are reported on that line, because any
+/// keys that follow a malformed entry look like labels.
 fn block(
     tokens: &mut Tokens<'_>,
     first: Token<'_>,
@@ -68,7 +69,11 @@ fn value(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Node
         Token::Word(word @ ("true" | "false")) => Value::Bool(word == "true"),
         Token::Word(word) => match number(word) {
             Some(number) => Value::Number(number),
-            None => return Err(tokens.error("expected a value; strings need double quotes")),
+            None => {
+                return Err(
+                    tokens.error("expected a value; strings must be enclosed in double quotes")
+                );
+            }
         },
         Token::Punctuation('{') => Value::Object(items(tokens, '}', depth, entry)?),
         Token::Punctuation('[') => Value::List(items(tokens, ']', depth, value)?),
@@ -77,7 +82,7 @@ fn value(tokens: &mut Tokens<'_>, first: Token<'_>, depth: usize) -> Result<Node
     Ok(Node { line, value })
 }
 
-/// Reads what stands between the bracket that was just read and `closing`.
+/// Parses the items between the opening bracket that was just read and `closing`.
 fn items<T>(
     tokens: &mut Tokens<'_>,
     closing: char,
@@ -89,7 +94,7 @@ fn items<T>(
     let mut items = Vec::new();
     loop {
         match tokens.read()? {
-            None => return Err(invalid(line, "this bracket is never closed")),
+            None => return Err(invalid(line, "unclosed bracket")),
             Some(Token::Punctuation(',')) => {}
             Some(Token::Punctuation(sign)) if sign == closing => return Ok(items),
             Some(first) => items.push(item(tokens, first, depth)?),
@@ -97,7 +102,8 @@ fn items<T>(
     }
 }
 
-/// An integer may be hexadecimal or octal, and a float without a fraction counts as one.
+/// Parses a number. Integers may be hexadecimal or octal, and a float with no fractional part is
+/// treated as an integer.
 fn number(word: &str) -> Option<Number> {
     let integer = match word.strip_prefix('0') {
         Some(rest) if rest.starts_with(['x', 'X']) => i64::from_str_radix(rest.get(1..)?, 16),

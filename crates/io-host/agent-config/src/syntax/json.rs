@@ -1,4 +1,4 @@
-//! Reads JSON with `serde_json`, and notes the line of each value.
+//! Parses JSON with `serde_json`, recording the line number of each value.
 
 use std::cell::Cell;
 use std::{fmt, io};
@@ -16,18 +16,19 @@ pub(crate) fn parse(text: &str) -> Result<Node, SyntaxError> {
     root.and_then(|root| parser.end().map(|()| root)).map_err(|error| {
         let message = error.to_string();
         let reason = message.split(" at line ").next().unwrap_or_default();
-        // Column 0 means that the line break before it is at fault.
+        // Column 0 means that the error is at the preceding line break.
         let at_fault = error.line().saturating_sub(usize::from(error.column() == 0));
         let line = if error.is_eof() { line.get() } else { at_fault };
         SyntaxError::new(line, format!("invalid JSON: {reason}"))
     })
 }
 
-/// Hands out one byte at a time, so that the parser's position is known.
+/// A reader that yields one byte at a time in order to track the parser's position.
 struct LineCounter<'a> {
     rest: &'a [u8],
     newlines: usize,
-    /// The line of the last byte that was not white space. The parser looks one byte past a number.
+    /// The line of the last non-whitespace byte. Whitespace is excluded because the parser reads
+    /// one byte past the end of a number.
     line: &'a Cell<usize>,
 }
 

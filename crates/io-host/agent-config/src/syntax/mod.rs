@@ -1,4 +1,5 @@
-//! Reads JSON and HCL into one tree whose values know their lines. Nothing here knows a setting.
+//! Parses JSON and HCL into a common syntax tree with line numbers. This module is independent of
+//! any particular setting.
 
 mod hcl;
 mod json;

@@ -1,6 +1,7 @@
 //! Splits HCL 1 into tokens.
 //!
-//! HCL 1 has no templates: `${HOME}` in a script and `%{http_code}` for curl are plain text.
+//! HCL 1 has no templates, so `${HOME}` in a script and `%{http_code}` in a curl command are
+//! treated as plain text.
 
 use super::tree::SyntaxError;
 use std::str::Chars;
@@ -27,7 +28,7 @@ impl<'a> Tokens<'a> {
         Self { rest: text, rest_line: 1, line: 1 }
     }
 
-    /// The next token, or `None` at the end of the text.
+    /// Returns the next token, or `None` at the end of the input.
     pub(super) fn read(&mut self) -> Result<Option<Token<'a>>, SyntaxError> {
         self.skip_comments()?;
         let Some(first) = self.rest.chars().next() else { return Ok(None) };
@@ -41,7 +42,11 @@ impl<'a> Tokens<'a> {
             '<' if self.rest.starts_with("<<") => Token::Text(self.heredoc()?),
             _ if is_in_word(first) => Token::Word(self.take_until(|it| !is_in_word(it))),
             ':' => return Err(self.error("expected `=`, not `:`")),
-            _ => return Err(self.error("unexpected character; strings need double quotes")),
+            _ => {
+                return Err(
+                    self.error("unexpected character; strings must be enclosed in double quotes")
+                );
+            }
         };
         Ok(Some(token))
     }
@@ -68,7 +73,7 @@ impl<'a> Tokens<'a> {
                 self.take_until(|it| it == '\n');
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
                 self.line = self.rest_line;
-                let end = comment.find("*/").ok_or_else(|| self.error("the comment has no end"))?;
+                let end = comment.find("*/").ok_or_else(|| self.error("unterminated comment"))?;
                 self.take(end + "/**/".len());
             } else {
                 return Ok(());
@@ -76,7 +81,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Between `${` and its `}`, quotes, backslashes and line breaks stand for themselves.
+    /// Reads a quoted string. Between `${` and the matching `}`, quotes, backslashes and line
+    /// breaks are taken literally.
     fn string(&mut self) -> Result<String, SyntaxError> {
         let mut text = String::new();
         let mut braces = 0usize;
@@ -101,20 +107,25 @@ impl<'a> Tokens<'a> {
             }
             text.push(character);
         }
-        Err(self.error(if braces == 0 { "the string has no end" } else { "`${` has no `}`" }))
+        Err(self.error(if braces == 0 {
+            "unterminated string"
+        } else {
+            "`${` is missing its closing `}`"
+        }))
     }
 
-    /// `<<-` removes the indentation of the closing marker, if every line has it.
+    /// Reads a heredoc. With `<<-`, the indentation of the closing marker is stripped from all
+    /// lines, provided that every line starts with it.
     fn heredoc(&mut self) -> Result<String, SyntaxError> {
         let opening = self.take_until(|it| it == '\n').trim_end();
         let marker = opening.trim_start_matches(['<', '-']);
         if marker.is_empty() || !marker.chars().all(is_in_word) {
-            return Err(self.error("`<<` needs a marker and then a line break"));
+            return Err(self.error("`<<` must be followed by a marker and a line break"));
         }
         let mut lines = Vec::new();
         let indentation = loop {
             if self.take(1).is_empty() {
-                return Err(self.error("the heredoc has no end"));
+                return Err(self.error("unterminated heredoc"));
             }
             let line = self.take_until(|it| it == '\n').trim_end_matches('\r');
             match line.strip_suffix(marker) {
@@ -137,7 +148,7 @@ fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() || matches!(character, '_' | '-' | '+' | '.')
 }
 
-/// Reads what follows a backslash.
+/// Decodes the escape sequence after a backslash.
 fn unescape(characters: &mut Chars<'_>) -> Option<char> {
     match characters.next()? {
         'a' => Some('\x07'),

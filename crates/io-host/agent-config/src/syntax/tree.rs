@@ -1,8 +1,8 @@
-//! The tree that both formats are read into.
+//! Defines the syntax tree shared by the JSON and HCL parsers.
 
 use crate::limits::DEPTH_MAX;
 
-/// A value and its line. For the value of a key, that is the line of the key.
+/// A value and its line number. For an object entry, this is the line of the key.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) line: usize,
@@ -16,7 +16,7 @@ pub(crate) enum Value {
     Number(serde_json::Number),
     Text(String),
     List(Vec<Node>),
-    /// The entries in the order of the text. A key may occur several times.
+    /// An object's entries in source order. A key may occur more than once.
     Object(Vec<Entry>),
 }
 
@@ -27,8 +27,8 @@ pub(crate) struct Entry {
 }
 
 impl Node {
-    /// The entries of an object. A list of objects counts as one, because tools that turn HCL into JSON write
-    /// blocks in that way.
+    /// Returns the entries of an object. A list of objects is treated as a single object, because
+    /// that is how HCL-to-JSON converters represent blocks.
     pub(crate) fn entries(&self) -> Option<Vec<&Entry>> {
         let mut all = Vec::new();
         for item in self.items() {
@@ -38,7 +38,7 @@ impl Node {
         Some(all)
     }
 
-    /// The items of a list, or any other value as the only item.
+    /// Returns the items of a list. Any other value is treated as a list with one item.
     pub(crate) fn items(&self) -> &[Self] {
         match &self.value {
             Value::List(items) => items,
@@ -47,7 +47,7 @@ impl Node {
     }
 }
 
-/// Why a text is not JSON or HCL. The message never quotes the text.
+/// A JSON or HCL syntax error. The message never quotes the input.
 pub(crate) struct SyntaxError {
     pub(crate) line: usize,
     pub(crate) message: String,
@@ -60,5 +60,5 @@ impl SyntaxError {
 }
 
 pub(super) fn too_deep() -> String {
-    format!("values are nested more than {DEPTH_MAX} deep")
+    format!("values are nested more than {DEPTH_MAX} levels deep")
 }

@@ -1,4 +1,4 @@
-//! Addresses and their templates.
+//! Tests address settings and address templates.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -47,7 +47,7 @@ fn common_templates_are_resolved() {
 }
 
 #[test]
-fn other_templates_are_refused() {
+fn other_templates_are_rejected() {
     for template in [
         "{{ GetPrivateIP",
         "{{}}",
@@ -78,10 +78,10 @@ fn address_settings_take_addresses_and_templates() {
     let expected = vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
     assert_eq!(config.client_addr, Some(expected));
     for (flag, error) in [
-        ("-bind=::1 ::2", "-bind: `bind_addr` must be one address"),
+        ("-bind=::1 ::2", "-bind: `bind_addr` must resolve to a single address"),
         ("-bind=host", "-bind: `bind_addr` must be an IP address"),
-        ("-advertise=0.0.0.0", "-advertise: `advertise_addr` must be an address that others"),
-        ("-client=unix:///a", "-client: `client_addr` is refused"),
+        ("-advertise=0.0.0.0", "-advertise: `advertise_addr` must be an address that other nodes"),
+        ("-client=unix:///a", "-client: `client_addr` does not support Unix sockets"),
     ] {
         assert_error(from_flags(&[flag]), error);
     }

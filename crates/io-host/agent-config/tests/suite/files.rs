@@ -1,4 +1,4 @@
-//! Which files are read, how they are merged, and the limits on them.
+//! Tests which files are read, how they are merged, and the limits on their size and number.
 
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
@@ -42,7 +42,7 @@ fn a_file_without_an_extension_needs_a_format() {
 }
 
 #[test]
-fn a_second_load_reads_the_files_again_and_names_what_needs_a_restart() {
+fn reload_rereads_files_and_reports_settings_that_need_a_restart() {
     let directory = Directory::with(&[("a.hcl", r#"node_name = "a""#)]);
     let sources = Sources::from_paths([&directory.0]);
     let old = sources.load().unwrap();
@@ -57,19 +57,19 @@ fn a_second_load_reads_the_files_again_and_names_what_needs_a_restart() {
 }
 
 #[test]
-fn what_is_not_a_readable_file_is_an_error() {
+fn unreadable_and_special_files_are_errors() {
     let directory = Directory::with(&[]);
     directory.write("e.hcl", b"\n\n\xff");
-    assert_error(directory.load(&[]), "e.hcl:3: the text is not UTF-8");
+    assert_error(directory.load(&[]), "e.hcl:3: invalid UTF-8");
     let _socket = UnixListener::bind(directory.0.join("d.hcl")).unwrap();
-    assert_error(directory.load(&[]), "d.hcl: it is not a regular file");
+    assert_error(directory.load(&[]), "d.hcl: not a regular file");
     symlink("/dev/zero", directory.0.join("c.hcl")).unwrap();
-    assert_error(directory.load(&[]), "c.hcl: it is not a regular file");
+    assert_error(directory.load(&[]), "c.hcl: not a regular file");
     symlink("b.hcl", directory.0.join("b.hcl")).unwrap();
-    assert_error(directory.load(&[]), "b.hcl: it cannot be read");
+    assert_error(directory.load(&[]), "b.hcl: failed to read");
     symlink("missing", directory.0.join("a.hcl")).unwrap();
-    assert_error(directory.load(&[]), "a.hcl: it is a link to something that does not exist");
-    assert_error(directory.load(&["-config-file=/missing.hcl"]), "/missing.hcl: it cannot be read");
+    assert_error(directory.load(&[]), "a.hcl: broken symlink");
+    assert_error(directory.load(&["-config-file=/missing.hcl"]), "/missing.hcl: failed to read");
 }
 
 #[test]
@@ -78,9 +78,12 @@ fn the_size_and_the_number_of_files_are_bounded() {
     for number in 0..=TOTAL_BYTES_MAX / FILE_BYTES_MAX {
         directory.write(&format!("b{number}.hcl"), " ".repeat(FILE_BYTES_MAX));
     }
-    assert_error(directory.load(&[]), "b8.hcl: the files have more than");
+    assert_error(
+        directory.load(&[]),
+        "b8.hcl: the combined size of the configuration files exceeds",
+    );
     directory.write("a.hcl", " ".repeat(FILE_BYTES_MAX + 1));
-    assert_error(directory.load(&[]), "a.hcl: the file has more than");
+    assert_error(directory.load(&[]), "a.hcl: the file is larger than");
     for number in 0..FILES_MAX {
         directory.write(&number.to_string(), "");
     }

@@ -1,11 +1,11 @@
-//! The command line.
+//! Tests command-line parsing.
 
 use agent_config::Port;
 
 use crate::harness::{Directory, assert_error, from_flags};
 
 #[test]
-fn flags_have_the_syntax_of_go() {
+fn flags_use_go_syntax() {
     let line = "-server --node=a -http-port -1 --dns-port 53 -log-json=F -dev -node-meta url:http://x \
                 -join a -retry-join=b:8301 -retry-join a -bootstrap-expect=3 --";
     let config = from_flags(&line.split(' ').collect::<Vec<_>>()).unwrap();
@@ -19,17 +19,17 @@ fn flags_have_the_syntax_of_go() {
 }
 
 #[test]
-fn a_wrong_flag_is_named() {
+fn errors_identify_the_invalid_flag() {
     for (line, error) in [
         ("-datadir=x", "command line: unknown flag `datadir`; did you mean `data-dir`?"),
-        ("-node", "-node: the flag needs a value"),
+        ("-node", "-node: the flag requires a value"),
         ("-server true", "command line: the argument after -server is not a flag"),
         ("-server=yes", "-server: the value must be true or false"),
         ("-http-port=x", "-http-port: the value must be an integer"),
         ("-http-port=65536", "-http-port: `ports.http` is out of range"),
-        ("-node-meta=x", "-node-meta: the value must be key:value"),
+        ("-node-meta=x", "-node-meta: the value must have the form key:value"),
         ("-config-format=yaml", "-config-format: the value must be json or hcl"),
-        ("-recursor=1.1.1.1", "-recursor: `recursors` is refused"),
+        ("-recursor=1.1.1.1", "-recursor: `recursors` is not supported"),
         ("-hcl=server=true -hcl=x", "-hcl[2]:1: invalid HCL"),
         ("-- -server", "command line: the first argument is not a flag"),
     ] {
@@ -38,7 +38,7 @@ fn a_wrong_flag_is_named() {
 }
 
 #[test]
-fn every_flag_stands_for_a_known_setting() {
+fn every_flag_maps_to_a_known_setting() {
     let switches = "auto-reload-config bootstrap dev disable-host-node-id disable-keyring-file \
         enable-local-script-checks enable-script-checks log-json non-voting-server read-replica rejoin server syslog ui";
     let numbers = "bootstrap-expect dns-port grpc-port grpc-tls-port http-port https-port log-rotate-bytes \

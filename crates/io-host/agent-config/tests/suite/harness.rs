@@ -1,4 +1,4 @@
-//! Temporary directories, and short ways to load a text.
+//! Provides temporary directories and helpers for loading a configuration from a string.
 
 #![allow(clippy::unwrap_used, reason = "a panic is a test's message")]
 
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use agent_config::{Config, Sources};
 
-/// A directory that is removed with this value.
+/// A temporary directory that is deleted on drop.
 pub(crate) struct Directory(pub(crate) PathBuf);
 
 impl Directory {
@@ -30,7 +30,8 @@ impl Directory {
         fs::write(path, text).unwrap();
     }
 
-    /// Loads the directory with more flags. An error names its files without the directory.
+    /// Loads the directory with additional flags. The directory is stripped from file paths in
+    /// error messages.
     pub(crate) fn load(&self, flags: &[&str]) -> Result<Config, String> {
         let path = self.0.to_str().unwrap();
         let loaded = from_flags(&[flags, &["-config-dir", path]].concat());

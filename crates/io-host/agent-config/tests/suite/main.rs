@@ -1,4 +1,5 @@
-//! The integration tests of `agent-config`, in one program so that they are compiled and linked once.
+//! The integration tests for `agent-config`. They share one binary so that they are compiled and
+//! linked only once.
 
 mod addresses;
 mod files;

@@ -1,4 +1,4 @@
-//! What is obeyed, ignored, warned of and refused.
+//! Tests which settings are supported, ignored, accepted with a warning, or rejected.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use treatment::Notices;
 use crate::harness::{Directory, assert_error, from_flags, hcl, json};
 
 #[test]
-fn settings_get_their_types() {
+fn settings_are_converted_to_their_types() {
     let config = json(
         r#"{"Datacenter": "East", "domain": "Example.org.", "log_level": "ERR", "data_dir": "/d",
         "session_ttl_min": "1m30s", "limits": {"kv_max_value_size": 9}, "dns_config": [{"max_stale": "5s"}],
@@ -30,7 +30,7 @@ fn settings_get_their_types() {
 }
 
 #[test]
-fn a_wrong_setting_is_named_with_its_line() {
+fn errors_identify_the_invalid_setting_and_its_line() {
     for (text, error) in [
         ("datacentre = \"a\"", "unknown key `datacentre`; did you mean `datacenter`?"),
         ("acl { tokns {} }", "unknown key `acl.tokns`; did you mean `acl.tokens`?"),
@@ -41,10 +41,10 @@ fn a_wrong_setting_is_named_with_its_line() {
         ("retry_join = [\"a,b\"]", "`retry_join` must list each server as HOST"),
         ("session_ttl_min = 10", "`session_ttl_min` must be a duration"),
         ("acl_default_policy = \"no\"", "`acl_default_policy` must be one of allow, deny"),
-        ("node_meta { a = 1 }", "`node_meta` must have strings"),
-        ("services = [1]", "`services` must hold an object"),
-        ("bootstrap_expect = 3", "`bootstrap_expect` needs `server = true`"),
-        ("acl_datacenter = \"other\"", "`acl_datacenter` is refused"),
+        ("node_meta { a = 1 }", "`node_meta` values must be strings"),
+        ("services = [1]", "`services` must be an object"),
+        ("bootstrap_expect = 3", "`bootstrap_expect` requires `server = true`"),
+        ("acl_datacenter = \"other\"", "`acl_datacenter` is not supported"),
     ] {
         assert_error(hcl(&format!("ui = true\n{text}")), &format!("a.hcl:2: {error}"));
     }
@@ -62,13 +62,13 @@ fn one_error_names_all_problems_up_to_a_limit() {
 }
 
 #[test]
-fn the_servers_to_join_are_bounded() {
+fn the_number_of_join_addresses_is_limited() {
     let text = "retry_join = [\"a\"]\n".repeat(JOIN_ADDRESSES_MAX + 1);
     assert_error(hcl(&text), "a.hcl:257: `retry_join` lists more than 256 servers");
 }
 
 #[test]
-fn a_setting_that_its_owner_may_rely_on_is_warned_of_once() {
+fn an_unimplemented_setting_produces_one_warning() {
     for (text, setting) in [
         (r#"encrypt = "k" ports { grpc = 8502 }"#, "encrypt"),
         ("connect { enabled = true } connect { a = 1 }", "connect"),
@@ -92,7 +92,7 @@ fn a_setting_that_its_owner_may_rely_on_is_warned_of_once() {
 }
 
 #[test]
-fn a_setting_is_refused_only_where_it_has_an_effect_in_consul() {
+fn a_setting_is_rejected_only_if_it_has_an_effect_in_consul() {
     for (setting, effective) in [
         (r#"retry_join_wan = ["a"] translate_wan_addrs = true"#, "server = true"),
         (r#"limits { request_limits { mode = "enforcing" } }"#, "server = true"),
@@ -104,7 +104,7 @@ fn a_setting_is_refused_only_where_it_has_an_effect_in_consul() {
     ] {
         assert_eq!(hcl(setting).unwrap().notices.warnings, []);
         let error = hcl(&format!("{setting}\n{effective}")).unwrap_err();
-        assert!(error.contains("is refused: ") && error.contains("try: "), "{error}");
+        assert!(error.contains("is not supported: ") && error.contains("try: "), "{error}");
     }
     let directory = Directory::with(&[("a.hcl", r#"retry_join_wan = ["a"]"#)]);
     assert!(Sources::embedded([&directory.0]).load().is_err());
@@ -119,16 +119,16 @@ fn the_facility_matters_only_with_syslog() {
 
 /// Bitnami's image sets this by default.
 #[test]
-fn a_server_that_joins_only_itself_over_the_wan_asks_for_no_federation() {
+fn a_server_may_join_itself_over_the_wan() {
     assert_eq!(hcl(r#"server = true retry_join_wan = ["127.0.0.1"]"#).err(), None);
     for others in [r#"["127.0.0.1", "a"]"#, r#"["127.0.0.1:9302"]"#] {
         let error = hcl(&format!("server = true retry_join_wan = {others}")).unwrap_err();
-        assert!(error.contains("no federation"), "{error}");
+        assert!(error.contains("WAN federation is not implemented"), "{error}");
     }
 }
 
 #[test]
-fn a_setting_is_refused_only_if_it_asks_for_something() {
+fn an_unsupported_setting_is_accepted_if_its_value_is_harmless() {
     for (setting, harmless, refused) in [
         ("recursors = @", "[]", "[\"1.1.1.1\"]"),
         ("retry_join_wan = @", "[]", "[\"a\"] server = true"),
@@ -138,13 +138,13 @@ fn a_setting_is_refused_only_if_it_asks_for_something() {
         ("http_config { block_endpoints = @ }", "[]", "[\"/v1/kv\"]"),
     ] {
         assert_eq!(hcl(&setting.replace('@', harmless)), Ok(Config::default()));
-        assert!(hcl(&setting.replace('@', refused)).unwrap_err().contains("is refused: "));
+        assert!(hcl(&setting.replace('@', refused)).unwrap_err().contains("is not supported: "));
     }
     assert_eq!(hcl("audit { enabled = true enabled = false }").err(), None);
 }
 
 #[test]
-fn enable_script_checks_is_obeyed_only_for_files() {
+fn enable_script_checks_applies_only_to_files() {
     let config = hcl("enable_script_checks = true enable_local_script_checks = false").unwrap();
     assert_eq!(config.enable_local_script_checks, Some(true));
     assert_eq!(config.notices.warnings.len(), 1);

@@ -1,4 +1,4 @@
-//! The two formats, and the shape of definitions.
+//! Tests the JSON and HCL parsers, and the normalization of definitions.
 
 use agent_config::limits::DEPTH_MAX;
 use serde_json::json;
@@ -53,13 +53,13 @@ fn a_definition_keeps_its_line_and_its_unknown_keys() {
 }
 
 #[test]
-fn numbers_of_hcl_have_bases_and_exponents() {
+fn hcl_numbers_support_bases_and_exponents() {
     let config = hcl("check { args = [010, 0xe, -3, 80.0, 1e3, 0.5] }").unwrap();
     assert_eq!(config.checks[0].json["args"], json!([8, 14, -3, 80, 1000, 0.5]));
 }
 
 #[test]
-fn strings_of_hcl_have_no_templates() {
+fn hcl_strings_are_not_interpolated() {
     for (written, meant) in [
         (r#""${HOME:-/} $${A} $B %{http_code} 5%""#, "${HOME:-/} $${A} $B %{http_code} 5%"),
         (r#""${f("a\n", {})} \"b\"""#, r#"${f("a\n", {})} "b""#),
@@ -97,7 +97,7 @@ fn a_syntax_error_names_its_line() {
         assert_error(json(&format!("{{\n\n{text}")), "a.json:3: invalid JSON: ");
     }
     assert_error(json("1"), "a.json:1: the file must be an object");
-    assert_error(hcl("service {\n\nmeta = 1 }"), "a.hcl:3: `meta` must hold an object");
+    assert_error(hcl("service {\n\nmeta = 1 }"), "a.hcl:3: `meta` must be an object");
 }
 
 #[test]
@@ -105,14 +105,14 @@ fn nesting_is_bounded() {
     let nested = |depth| format!("{}{}", "check {".repeat(depth), "}".repeat(depth));
     assert_eq!(hcl(&nested(DEPTH_MAX - 1)).err(), None);
     for text in [nested(DEPTH_MAX), format!("a = {}", "[".repeat(100_000)), "a ".repeat(100_000)] {
-        assert_error(hcl(&text), "a.hcl:1: values are nested more than 16 deep");
+        assert_error(hcl(&text), "a.hcl:1: values are nested more than 16 levels deep");
     }
     assert_error(json(&"[".repeat(100_000)), "a.json:1: invalid JSON: values are nested");
     assert_error(hcl(&format!("a = {}1", "-".repeat(100_000))), "a.hcl:1: invalid HCL");
 }
 
 #[test]
-fn a_damaged_text_is_loaded_or_blamed_on_a_line() {
+fn malformed_input_loads_or_fails_with_a_line_number() {
     let text = "service \"é\" { a = [1, -2.5, \"${x}\\n\"] /* c */ b = <<-E\n x\n E\n} # d";
     for (at, _) in text.char_indices() {
         for inserted in ["", "\"", "{", "}", "[", "]", "=", "\\", "\n", "${", "<<"] {

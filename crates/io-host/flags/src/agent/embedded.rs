@@ -1,4 +1,5 @@
-//! Applies Consul's files to a server: the settings that concern the cluster, and those of its own agent.
+//! Applies Consul configuration files to a server. The files supply both cluster-wide settings and
+//! settings for the server's embedded agent.
 
 use super::options::server_name_in;
 use super::outputs::dns_settings;
@@ -8,24 +9,24 @@ use agent_config::{Config, DefaultPolicy, Sources};
 use agent_runtime::Files;
 use config::{AclDefaultPolicy, AclSecret, ServerConfig};
 
-/// The files of a server, as they were at its start.
+/// A server's Consul configuration, as loaded at startup.
 #[derive(Debug)]
 pub struct Embedded {
-    /// What the files say.
+    /// The merged contents of the configuration files.
     pub config: Config,
 }
 
 impl Embedded {
-    /// Reads the files of `--consul-config-dir`, if there are any.
+    /// Loads the files specified by `--consul-config-dir`, if any.
     pub fn read(settings: &mut Settings<'_>) -> Result<Self, String> {
         let paths = settings.list("consul-config-dir");
         let config = Sources::embedded(paths).load().map_err(|why| why.to_string())?;
         Ok(Self::new(config, settings))
     }
 
-    /// Gives `settings` the values for which there are flags.
+    /// Copies the Consul settings that have an equivalent flag into `settings`.
     pub(super) fn new(config: Config, settings: &mut Settings<'_>) -> Self {
-        // Consul's default is not ours.
+        // Consul defaults to `allow` but Trimaran does not, so always set the policy explicitly.
         let policy =
             if config.acl.default_policy == Some(DefaultPolicy::Deny) { "deny" } else { "allow" };
         let values = [
@@ -51,7 +52,8 @@ impl Embedded {
         Self { config }
     }
 
-    /// Adds the settings for which there are no flags, and refuses a server that verifies less than the files ask for.
+    /// Applies the Consul settings that have no equivalent flag. Returns an error if the server
+    /// would perform less TLS verification than the files require.
     pub fn complete(&self, server: &mut ServerConfig) -> Result<(), String> {
         Files::default().check(&self.config, raise_file_limit())?;
         server.notices.extend(self.config.notices.clone());
@@ -63,21 +65,27 @@ impl Embedded {
         if acl.enabled == Some(true) {
             let token = acl.tokens.initial_management.as_ref();
             if token.is_some_and(|it| it.secret().is_empty()) {
-                return Err("acl.tokens.initial_management cannot be empty: anybody could bootstrap the ACLs\n  \
-                            try: give it a value, or remove it".into());
+                return Err(
+                    "acl.tokens.initial_management cannot be empty, because anyone could then \
+                     bootstrap the ACL system\n  \
+                     try: give it a value, or remove it"
+                        .into(),
+                );
             }
             consul.initial_management = token.map(|it| AclSecret::of(it.secret()));
             if acl.default_policy == Some(DefaultPolicy::Deny)
                 && consul.settings.acl_default_policy != Some(AclDefaultPolicy::Deny)
             {
-                return Err("acl.default_policy is deny in Consul's files, but --consul-acl-default-policy is allow\n  \
-                            try: remove one of them".into());
+                return Err("acl.default_policy is deny in the Consul configuration, but \
+                     --consul-acl-default-policy is allow\n  \
+                     try: remove one of the two settings"
+                    .into());
             }
         }
         if self.config.tls.verify_server_hostname == Some(true)
             && let Some(options) = &mut server.client_tls
         {
-            // The node joins with these rules.
+            // The node also uses these rules when it connects to a server to join the cluster.
             let name = server_name_in(&consul.settings.datacenter, &consul.settings.domain);
             options.rules.server_alias = Some(name);
             options.rules.requires_alias = true;
@@ -87,7 +95,7 @@ impl Embedded {
         check_plain_ports(server)
     }
 
-    /// Whether the files ask for ACLs or for client certificates.
+    /// Returns true if the files enable ACLs or require client certificates.
     fn has_closing_setting(&self) -> bool {
         let Config { acl, tls, .. } = &self.config;
         acl.enabled
@@ -108,7 +116,7 @@ impl Embedded {
         let has_https = server.consul.listen.iter().any(|it| it.secure);
         let names = &server.peer_names;
         let has_peer_names = !names.hosts.is_empty() || !names.common_names.is_empty();
-        // The client port serves Consul's API too.
+        // The client port also serves the Consul API.
         let rules = [
             ("verify_outgoing", tls.verify_outgoing, is_secure),
             ("verify_incoming", tls.internal_rpc.verify_incoming, is_secure && verifies),
@@ -118,15 +126,18 @@ impl Embedded {
         match rules.into_iter().find(|(_, asked, holds)| *asked == Some(true) && !holds) {
             None => Ok(()),
             Some((setting, ..)) => Err(format!(
-                "{setting} is set in Consul's files, but a port of this server would verify less\n  \
-                 try: for `consul agent`, verify_incoming and verify_outgoing for all ports; for `trimaran server`, \
-                 https:// in --listen-client-urls and --listen-peer-urls, --trusted-ca-file and --peer-cert-allowed-hostname"
+                "{setting} is set in the Consul configuration, but not every port of this \
+                 server would enforce it\n  \
+                 try: with `consul agent`, enable verify_incoming and verify_outgoing for all \
+                 ports; with `trimaran server`, use https:// in --listen-client-urls and \
+                 --listen-peer-urls, and set --trusted-ca-file and --peer-cert-allowed-hostname"
             )),
         }
     }
 }
 
-/// Refuses a client port that would be a way around the certificates which all of Consul's listeners require.
+/// Rejects a plaintext client port if all Consul listeners require client certificates. The client
+/// port serves the same API, so it would let clients bypass that requirement.
 fn check_plain_ports(server: &ServerConfig) -> Result<(), String> {
     let verifies = server.verifies_clients();
     let listeners = &server.consul.listen;
@@ -138,8 +149,10 @@ fn check_plain_ports(server: &ServerConfig) -> Result<(), String> {
     for listen in server.listen_client.iter().chain(&server.listen_http) {
         if !listen.secure && listen.keyspace == base::KeyspaceId::DEFAULT {
             return Err(format!(
-                "Consul's listeners require a client certificate, but {} would serve the same API without one\n  \
-                 try: https:// in --listen-client-urls and --listen-client-http-urls, or --open (TRIMARAN_OPEN=true)",
+                "the Consul listeners require a client certificate, but {} would serve the same \
+                 API without one\n  \
+                 try: use https:// in --listen-client-urls and --listen-client-http-urls, or \
+                 allow this with --open (TRIMARAN_OPEN=true)",
                 listen.address
             ));
         }

@@ -1,5 +1,6 @@
-//! The settings of an agent. `options` merges its `args` and its files, and `embedded` gives such files to a server.
-//! `server` and `network` translate `consul agent -server`.
+//! Resolves the settings for an agent. `options` merges the flags in `args` with the configuration
+//! files, and `embedded` applies the same kind of files to a server. `server` and `network`
+//! translate the configuration of `consul agent -server`.
 
 mod args;
 mod embedded;

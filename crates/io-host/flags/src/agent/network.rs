@@ -1,7 +1,8 @@
-//! Translates the addresses and certificates of a Consul server into the values of flags.
+//! Translates the address and TLS settings of a Consul server into flag values.
 //!
-//! The client port is `ports.serf_lan`, so every address in `retry_join` is a client address, whatever its port. The
-//! peer port is `ports.server`, where Consul's servers replicate too.
+//! `ports.serf_lan` becomes the client port, so every address in `retry_join` is a client address
+//! regardless of its port number. `ports.server`, which Consul servers use for replication, becomes
+//! the peer port.
 
 use super::args::AgentArgs;
 use super::options::{self, SERF_PORT, min_version, server_name, tls_rules, with_port};
@@ -13,16 +14,16 @@ use tls::{Files, KeyPair, Role};
 
 const SERVER_PORT: u16 = 8300;
 
-/// Values by the names of their flags.
+/// Flag values, keyed by flag name.
 type Values = BTreeMap<&'static str, String>;
 
-/// How a server and the others reach each other.
+/// The addresses that a server uses to communicate with the other servers.
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) bind: IpAddr,
-    /// The client address that others use.
+    /// The client address that this server advertises.
     pub(super) own: SocketAddr,
-    /// `retry_join`, each with a port.
+    /// The `retry_join` addresses, with the default port added where it was omitted.
     pub(super) join: Vec<String>,
     pub(super) is_secure: bool,
     peer_port: u16,
@@ -33,7 +34,7 @@ impl Network {
         let port = |name, port, usual| match port {
             None => Ok(usual),
             Some(Port::Number(port)) => Ok(port),
-            Some(Port::Disabled) => Err(format!("a server needs ports.{name}")),
+            Some(Port::Disabled) => Err(format!("ports.{name} cannot be disabled on a server")),
         };
         let client_port = port("serf_lan", config.ports.serf_lan, SERF_PORT)?;
         let join: Vec<String> = config.join.iter().map(|it| with_port(it, client_port)).collect();
@@ -60,8 +61,12 @@ impl Network {
         Ok(network)
     }
 
-    /// A server that listens on all addresses finds only itself at its port on loopback. Such an entry of `retry_join`
-    /// is no further server, and does not show at which address others reach this one.
+    /// Replaces loopback addresses that refer to this server with an address that other servers can
+    /// reach.
+    ///
+    /// If the server listens on all interfaces, a `retry_join` entry with a loopback address and
+    /// the server's own port refers to the server itself. Such an entry must not count as another
+    /// server, and it must not be used to detect the advertised address.
     fn replace_loopback(&mut self, reachable: Option<IpAddr>) {
         let port = self.own.port();
         if self.own.ip().is_loopback()
@@ -84,13 +89,15 @@ impl Network {
         url(self.is_secure, SocketAddr::new(host, self.peer_port))
     }
 
-    /// The flags for all listeners.
+    /// Returns the flag values for all listeners.
     pub(super) fn values(&self, config: &Config) -> Result<Values, String> {
         let args = AgentArgs::default();
         let http = options::http(&args, config)?;
         if http.is_empty() {
             return Err(
-                "a server needs ports.http, or ports.https with cert_file and key_file".into()
+                "a server requires either ports.http, or ports.https together with cert_file \
+                 and key_file"
+                    .into(),
             );
         }
         let mut values = self.certificates(config, http.iter().any(|it| it.is_secure))?;
@@ -112,7 +119,8 @@ impl Network {
         Ok(values)
     }
 
-    /// While the client port is plain, its flags serve for HTTPS.
+    /// Returns the TLS flag values. If the client port is plaintext, its TLS flags are used for the
+    /// HTTPS listener instead.
     fn certificates(&self, config: &Config, has_https: bool) -> Result<Values, String> {
         let tls = &config.tls;
         if !self.is_secure {
@@ -132,7 +140,7 @@ impl Network {
     }
 }
 
-/// The settings of an HTTPS listener that differs from the client port.
+/// Returns the TLS options for an HTTPS listener whose settings differ from the client port's.
 pub(super) fn https_options(https: &TlsEndpoint) -> Result<tls::Options, String> {
     let certificate = file(&https.cert_file, "cert_file")?.into();
     let key = file(&https.key_file, "key_file")?.into();
@@ -157,7 +165,9 @@ fn for_clients(endpoint: &TlsEndpoint) -> Result<Values, String> {
 }
 
 fn file(path: &Option<PathBuf>, setting: &str) -> Result<String, String> {
-    let path = path.as_ref().ok_or_else(|| format!("these TLS settings need {setting}"))?;
+    let path = path
+        .as_ref()
+        .ok_or_else(|| format!("the TLS configuration requires {setting} to be set"))?;
     Ok(path.display().to_string())
 }
 

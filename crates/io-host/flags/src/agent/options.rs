@@ -1,4 +1,4 @@
-//! Merges the flags of an agent with its configuration files.
+//! Merges an agent's flags with its configuration files.
 
 use super::args::AgentArgs;
 use super::outputs::dns_settings;
@@ -18,69 +18,77 @@ use std::time::Duration;
 use tls::Rules;
 
 const CLIENT_PORT: u16 = 2379;
-/// Under the name `consul`, servers have their client port where `retry_join` points: at the port of Consul's gossip.
+/// The Consul gossip port. Servers started through the `consul` symlink use it as their client
+/// port, because `retry_join` addresses point to it.
 pub(super) const SERF_PORT: u16 = 8301;
 const HTTP_PORT: u16 = 8500;
 const DNS_PORT: u16 = 8600;
-/// A node's name is a part of names in DNS.
+/// The maximum length of a node name, in bytes. The node name becomes part of DNS names.
 const NAME_BYTES_MAX: usize = 200;
 
-/// All that an agent's process needs.
+/// The fully resolved configuration of an agent process.
 #[derive(Debug)]
 pub struct Options {
-    /// The flags, completed by the certificates that the files name.
+    /// The flags, with any missing certificate paths filled in from the configuration files.
     pub args: AgentArgs,
-    /// Reads the files again.
+    /// The configuration sources, kept so that they can be reloaded.
     pub files: Files,
-    /// What the files said at the start.
+    /// The contents of the configuration files at startup.
     pub config: Config,
     /// The host's name in the catalog.
     pub name: String,
-    /// The host's address in the catalog at the start.
+    /// The host's catalog address at startup.
     pub address: IpAddr,
-    /// Whether that address may change.
+    /// Whether the address was configured explicitly or detected. A detected address may change.
     pub address_source: AddressSource,
-    /// Where the agent keeps its id and what clients register.
+    /// The directory that stores the node ID and the services and checks registered through the
+    /// API.
     pub data_dir: PathBuf,
-    /// How it reaches the servers.
+    /// The configuration for connections to the servers.
     pub upstream: proxy::Config,
-    /// Where it listens for Consul's clients.
+    /// The listeners for the Consul HTTP API.
     pub http: Vec<HttpListen>,
-    /// Where it answers DNS queries.
+    /// The addresses to listen on for DNS queries.
     pub dns: Vec<SocketAddr>,
-    /// What all listeners share.
+    /// The settings shared by all listeners.
     pub settings: ConsulSettings,
-    /// The port of a server whose address has none.
+    /// The default port for server addresses that do not include one.
     join_port: u16,
 }
 
-/// A listener for Consul's clients.
+/// A listener for the Consul HTTP API.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpListen {
-    /// Its socket.
+    /// The address to listen on.
     pub address: SocketAddr,
     /// Whether TLS is required.
     pub is_secure: bool,
 }
 
 impl Options {
-    /// Reads the files. A flag wins over a setting in a file.
+    /// Loads the configuration files and merges them with the flags. Flags take precedence.
     pub fn resolve(mut args: AgentArgs, sources: Sources) -> Result<Self, String> {
         let files = Files::new(sources, args.enable_local_script_checks);
         let config = files.load()?;
         files.check(&config, raise_file_limit())?;
         if config.is_server == Some(true) {
-            return Err("the configuration is that of a server\n  try: trimaran server --consul-config-dir DIR".into());
+            return Err("this is a server configuration, which `trimaran agent` cannot run\n  \
+                 try: trimaran server --consul-config-dir DIR"
+                .into());
         }
         let data_dir = args.data_dir.clone().or_else(|| config.data_dir.clone());
-        let data_dir = data_dir.ok_or("an agent needs a data directory\n  try: --data-dir DIR")?;
+        let data_dir =
+            data_dir.ok_or("the agent requires a data directory\n  try: --data-dir DIR")?;
         let usual_port = if args.is_consul { SERF_PORT } else { CLIENT_PORT };
         let (join, port) = match args.join.as_slice() {
             [] => (&config.join, number(config.ports.serf_lan).unwrap_or(usual_port)),
             _ => (&args.join, usual_port),
         };
         if join.is_empty() && !args.is_consul && args.config_dir.is_empty() {
-            return Err("an agent needs the address of a server\n  try: --join HOST:PORT".into());
+            return Err(
+                "the agent requires the address of a server to join\n  try: --join HOST:PORT"
+                    .into(),
+            );
         }
         let join: Vec<String> = join.iter().map(|it| with_port(it, port)).collect();
         complete_tls(&mut args.tls, &config)?;
@@ -100,7 +108,10 @@ impl Options {
             it.split_once("://").is_some_and(|(scheme, _)| !["https", "unixs"].contains(&scheme))
         };
         if is_verified && let Some(plain) = join.iter().find(is_plain) {
-            return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
+            return Err(format!(
+                "verify_outgoing is enabled, but {plain} does not use TLS\n  \
+                 try: use an https:// URL"
+            ));
         }
         let settings = settings(&args, &config)?;
         let mut rules = tls_rules(&config.tls.internal_rpc)?;
@@ -127,14 +138,16 @@ impl Options {
         options.check_listeners().map(|()| options)
     }
 
-    /// The URL of a server that is not in the configuration. Only the configuration decides whether TLS is used.
+    /// Returns the URL for a server that is not listed in the configuration. Any scheme in
+    /// `address` is ignored, because only the configuration determines whether TLS is used.
     pub fn server_url(&self, address: &str) -> String {
         let scheme = if self.upstream.upstream_tls.is_some() { "https" } else { "http" };
         let address = address.rsplit("://").next().unwrap_or(address);
         format!("{scheme}://{}", with_port(address, self.join_port))
     }
 
-    /// A token's file is read again for each new configuration.
+    /// Returns the agent's ACL tokens for `config`. Token files are re-read on every call, so that
+    /// a reload picks up changes.
     pub fn tokens(&self, config: &Config) -> Result<Tokens, String> {
         let of = |flag, file: &Option<String>, setting: &Option<Token>| match file {
             Some(path) => read_token(flag, path),
@@ -153,24 +166,24 @@ impl Options {
         })
     }
 
-    /// The least severe level that is logged.
+    /// Returns the minimum log level.
     pub fn log_level(&self) -> &str {
         self.args.log_level.as_deref().unwrap_or(log_level(&self.config))
     }
 
-    /// Whether SIGTERM removes the host from the catalog.
+    /// Returns true if the host is deregistered from the catalog on SIGTERM.
     pub fn leaves_on_terminate(&self) -> bool {
         self.args.leave_on_terminate
             || self.config.leave_on_terminate.unwrap_or(self.args.is_consul)
     }
 
-    /// Whether SIGINT removes the host from the catalog.
+    /// Returns true if the host is deregistered from the catalog on SIGINT.
     pub fn leaves_on_interrupt(&self) -> bool {
         let skips = self.config.skip_leave_on_interrupt.unwrap_or(!self.args.is_consul);
         self.args.leave_on_terminate || !skips
     }
 
-    /// The listeners that other machines can use without a certificate.
+    /// Returns the listeners that other machines can connect to without a client certificate.
     pub fn open_listeners(&self) -> impl Iterator<Item = SocketAddr> {
         let is_verified =
             |it: &&HttpListen| it.is_secure && self.args.tls.trusted_ca_file.is_some();
@@ -178,16 +191,18 @@ impl Options {
         http.chain(self.dns.iter().copied()).filter(|it| !it.ip().is_loopback())
     }
 
-    /// For how long DNS uses its last answers while no server can be reached.
+    /// Returns how long cached DNS results are served when no server is reachable.
     pub fn dns_max_stale(&self) -> Duration {
         self.args.dns_max_stale.or(self.config.dns_max_stale).unwrap_or(Freshness::STALE_MAX)
     }
 
-    /// The agent cannot know whether the cluster has ACLs, so only certificates make it safe to listen openly.
+    /// Validates the listeners. The agent cannot tell whether the cluster has ACLs enabled, so a
+    /// non-loopback listener must require client certificates unless `--insecure` is set.
     fn check_listeners(&self) -> Result<(), String> {
         if self.upstream.client_tls.is_none() && self.http.iter().any(|it| it.is_secure) {
             return Err(
-                "an https listener needs a certificate\n  try: --cert-file and --key-file".into()
+                "an https listener requires a certificate\n  try: set --cert-file and --key-file"
+                    .into(),
             );
         }
         if self.args.tls.trusted_ca_file.is_some() && !self.http.iter().any(|it| it.is_secure) {
@@ -200,25 +215,27 @@ impl Options {
         match self.open_listeners().next().filter(|_| !self.args.insecure) {
             None => Ok(()),
             Some(address) => Err(format!(
-                "{address} can be reached from other machines, and lets anybody through to the cluster\n  \
-                 try: listen on 127.0.0.1, or add --insecure if the network is trusted or the cluster has ACLs"
+                "{address} can be reached from other machines, and would give unauthenticated \
+                 clients access to the cluster\n  \
+                 try: listen on 127.0.0.1, or add --insecure if the network is trusted or the \
+                 cluster has ACLs enabled"
             )),
         }
     }
 }
 
-/// The name that tells the certificate of a server from that of an agent.
+/// Returns the DNS name that distinguishes a server certificate from an agent certificate.
 pub(super) fn server_name(config: &Config) -> String {
     let datacenter = config.datacenter.as_deref().unwrap_or("dc1");
     server_name_in(datacenter, config.domain.as_deref().unwrap_or("consul"))
 }
 
-/// The same where flags can override the files.
+/// Like [`server_name`], but for a datacenter and domain that may have been overridden by flags.
 pub(super) fn server_name_in(datacenter: &str, domain: &str) -> String {
     format!("server.{datacenter}.{domain}")
 }
 
-/// The level of the files, by etcd's name for it.
+/// Returns the configured log level, translated to the etcd level name.
 pub const fn log_level(config: &Config) -> &'static str {
     match config.log_level {
         Some(LogLevel::Trace | LogLevel::Debug) => "debug",
@@ -228,7 +245,8 @@ pub const fn log_level(config: &Config) -> &'static str {
     }
 }
 
-/// Consul writes text unless it is asked for JSON.
+/// Returns the log format, or `None` to use the default. Consul logs plain text unless JSON is
+/// enabled.
 pub const fn log_format(config: &Config, is_consul: bool) -> Option<&'static str> {
     match config.log_json {
         Some(true) => Some("json"),
@@ -252,7 +270,7 @@ const fn number(port: Option<Port>) -> Option<u16> {
     }
 }
 
-/// Adds a port to an address or a URL that has none. The path of a Unix socket stays as it is.
+/// Appends `port` to an address or URL that has no port. Unix socket URLs are returned unchanged.
 pub(super) fn with_port(address: &str, port: u16) -> String {
     let has_port = address
         .rsplit_once(':')
@@ -265,7 +283,7 @@ pub(super) fn with_port(address: &str, port: u16) -> String {
     }
 }
 
-/// Takes the files that no flag names from the configuration.
+/// Fills in the TLS file paths that were not given as flags from the configuration files.
 fn complete_tls(args: &mut TlsArgs, config: &Config) -> Result<(), String> {
     let text = |path: &Option<PathBuf>| path.as_deref().map(Path::display).map(|it| it.to_string());
     let servers = &config.tls.internal_rpc;
@@ -286,7 +304,7 @@ fn complete_tls(args: &mut TlsArgs, config: &Config) -> Result<(), String> {
         && args.trusted_ca_file.is_none()
     {
         args.trusted_ca_file =
-            Some(clients.ca_file.clone().ok_or("verify_incoming needs a ca_file")?);
+            Some(clients.ca_file.clone().ok_or("verify_incoming requires ca_file")?);
     }
     Ok(())
 }
@@ -301,13 +319,15 @@ pub(super) fn name(args: &AgentArgs, config: &Config) -> Result<String, String> 
         || !name.bytes().all(|it| it.is_ascii_graphic() && it != b'/')
     {
         return Err(format!(
-            "the name is {name:?}; expected up to {NAME_BYTES_MAX} ASCII characters, without spaces and slashes\n  try: --name NAME"
+            "invalid node name {name:?}; expected up to {NAME_BYTES_MAX} ASCII characters, with \
+             no spaces or slashes\n  \
+             try: --name NAME"
         ));
     }
     Ok(name)
 }
 
-/// The address that the operator has chosen for the host, if any.
+/// Returns the host's address if the operator configured one explicitly.
 fn configured_address(args: &AgentArgs, config: &Config) -> Option<IpAddr> {
     let given = [args.advertise_address, config.advertise_addr, config.bind_addr];
     given.into_iter().flatten().find(|it| !it.is_unspecified())
@@ -319,7 +339,7 @@ pub(super) fn address(
     join: &[String],
 ) -> Result<IpAddr, String> {
     let towards = |server: &String| host::source_address(host::resolve(server)?);
-    // The name of a server's own host may have a loopback address.
+    // On a server's own host, its hostname may resolve to loopback, so prefer any other address.
     let found = configured_address(args, config)
         .or_else(|| join.iter().filter_map(towards).min_by_key(IpAddr::is_loopback));
     found
@@ -327,7 +347,7 @@ pub(super) fn address(
         .map_err(|why| format!("{why}\n  try: --advertise-address IP"))
 }
 
-/// The listeners of one protocol that the configuration asks for.
+/// Returns the listen addresses that the configuration files specify for one protocol.
 fn configured(config: &Config, own: &Option<Vec<IpAddr>>, port: Option<Port>) -> Vec<SocketAddr> {
     let Some(port) = number(port) else { return Vec::new() };
     let loopback = vec![Ipv4Addr::LOCALHOST.into()];
@@ -343,7 +363,8 @@ pub(super) fn http(args: &AgentArgs, config: &Config) -> Result<Vec<HttpListen>,
             &config.addresses.http,
             config.ports.http.or(Some(Port::Number(HTTP_PORT))),
         );
-        // Without a certificate Consul starts, and fails every handshake.
+        // Consul starts without a certificate and fails every handshake, so skip the HTTPS listener
+        // instead of returning an error.
         let has_certificate = args.tls.cert_file.is_some() || config.tls.https.cert_file.is_some();
         let secure = configured(
             config,
@@ -357,10 +378,9 @@ pub(super) fn http(args: &AgentArgs, config: &Config) -> Result<Vec<HttpListen>,
     }
     let listen = |url: &String| {
         let found = urls::listen(FLAG, &urls::parse(FLAG, url)?.concat())?;
-        let address = found
-            .address
-            .tcp()
-            .ok_or_else(|| format!("--{FLAG} has {url:?}; expected http://IP:PORT"))?;
+        let address = found.address.tcp().ok_or_else(|| {
+            format!("invalid value {url:?} for --{FLAG}; expected http://IP:PORT")
+        })?;
         Ok(HttpListen { address, is_secure: found.secure })
     };
     args.listen_consul_urls.iter().map(listen).collect()
@@ -390,7 +410,7 @@ fn settings(args: &AgentArgs, config: &Config) -> Result<ConsulSettings, String>
     let domain = domain.trim_end_matches('.');
     if !is_label(&datacenter) || !domain.split('.').all(is_label) {
         return Err(format!(
-            "the datacenter {datacenter:?} and the domain {domain:?} must be names in DNS"
+            "the datacenter {datacenter:?} and the domain {domain:?} must both be valid DNS names"
         ));
     }
     Ok(ConsulSettings {
@@ -406,7 +426,7 @@ fn settings(args: &AgentArgs, config: &Config) -> Result<ConsulSettings, String>
 mod tests {
     use super::with_port;
 
-    /// The port became a part of the path.
+    /// Regression test: the port used to be appended to the socket path.
     #[test]
     fn a_unix_socket_gets_no_port() {
         for socket in ["unix:///run/a.sock", "unixs://a.sock"] {

@@ -1,15 +1,16 @@
-//! Translates Consul's settings for the log and for DNS answers, which agents and servers share.
+//! Translates the Consul logging and DNS settings, which apply to both agents and servers.
 
 use agent_config::{Config, DnsConfig};
 use config::{DnsSettings, LogOutput, Rotation};
 use std::time::Duration;
 
-/// Consul's defaults.
+/// The default log file name. This and the following defaults match Consul.
 const LOG_FILE_NAME: &str = "consul.log";
 const LOG_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const FACILITY_LOCAL0: u8 = 16;
 
-/// Standard error, and the outputs that the configuration adds.
+/// Returns the log outputs: standard error, plus any log file or syslog output in the
+/// configuration.
 pub fn log_outputs(config: &Config) -> Vec<LogOutput> {
     let log = &config.log;
     let mut outputs = vec![LogOutput::Stderr];

@@ -1,4 +1,5 @@
-//! Translates `consul agent -server` and `consul agent -dev` into the settings of a node.
+//! Translates the configuration of `consul agent -server` and `consul agent -dev` into node
+//! settings.
 
 use super::embedded::Embedded;
 use super::network::{Network, https_options};
@@ -17,30 +18,34 @@ use data_dir::has_node;
 use startup::{AdmittedPeers, MayFound, Return, StartPolicy};
 use std::path::Path;
 
-/// The node's folder in `data_dir`, which may hold other files.
+/// The subdirectory of `data_dir` that holds the node's data. `data_dir` may contain unrelated
+/// files.
 const DIRECTORY: &str = "trimaran";
-/// Where the data of a removed member is kept.
+/// The subdirectory of `data_dir` that the node's data is moved to when its member is removed.
 const REMOVED: &str = "trimaran.removed";
 
-/// A server that leaves is removed only if so many others run, or `bootstrap_expect` or `min_quorum` if that is more.
+/// The minimum number of other servers that must be running for a leaving server to be removed from
+/// the cluster. A higher `bootstrap_expect` or `min_quorum` overrides it.
 const SERVERS_KEPT_MIN: usize = 3;
 
-/// Lets a node dial itself with its certificates, and returns the refusal.
+/// Tests the peer certificates by performing a TLS handshake between the node and itself. Returns
+/// the reason if the handshake fails.
 type RehearsePeers = fn(&ServerConfig) -> Result<(), String>;
 
 /// The settings of `consul agent -server` or `consul agent -dev`.
 #[derive(Debug)]
 pub struct ConsulServer {
-    /// What the node runs with.
+    /// The node configuration.
     pub config: ServerConfig,
-    /// Where it looks for the other servers.
+    /// The addresses used to find the other servers.
     pub join: JoinAddresses,
-    /// Consul's files.
+    /// The Consul configuration files.
     pub embedded: Embedded,
 }
 
 impl ConsulServer {
-    /// `files` is what `sources` say now, and `home` is Consul's `data_dir`.
+    /// Resolves the server settings. `files` is the configuration that was loaded from `sources`,
+    /// and `home` is the Consul `data_dir`.
     pub fn resolve(
         sources: Sources,
         files: Config,
@@ -87,18 +92,20 @@ fn resolve(
     home: &Path,
 ) -> Result<(ServerConfig, Embedded), String> {
     if files.is_dev && !files.join.is_empty() {
-        return Err("-dev runs a cluster of its own\n  try: remove retry_join, or use -server and -data-dir".into());
+        return Err("-dev runs a standalone cluster and cannot join other servers\n  \
+             try: remove retry_join, or use -server and -data-dir"
+            .into());
     }
     let data_dir = home.join(DIRECTORY);
     if !has_node(&data_dir) && home.join("raft").exists() {
         return Err(format!(
-            "{} has the data of a Consul server, which Trimaran cannot read\n  \
-             try: another data_dir, and see docs/consul/move.md",
+            "{} contains Consul server data, which Trimaran cannot read\n  \
+             try: use a different data_dir, and see docs/consul/move.md to migrate the data",
             home.display()
         ));
     }
     data_dir::check(&data_dir).map_err(|why| why.to_string())?;
-    // The exposure is judged by Consul's standard, in `check_peer_port`.
+    // Skip the usual check for exposed listeners. `check_peer_port` applies Consul's rules instead.
     let keys = KeyArgs::default().or_variables(&ProcessEnv);
     let mut args = ServerArgs::insecure(keys);
     args.set("open", ProcessEnv.get("TRIMARAN_OPEN"));
@@ -127,7 +134,9 @@ fn resolve(
     Ok((config, embedded))
 }
 
-/// Consul's certificates for servers name no address, only [`server_name`]. If this server has such a one, all servers need one.
+/// Configures TLS to accept Consul server certificates, which contain only the [`server_name`] and
+/// no address. If this server's own certificate has that name, all peers are required to have it
+/// too.
 fn accept_server_name(
     config: &mut ServerConfig,
     files: &Config,
@@ -143,11 +152,18 @@ fn accept_server_name(
         config.peer_names.hosts = configured;
     }
     rehearse_peers(config).map_err(|why| {
-        format!("{why}\n  try: a certificate for {name}, as from `consul tls cert create -server`")
+        format!(
+            "{why}\n  \
+             try: use a certificate for {name}, such as one created by `consul tls cert create \
+             -server`"
+        )
     })
 }
 
-/// Whom Consul would take for a server. No node here can prove a gossip key, so a host's certificate does not do if there is one.
+/// Returns which peers may add themselves as servers, following the rules that Consul would apply.
+///
+/// Trimaran has no gossip protocol, so a node cannot prove that it knows the gossip key. If a
+/// gossip key is configured, an ordinary host certificate is therefore not sufficient.
 fn admitted_peers(config: &ServerConfig, files: &Config, network: &Network) -> AdmittedPeers {
     if !network.is_secure {
         AdmittedPeers::Nobody
@@ -160,21 +176,24 @@ fn admitted_peers(config: &ServerConfig, files: &Config, network: &Network) -> A
     }
 }
 
-/// Whether the operator permits an unprotected peer port. That admits no server.
+/// Returns true if the operator allows an unprotected peer port. This does not allow any server to
+/// join.
 fn is_network_trusted() -> bool {
     ProcessEnv.get("TRIMARAN_INSECURE").is_some_and(|it| value::switch(&it) == Ok(true))
 }
 
-/// Without TLS the peer port takes any caller for a member, so ACLs would protect nothing.
+/// Rejects a non-loopback peer port without TLS if ACLs are enabled. Such a port treats every
+/// caller as a member, which would bypass the ACLs.
 fn check_peer_port(files: &Config, network: &Network) -> Result<(), String> {
     let is_open = !network.is_secure && !network.bind.is_loopback();
     if files.acl.enabled != Some(true) || !is_open || is_network_trusted() {
         return Ok(());
     }
     Err(format!(
-        "acl.enabled needs TLS between the servers: without it, anyone who reaches {} can get all data without a token\n  \
-         try: verify_outgoing = true with ca_file, cert_file and key_file; or TRIMARAN_INSECURE=true in the environment, \
-         if only servers can reach that port",
+        "acl.enabled requires TLS between the servers: without it, anyone who can reach {} can \
+         read all data without a token\n  \
+         try: set verify_outgoing = true along with ca_file, cert_file and key_file; or set \
+         TRIMARAN_INSECURE=true in the environment if only servers can reach that port",
         network.peer_url(network.bind)
     ))
 }

@@ -1,4 +1,4 @@
-//! Resolves the flags for Consul's clients and for DNS.
+//! Resolves the flags for the Consul API and DNS.
 
 use crate::duration;
 use crate::sources::settings::Settings;
@@ -13,16 +13,17 @@ use std::time::Duration;
 const LISTEN: &str = "listen-consul-urls";
 const LISTEN_DNS: &str = "listen-dns-urls";
 
-/// Consul's longest TTL is a day.
+/// The valid range for the minimum session TTL. Consul does not allow TTLs longer than a day.
 const SESSION_TTLS: RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(86_400);
-/// A value, its key and their envelope must fit in one entry of the log.
+/// The valid range for the value size limit. A value must fit in one log entry, along with its key
+/// and envelope.
 const VALUE_BYTES: RangeInclusive<usize> = 1..=8 << 20;
-/// The bound of a label of a DNS name (RFC 1035, 2.3.4).
+/// The maximum length of a DNS label (RFC 1035, 2.3.4).
 const LABEL_BYTES_MAX: usize = 63;
-/// Leaves room in a DNS name for the labels of a service.
+/// The maximum length of the domain. It leaves enough space in a DNS name for the service labels.
 const DOMAIN_BYTES_MAX: usize = 127;
-/// A larger file is not a token.
+/// The size limit for a token file.
 const TOKEN_BYTES_MAX: u64 = 16 << 10;
 
 pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
@@ -37,7 +38,7 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     let paths = settings.list("consul-config-dir");
     if !paths.is_empty() {
         if consul.listen.is_empty() {
-            return Err(format!("--consul-config-dir needs --{LISTEN}"));
+            return Err(format!("--consul-config-dir requires --{LISTEN}"));
         }
         consul.files =
             Some(agent_runtime::Files::new(agent_config::Sources::embedded(paths), false));
@@ -56,21 +57,23 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     resolve_names(shared, settings)
 }
 
-/// Every listener for Consul's HTTP API, after the flag that it comes from.
+/// Returns each Consul HTTP listener, paired with the name of the flag that configured it.
 pub(super) fn listeners(config: &ServerConfig) -> impl Iterator<Item = (&'static str, &Listen)> {
     config.consul.listen.iter().map(|it| (LISTEN, it))
 }
 
-/// Objects to each DNS listener beyond loopback in a cluster without users. DNS has no TLS and names no caller, so only
-/// the rights of its token limit what it tells.
+/// Returns an error message for each non-loopback DNS listener, unless a root password is
+/// configured. DNS has neither TLS nor client authentication, so only the permissions of the DNS
+/// token limit what a query can reveal.
 pub(super) fn dns_exposures(config: &ServerConfig) -> impl Iterator<Item = String> {
     let is_open = |it: &&SocketAddr| !it.ip().is_loopback() && config.root_password.is_none();
     config.consul.listen_dns.iter().filter(is_open).map(|address| {
         format!(
-            "--{LISTEN_DNS}: dns://{address} can be reached from other machines, and the cluster has no users: anyone \
-             who can reach it can look up every service and node\n  \
-             try: --{LISTEN_DNS} dns://127.0.0.1:{} to stay on this machine, or --root-password-file and \
-             --dns-token-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted",
+            "--{LISTEN_DNS}: dns://{address} can be reached from other machines, and the \
+             cluster has no users, so anyone could look up every service and node\n  \
+             try: listen on loopback with --{LISTEN_DNS} dns://127.0.0.1:{}, or set \
+             --root-password-file and --dns-token-file, or add --insecure \
+             (TRIMARAN_INSECURE=true) if the network is trusted",
             address.port()
         )
     })
@@ -81,7 +84,8 @@ pub(crate) fn dns_address(url: &str) -> Result<SocketAddr, String> {
     let listen = as_http.and_then(|it| urls::listen(LISTEN_DNS, &it).ok());
     listen.and_then(|it| it.address.tcp()).ok_or_else(|| {
         format!(
-            "--{LISTEN_DNS} has {url:?}; expected dns://IP:PORT, for example dns://127.0.0.1:8600"
+            "invalid value {url:?} for --{LISTEN_DNS}; expected dns://IP:PORT, for example \
+             dns://127.0.0.1:8600"
         )
     })
 }
@@ -94,17 +98,19 @@ pub(crate) fn read_token(flag: &str, path: &str) -> Result<String, String> {
     let token = text.trim();
     let is_cut = text.len() as u64 == TOKEN_BYTES_MAX;
     if is_cut || token.is_empty() || token.contains(char::is_whitespace) {
-        return Err(format!("--{flag} {path}: expected one line with a token"));
+        return Err(format!("--{flag} {path}: the file must contain a single token on one line"));
     }
     Ok(token.to_owned())
 }
 
-/// Both names become labels of DNS names, where case does not count.
+/// Resolves the datacenter and the domain. Both are used in DNS names, which are case-insensitive,
+/// so they are converted to lowercase.
 fn resolve_names(shared: &mut ConsulSettings, settings: &Settings<'_>) -> Result<(), String> {
     if let Some(name) = settings.of("consul-datacenter") {
         if !is_label(&name) {
             return Err(format!(
-                "--consul-datacenter is {name:?}; expected up to {LABEL_BYTES_MAX} letters, digits, - and _"
+                "invalid value {name:?} for --consul-datacenter; expected up to \
+                 {LABEL_BYTES_MAX} letters, digits, hyphens or underscores"
             ));
         }
         shared.datacenter = name.to_ascii_lowercase();
@@ -113,8 +119,8 @@ fn resolve_names(shared: &mut ConsulSettings, settings: &Settings<'_>) -> Result
         let domain = text.strip_suffix('.').unwrap_or(&text);
         if domain.len() > DOMAIN_BYTES_MAX || !domain.split('.').all(is_label) {
             return Err(format!(
-                "--consul-domain is {text:?}; expected a DNS name of at most {DOMAIN_BYTES_MAX} bytes, for example \
-                 consul"
+                "invalid value {text:?} for --consul-domain; expected a DNS name of at most \
+                 {DOMAIN_BYTES_MAX} bytes, for example consul"
             ));
         }
         shared.domain = domain.to_ascii_lowercase();

@@ -1,10 +1,12 @@
-//! Finds a node among initial members that are listed by DNS name, in `--initial-cluster` or through `--discovery-srv`.
+//! Finds the local node among the initial members when they are listed by DNS name, either in
+//! `--initial-cluster` or through `--discovery-srv`.
 //!
-//! A pod often advertises its IP address, while the list has its DNS name. The address changes with every restart and the
-//! name does not, so the name is the member's peer URL, as in etcd.
+//! A Kubernetes pod often advertises its IP address but is listed by its DNS name. The address
+//! changes on every restart while the name stays the same, so the name is used as the member's peer
+//! URL, as in etcd.
 //!
-//! SRV records (RFC 2782) have no member names, so each member is listed under its `HOST:PORT` until it tells the cluster
-//! its own name.
+//! SRV records (RFC 2782) do not include member names, so each member is listed as `HOST:PORT`
+//! until it publishes its real name to the cluster.
 
 use super::srv;
 use config::{MemberSpec, ServerConfig};
@@ -15,7 +17,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server", "http")];
 const CLIENT_SERVICES: [(&str, &str); 2] = [("etcd-client-ssl", "https"), ("etcd-client", "http")];
 
-/// The name servers of this machine.
+/// Returns the name servers in `/etc/resolv.conf`, or localhost if there are none.
 pub(super) fn name_servers() -> Vec<SocketAddr> {
     let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let address = |line: &str| {
@@ -26,7 +28,8 @@ pub(super) fn name_servers() -> Vec<SocketAddr> {
     all.into_iter().map(|ip| SocketAddr::new(ip, 53)).collect()
 }
 
-/// Sets the initial cluster, and this node's place in it. `suffix` is `--discovery-srv-name`.
+/// Builds the initial cluster from SRV records, and identifies this node's entry in it. `suffix` is
+/// the value of `--discovery-srv-name`.
 pub(super) fn resolve(
     config: &mut ServerConfig,
     domain: &str,
@@ -42,10 +45,7 @@ pub(super) fn resolve(
         }
     }
     if members.is_empty() {
-        return Err(format!(
-            "--discovery-srv: there are no SRV records for {}",
-            names.join(" or ")
-        ));
+        return Err(format!("--discovery-srv: no SRV records found for {}", names.join(" or ")));
     }
     let advertised = &config.initial_advertise_peer_urls;
     let own_addresses: Vec<SocketAddr> = advertised.iter().flat_map(|it| resolved(it)).collect();
@@ -57,7 +57,8 @@ pub(super) fn resolve(
     let [own] = own[..] else {
         let all: Vec<&str> = members.keys().map(String::as_str).collect();
         return Err(format!(
-            "--discovery-srv: exactly one of {} must have the address of --initial-advertise-peer-urls {}",
+            "--discovery-srv: exactly one of the SRV targets ({}) must resolve to the same \
+             address as --initial-advertise-peer-urls {}",
             all.join(", "),
             advertised.join(",")
         ));
@@ -68,13 +69,14 @@ pub(super) fn resolve(
     Ok(())
 }
 
-/// Checks that `--initial-cluster` lists this new node under its name and at its advertised address.
+/// Checks that `--initial-cluster` lists this new node with the right name and advertised address.
 pub(super) fn find_own_entry(config: &mut ServerConfig) -> Result<(), String> {
     let name = &config.name;
     let own = config.initial_cluster.iter().find(|it| it.name == *name);
     let Some(MemberSpec { peer_urls: listed, .. }) = own else {
         return Err(format!(
-            "--initial-cluster has no member {name:?}, which is this node's --name"
+            "--initial-cluster has no member named {name:?}; add this member to the list, or \
+             correct --name"
         ));
     };
     let advertised = &config.initial_advertise_peer_urls;
@@ -105,8 +107,9 @@ pub(super) fn find_own_entry(config: &mut ServerConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Keeps the host names of a member that restarts with an advertised IP address, as long as its configuration still lists it
-/// by name. This does not consult DNS, which may return the previous pod's address for a while.
+/// Keeps the stored hostnames in the peer URLs when a member restarts with an advertised IP
+/// address, provided that the configuration still lists the member by name. DNS is not queried,
+/// because it may return the previous pod's address for a while.
 pub(super) fn keep_host_names(config: &mut ServerConfig, listed: &[MemberSpec], uses_srv: bool) {
     let advertised = &config.initial_advertise_peer_urls;
     let is_listed_by_name = uses_srv
@@ -116,14 +119,15 @@ pub(super) fn keep_host_names(config: &mut ServerConfig, listed: &[MemberSpec], 
     if !is_listed_by_name {
         return;
     }
-    // An unreadable directory is reported when the node starts.
+    // If the data directory is unreadable, the error is reported later during startup.
     let directory = data_dir::record::load(&config.data_dir, None).unwrap_or_default();
     if let Some(stored) = directory.peer_urls().filter(|it| are_names_of(it, advertised)) {
         config.initial_advertise_peer_urls = stored.to_vec();
     }
 }
 
-/// Whether the two lists differ at most in that `names` has host names where `advertised` has IP addresses.
+/// Returns true if the two URL lists are equal, except that `names` may use hostnames where
+/// `advertised` uses IP addresses.
 fn are_names_of(names: &[String], advertised: &[String]) -> bool {
     all_pair_up(names, advertised, |name, url| name == url || may_be_name_of(name, url))
 }
@@ -133,11 +137,11 @@ fn may_be_name_of(name: &str, advertised: &str) -> bool {
     ip(name).is_none()
         && ip(advertised).is_some_and(|it| !it.is_unspecified())
         && scheme_and_port(name) == scheme_and_port(advertised)
-        // A member at `localhost` that advertises a routable address has moved.
+        // A member that was listed as `localhost` but now advertises a routable address has moved.
         && (is_loopback(advertised) || !is_loopback(name))
 }
 
-/// Whether every URL in either list has a match in the other.
+/// Returns true if every URL in each list has a match in the other list.
 fn all_pair_up(left: &[String], right: &[String], matches: impl Fn(&str, &str) -> bool) -> bool {
     left.iter().all(|one| right.iter().any(|other| matches(one, other)))
         && right.iter().all(|other| left.iter().any(|one| matches(one, other)))
@@ -151,7 +155,8 @@ fn resolved(url: &str) -> Vec<SocketAddr> {
     address_of(url).to_socket_addrs().into_iter().flatten().collect()
 }
 
-/// The client URLs that DNS lists for a domain. `suffix` is `--discovery-srv-name`.
+/// Looks up the client URLs in a domain's SRV records. `suffix` is the value of
+/// `--discovery-srv-name`.
 pub fn client_urls(domain: &str, suffix: Option<&str>) -> Result<Vec<String>, String> {
     client_urls_at(domain, suffix, &name_servers())
 }
@@ -164,9 +169,9 @@ fn client_urls_at(
     let suffix = suffix.map_or_else(String::new, |it| format!("-{it}"));
     let mut urls = Vec::new();
     let mut failure =
-        format!("--discovery-srv: there are no SRV records of etcd-client{suffix} in {domain}");
+        format!("--discovery-srv: no SRV records found for etcd-client{suffix} in {domain}");
     for (service, scheme) in CLIENT_SERVICES {
-        // A client needs only some of the members.
+        // A client only needs to find some of the members, so one failed lookup is not fatal.
         match look_up(&format!("_{service}{suffix}._tcp.{domain}"), servers) {
             Ok(targets) => urls.extend(targets.iter().map(|it| format!("{scheme}://{it}"))),
             Err(why) => failure = why,
@@ -175,7 +180,8 @@ fn client_urls_at(
     if urls.is_empty() { Err(failure) } else { Ok(urls) }
 }
 
-/// Each target as `HOST:PORT`. No answer is an error: with half of the list, a node would found another cluster.
+/// Returns each SRV target as `HOST:PORT`. It is an error if no name server responds, because a
+/// node with a partial member list would bootstrap a separate cluster.
 fn look_up(name: &str, servers: &[SocketAddr]) -> Result<Vec<String>, String> {
     let mut failures = Vec::new();
     for server in servers {
@@ -192,7 +198,8 @@ mod tests {
     use super::*;
     use std::net::UdpSocket;
 
-    /// Answers two queries: that for TLS with this response code, the other with three ports of `localhost`.
+    /// Starts a fake name server that handles two queries. The query for the TLS service gets the
+    /// given response code, and the other query gets three ports on `localhost`.
     fn name_server(code_for_tls: u8) -> SocketAddr {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
@@ -226,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_uses_the_records_that_it_can_look_up() {
+    fn client_discovery_tolerates_a_failed_lookup() {
         let urls = client_urls_at("example.org", None, &[name_server(2)]).unwrap();
         assert_eq!(urls, ["http://localhost:3", "http://localhost:1", "http://localhost:2"]);
     }

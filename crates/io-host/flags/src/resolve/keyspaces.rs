@@ -1,4 +1,4 @@
-//! Resolves the listeners that serve one keyspace.
+//! Resolves the listeners that are dedicated to a single keyspace.
 
 use super::{consul, zookeeper};
 use crate::sources::settings::{Listening, Settings};
@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 pub(super) const LISTEN: &str = "listen-keyspace-urls";
 const ADVERTISE: &str = "advertise-keyspace-urls";
 
-/// Adds them to the client listeners, whose rules they follow.
+/// Adds the keyspace listeners to the client listeners, so that the same validation applies to
+/// both.
 pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     let mut advertised = by_keyspace(ADVERTISE, settings)?;
     for (name, urls) in by_keyspace(LISTEN, settings)? {
@@ -22,19 +23,20 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
             .extend(listening.places.iter().map(|it| Listen { keyspace, ..it.clone() }));
     }
     if let Some(name) = advertised.keys().next() {
-        return Err(format!("--{ADVERTISE}: {name} has no listener in --{LISTEN}"));
+        return Err(format!("--{ADVERTISE}: keyspace {name} has no listener in --{LISTEN}"));
     }
     let published = config.published_urls();
     if published.len() > URLS_MAX || published.iter().any(|url| url.len() > URL_BYTES_MAX) {
         return Err(format!(
-            "a node advertises at most {URLS_MAX} client and keyspace URLs, of {URL_BYTES_MAX} bytes each\n  \
-             try: `trimaran proxy --keyspace` for further keyspaces"
+            "a member can advertise at most {URLS_MAX} client and keyspace URLs, each up to \
+             {URL_BYTES_MAX} bytes long\n  \
+             try: serve additional keyspaces with `trimaran proxy --keyspace`"
         ));
     }
     Ok(())
 }
 
-/// Every listener for clients, after the flag that it comes from.
+/// Returns each client listener, paired with the name of the flag that configured it.
 pub(super) fn client_listeners(
     config: &ServerConfig,
 ) -> impl Iterator<Item = (&'static str, &Listen)> {
@@ -58,8 +60,8 @@ fn by_keyspace(
         let Some((name, url)) = named.filter(|(it, _)| is_keyspace_name(it) && *it != "default")
         else {
             return Err(format!(
-                "--{flag} has {pair:?}; expected KEYSPACE=URL with another keyspace than default, for example \
-                 orders=http://127.0.0.1:2479"
+                "invalid value {pair:?} for --{flag}; expected KEYSPACE=URL with a keyspace \
+                 other than default, for example orders=http://127.0.0.1:2479"
             ));
         };
         all.entry(name.to_owned()).or_default().extend(urls::parse(flag, url)?);

@@ -1,4 +1,4 @@
-//! Resolves the flags for the log.
+//! Resolves the logging flags.
 
 use crate::sources::settings::Settings;
 use config::{LogOutput, Rotation};
@@ -7,22 +7,22 @@ use std::time::Duration;
 use treatment::Notices;
 
 const ROTATION: &str = "log-rotation-config-json";
-/// etcd's default.
+/// The default size limit for a log file, in MiB. Matches etcd.
 const FILE_MIB: u64 = 100;
 
-/// What a node logs, and where.
+/// The logging configuration of a node.
 #[derive(Debug)]
 pub struct LogSettings {
-    /// The lowest level that is logged.
+    /// The minimum log level.
     pub level: String,
-    /// Where the lines go.
+    /// The log destinations.
     pub outputs: Vec<LogOutput>,
-    /// `None` lets the outputs decide.
+    /// The log format, or `None` to choose one based on the outputs.
     pub format: Option<String>,
 }
 
 impl LogSettings {
-    /// Reads the flags, and notes the parts of them that are not obeyed.
+    /// Resolves the logging flags, and adds a notice for each unsupported option.
     pub fn resolve(settings: &Settings<'_>, notices: &mut Notices) -> Result<Self, String> {
         let mut rotation = None;
         if settings.is_set("enable-log-rotation")? {
@@ -37,7 +37,8 @@ impl LogSettings {
     }
 }
 
-/// As in etcd, the case of a key does not matter, and 0 selects its default.
+/// Parses `--log-rotation-config-json`. As in etcd, keys are case-insensitive and 0 selects the
+/// default.
 fn parse_rotation(json: &str, notices: &mut Notices) -> Result<Rotation, String> {
     let keys: Map<String, Value> = serde_json::from_str(json).map_err(|why| why.to_string())?;
     let value = |name: &str| {
@@ -45,12 +46,16 @@ fn parse_rotation(json: &str, notices: &mut Notices) -> Result<Rotation, String>
     };
     let number = |name: &str| match value(name).map(Value::as_u64) {
         None | Some(Some(0)) => Ok(None),
-        Some(None) => Err(format!("{name} must be a whole number, 0 or more")),
+        Some(None) => Err(format!("{name} must be a non-negative integer")),
         Some(number) => Ok(number),
     };
     if value("compress") == Some(&Value::Bool(true)) {
-        let why = "old log files are not compressed, and take more space";
-        notices.warn(format!("compress in --{ROTATION}"), why, "limit them with maxbackups");
+        let why = "rotated log files are not compressed, so they use more disk space";
+        notices.warn(
+            format!("compress in --{ROTATION}"),
+            why,
+            "set maxbackups to limit the number of rotated files",
+        );
     }
     Ok(Rotation {
         bytes_max: Some(number("maxsize")?.unwrap_or(FILE_MIB).saturating_mul(1 << 20)),
@@ -65,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rotation_has_the_units_and_defaults_of_etcd() {
+    fn rotation_uses_etcd_units_and_defaults() {
         let mut notices = Notices::default();
         let json = r#"{"maxsize": 0, "MaxAge": 2, "maxbackups": 3, "compress": true}"#;
         let rotation = parse_rotation(json, &mut notices).unwrap();

@@ -27,54 +27,58 @@ use startup::{MayFound, Return, StartPolicy};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The maximum election timeout (etcd's bound).
+/// The maximum election timeout. Matches etcd.
 const ELECTION_MAX: Duration = Duration::from_secs(50);
-/// The minimum election timeout, in heartbeats (etcd's bound).
+/// The minimum election timeout, as a multiple of the heartbeat interval. Matches etcd.
 const HEARTBEATS_PER_ELECTION: u32 = 5;
-/// The minimum interval of progress notifications (etcd's bound).
+/// The minimum interval between watch progress notifications. Matches etcd.
 const NOTICES_MIN: Duration = Duration::from_millis(100);
-/// The default of gRPC servers.
+/// The minimum interval between client pings that gRPC servers enforce by default.
 const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
 
-/// `--join`, or Consul's `retry_join`.
+/// The addresses of the cluster to join, from `--join` or Consul's `retry_join`.
 #[derive(Debug, Default)]
 pub struct JoinAddresses {
-    /// The client addresses of members.
+    /// The client addresses of existing members.
     pub endpoints: Vec<String>,
-    /// This server's client address, if each address of a name is a server of its own, as with Consul.
+    /// This server's own client address. It is set only if each address that a DNS name resolves to
+    /// is treated as a separate server, as in Consul.
     pub own: Option<SocketAddr>,
-    /// While this name resolves, the node may create the cluster instead of joining it.
+    /// The DNS name from `--bootstrap-signal`. While the name resolves, the node may bootstrap a
+    /// new cluster instead of joining one.
     pub signal: Option<String>,
 }
 
 /// The server configuration and the startup options.
 #[derive(Debug)]
 pub struct Resolved {
-    /// What the node runs with.
+    /// The node configuration.
     pub config: ServerConfig,
-    /// Members of the cluster to join.
+    /// The addresses of the cluster to join.
     pub join: JoinAddresses,
-    /// The validity of generated certificates in years.
+    /// The validity period of generated certificates, in years.
     pub validity: i64,
 }
 
-/// Checks all settings of a node. It reads the data directory, and changes nothing.
+/// Validates all node settings and builds the configuration. Reads the data directory but does not
+/// modify it.
 pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     crate::sources::removed::reject(|name| settings.find(name))?;
     let mut config = config(settings)?;
     let join = settings.of("join");
     let validity = security::validity(settings)?;
-    // A node with data takes only addresses from the bootstrap flags. As with etcd, the same command line keeps working while the
-    // membership changes.
+    // A node with existing data uses only the addresses from the bootstrap flags. As in etcd, this
+    // keeps the same command line working across membership changes.
     let is_new = !has_node(&config.data_dir);
-    // A zoo.cfg may still be corrected while its cluster has not begun.
+    // The server list in a zoo.cfg can still be corrected until the cluster has formed.
     let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
     let signal = settings.of("bootstrap-signal").filter(|_| is_new);
     let listed = settings.of("initial-cluster");
     if signal.is_some() && (join.is_none() || listed.is_none()) {
-        return Err("--bootstrap-signal needs --join and --initial-cluster".into());
+        return Err("--bootstrap-signal requires --join and --initial-cluster".into());
     }
-    // Nodes that are added later have the same flags, so --initial-cluster does not name them. They can only join.
+    // Nodes that are added later use the same flags, so they are not listed in --initial-cluster.
+    // They can only join, never bootstrap.
     let is_later = signal.is_some()
         && !members(listed.as_deref().unwrap_or_default())?.iter().any(|it| it.name == config.name);
     let named = named_members(&config, listed.as_deref());
@@ -97,7 +101,7 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
         listed: named,
         has_seeds: join.is_some(),
         permission,
-        // `dev` knows whether its cluster exists.
+        // `trimaran dev` already knows whether its cluster exists.
         listens_first: has_address && settings.args.dev_relay.is_none(),
         is_advertised,
         after_removal: if config.server_file.is_some() { Return::WhenAdded } else { Return::Never },
@@ -107,12 +111,13 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     Ok(Resolved { config, join, validity })
 }
 
-/// The members in the `zoo.cfg` or in `--initial-cluster`. A node with data starts whatever that flag says.
+/// Returns the members listed in the `zoo.cfg` or in `--initial-cluster`. Parse errors are ignored,
+/// because a node with existing data must start regardless of that flag's value.
 fn named_members(config: &ServerConfig, initial_cluster: Option<&str>) -> Vec<MemberSpec> {
     match (&config.server_file, initial_cluster) {
         (Some(file), _) => file.all().into_iter().map(config::member_of).collect(),
         (None, Some(text)) => members(text).unwrap_or_default(),
-        // A zoo.cfg without servers is that of a single one.
+        // A zoo.cfg without `server.N` lines describes a standalone server.
         (None, None) if config.zookeeper.directories.is_some() => {
             vec![MemberSpec { name: config.name.clone(), peer_urls: Vec::new() }]
         }
@@ -120,16 +125,19 @@ fn named_members(config: &ServerConfig, initial_cluster: Option<&str>) -> Vec<Me
     }
 }
 
-/// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
-/// finds its own identity there.
+/// Resolves the configuration for a data directory that is being restored. The result matches what
+/// a server with the same flags would resolve, so that the server finds its own identity in the
+/// restored directory.
 pub fn resolve_offline(args: &ServerArgs) -> Result<ServerConfig, String> {
-    // etcdutl does not read the server's variables.
+    // etcdutl does not read the server's environment variables.
     let environment: &dyn Environment =
         if Program::current() == Program::Trimaran { &ProcessEnv } else { &FixedEnv(&[]) };
     let settings = Settings::read(Program::current(), args, environment, true)?;
     let config = resolve(&settings)?.config;
     if config.listed_as.is_some() {
-        return Err("a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV".into());
+        return Err("ETCD_DISCOVERY_SRV cannot be used for a restore; list the members in \
+             --initial-cluster instead"
+            .into());
     }
     Ok(config)
 }
@@ -152,13 +160,14 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     let extension = if settings.program == Program::Trimaran { "trimaran" } else { "etcd" };
     let home = format!("{}.{extension}", name.as_deref().unwrap_or("default"));
     let data_dir = settings.text("data-dir", &home);
-    // Without `--name`, keep the name in the data directory.
+    // Without `--name`, use the name stored in the data directory.
     let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
     let clients = settings.listen("listen-client-urls", 2379)?;
     let peers = settings.listen("listen-peer-urls", 2380)?;
     let mut config = ServerConfig::new(&name, data_dir);
     config.advertise_client_urls = settings.advertise("advertise-client-urls", &clients)?;
-    // `begin` is stricter. A node with data that cannot tell its address keeps the one that it has.
+    // If the address cannot be determined, a node with existing data keeps its stored address. For
+    // a new node, `begin` reports the error.
     let advertised = settings.advertise("initial-advertise-peer-urls", &peers);
     config.initial_advertise_peer_urls = advertised.unwrap_or(peers.urls);
     config.listen_client = clients.places;
@@ -167,7 +176,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     config.listen_metrics = settings.optional_listen("listen-metrics-urls")?;
     config.listen_http = settings.optional_listen("listen-client-http-urls")?;
     resolve_http(&mut config, settings)?;
-    // With --initial-cluster, the lines of a zoo.cfg mean nothing.
+    // --initial-cluster overrides the `server.N` lines in a zoo.cfg.
     let members = settings.of("initial-cluster");
     let is_from_file = members.as_ref() == settings.zoo_cfg.values.get("initial-cluster");
     config.server_file = settings.zoo_cfg.servers.clone().filter(|_| is_from_file);
@@ -177,7 +186,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     security::refuse_empty(&config, settings)?;
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
-    // A restore may see the server's variables, but it has no listeners.
+    // A restore may inherit the server's environment variables, but it opens no listeners.
     if !settings.is_offline {
         security::require_tls_listeners(&config, settings)?;
     }
@@ -204,7 +213,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     Ok(config)
 }
 
-/// The JSON gateway and the dashboard.
+/// Resolves the settings for the JSON gateway and the dashboard.
 fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     let has_gateway = settings.switch("enable-grpc-gateway")?.unwrap_or(true);
     config.has_gateway = has_gateway;
@@ -215,7 +224,7 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
     };
     let mode = settings.text("ui", if has_gateway { "on" } else { "off" });
     let is_read_only = mode == "read-only";
-    // In YAML, `on` and `off` are booleans.
+    // YAML may parse `on` and `off` as booleans, so accept `true` and `false` too.
     config.dashboard = match mode.as_str() {
         "off" | "false" => None,
         "on" | "true" | "read-only" if has_gateway => {
@@ -223,20 +232,23 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
         }
         "on" | "true" | "read-only" => {
             return Err(format!(
-                "--ui {mode} needs the JSON gateway, which --enable-grpc-gateway turns off"
+                "--ui {mode} requires the JSON gateway, which is disabled by \
+                 --enable-grpc-gateway=false"
             ));
         }
-        _ => return Err(format!("--ui {mode}: use on, read-only or off")),
+        _ => return Err(format!("invalid value {mode:?} for --ui; expected on, read-only or off")),
     };
     Ok(())
 }
 
-/// The remedies for an exposed listener in ZooKeeper's terms, because its start line is often fixed in an image.
-const ZOO_CFG_REMEDY: &str = "\n  or, without flags: TRIMARAN_INSECURE=true in the environment of the service; \
-    or in zoo.cfg clientPortAddress=127.0.0.1, secureClientPort for remote clients, and \
-    sslQuorum=true for an ensemble (docs/zookeeper/security.md)";
+/// An additional hint for an exposed listener that does not involve flags. A ZooKeeper command line
+/// is often baked into a container image.
+const ZOO_CFG_REMEDY: &str = "\n  \
+     or, if you cannot add flags: set TRIMARAN_INSECURE=true in the service's environment; or \
+     in zoo.cfg, set clientPortAddress=127.0.0.1, use secureClientPort for remote clients, and \
+     set sslQuorum=true for an ensemble (see docs/zookeeper/security.md)";
 
-/// Rejects listeners beyond loopback that authenticate no caller.
+/// Rejects non-loopback listeners that do not authenticate their callers.
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     let knows_clients = config.verifies_clients() || config.root_password.is_some();
     let knows_peers = config.peer_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
@@ -251,7 +263,7 @@ fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
 }
 
-/// The sizes of the data, the memory, requests, checkpoints, the cache and segments.
+/// Resolves the size limits for storage, memory, requests, checkpoints, the cache and log segments.
 fn sizes(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     let expected = "a number of bytes, for example 8GiB";
     let size = |text: &str| text.parse::<i64>().ok().or_else(|| crate::value::size(text).ok());
@@ -273,7 +285,8 @@ fn sizes(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), Strin
     Ok(())
 }
 
-/// The times after which work is logged as slow, and between progress notifications. As in etcd, 0 selects the default.
+/// Resolves the slow-operation logging thresholds and the watch progress interval. As in etcd, 0
+/// selects the default.
 fn intervals(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     for (name, time) in [
         ("warning-unary-request-duration", &mut config.slow_request),
@@ -286,7 +299,8 @@ fn intervals(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), S
     Ok(())
 }
 
-/// In etcd's place nothing is compacted unless asked: its users may read any old revision.
+/// Resolves the auto-compaction settings. When the binary is invoked as `etcd`, auto-compaction is
+/// off by default, because etcd users may rely on reading any old revision.
 fn compaction(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     let kept = settings.of("auto-compaction-retention");
     match (settings.text("auto-compaction-mode", "periodic").as_str(), kept) {
@@ -297,21 +311,25 @@ fn compaction(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), 
         ("revision", text) => {
             let text = text.filter(|it| it != "off").unwrap_or_else(|| "0".into());
             let wrong = |_| {
-                format!("--auto-compaction-retention is {text:?}; expected a number of revisions")
+                format!(
+                    "invalid value {text:?} for --auto-compaction-retention; expected a number \
+                     of revisions"
+                )
             };
             (config.keep_history, config.keep_revisions) =
                 (None, Some(text.parse().map_err(wrong)?).filter(|it| *it > 0));
         }
         (mode, _) => {
             return Err(format!(
-                "--auto-compaction-mode is {mode:?}; expected periodic or revision"
+                "invalid value {mode:?} for --auto-compaction-mode; expected periodic or revision"
             ));
         }
     }
     Ok(())
 }
 
-/// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
+/// Resolves the bootstrap flags for a node without data. Returns true if the node is joining an
+/// existing cluster.
 fn begin(
     config: &mut ServerConfig,
     initial_cluster: Option<String>,
@@ -341,7 +359,7 @@ fn begin(
     Ok(settings.parse("initial-cluster-state", "new or existing", is_existing)?.unwrap_or(false))
 }
 
-/// As in etcd, a minimum ping interval of 0 selects gRPC's default.
+/// Resolves the keepalive flags. As in etcd, a minimum ping interval of 0 selects the gRPC default.
 fn keepalive(settings: &Settings<'_>) -> Result<Keepalive, String> {
     let Keepalive { min_time, interval, timeout } = Keepalive::default();
     let min_time = settings.duration("grpc-keepalive-min-time")?.unwrap_or(min_time);
@@ -352,7 +370,9 @@ fn keepalive(settings: &Settings<'_>) -> Result<Keepalive, String> {
     })
 }
 
-/// Objects to a non-loopback listener without authentication over TLS, which would give full access to the network.
+/// Returns an error message if a listener is reachable from other machines and does not
+/// authenticate callers over TLS. Anyone on the network would have full access through such a
+/// listener.
 fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
     let address =
         listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
@@ -361,20 +381,22 @@ fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
     let scheme = if listen.secure { secure } else { plain };
     let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
     Some(format!(
-        "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
-         who can reach it may have full access\n  \
-         try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or {secure}:// with certificates \
-         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted"
+        "--{flag}: {scheme}://{address} can be reached from other machines and does not \
+         authenticate callers over TLS, so anyone on the network may get full access\n  \
+         try: listen on loopback with --{flag} {name}{scheme}://127.0.0.1:{port}, or use \
+         {secure}:// with certificates (see `trimaran certs --help`) and either a CA or \
+         --root-password-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is \
+         trusted"
     ))
 }
 
-/// Smaller segments would have to be created too often.
+/// The minimum log segment size. Smaller segments would roll over too often.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
-/// A smaller memory limit is a mistake in the unit.
+/// The minimum memory limit. A smaller value most likely has a missing or wrong unit.
 const MEMORY_BYTES_MIN: u64 = 1 << 20;
 
-/// As in etcd, a bare number means hours.
+/// Parses a retention period. As in etcd, a number without a unit is a number of hours.
 fn retention(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
         return Ok(None);
@@ -385,13 +407,15 @@ fn retention(text: &str) -> Result<Option<Duration>, String> {
     Ok((!time.is_zero()).then_some(time))
 }
 
-/// `n1=http://a:1,n1=http://b:1,n2=…`: a member may have several URLs.
+/// Parses a member list such as `n1=http://a:1,n1=http://b:1,n2=…`. A member may be listed more
+/// than once, with different URLs.
 fn members(text: &str) -> Result<Vec<MemberSpec>, String> {
     let mut members: Vec<MemberSpec> = Vec::new();
     for part in text.split(',').filter(|part| !part.trim().is_empty()) {
         let (name, url) = part.trim().split_once('=').ok_or_else(|| {
             format!(
-                "--initial-cluster: {part:?} is not NAME=URL, for example n1=http://10.0.0.1:2380"
+                "invalid value {part:?} for --initial-cluster; expected NAME=URL, for example \
+                 n1=http://10.0.0.1:2380"
             )
         })?;
         let url = urls::parse("initial-cluster", url)?;
@@ -407,7 +431,7 @@ fn check_times(config: &ServerConfig) -> Result<(), String> {
     let heartbeat = config.heartbeat;
     let election = config.election;
     if heartbeat.is_zero() {
-        return Err("--heartbeat-interval must be at least 1".to_owned());
+        return Err("--heartbeat-interval must be at least 1 millisecond".to_owned());
     }
     if election < heartbeat * HEARTBEATS_PER_ELECTION {
         return Err(format!(
@@ -419,7 +443,7 @@ fn check_times(config: &ServerConfig) -> Result<(), String> {
     }
     if election > ELECTION_MAX {
         return Err(format!(
-            "--election-timeout {} is too long; at most {}",
+            "--election-timeout {} is too long; the maximum is {} milliseconds",
             election.as_millis(),
             ELECTION_MAX.as_millis()
         ));
@@ -455,7 +479,7 @@ mod tests {
         for (urls, part) in [
             ("a=http://10.0.0.1:1", "--listen-keyspace-urls: http://10.0.0.1:1 can be reached"),
             ("a=https://127.0.0.1:1", "--listen-keyspace-urls has an https URL"),
-            ("a=http://0.0.0.0:1", "--advertise-keyspace-urls is needed"),
+            ("a=http://0.0.0.0:1", "--advertise-keyspace-urls is required"),
             ("http://127.0.0.1:1", "expected KEYSPACE=URL"),
             ("default=http://127.0.0.1:1", "expected KEYSPACE=URL"),
             ("Big=http://127.0.0.1:1", "expected KEYSPACE=URL"),
@@ -481,7 +505,7 @@ mod tests {
             ([local, "http://127.0.0.1:1"], "expected tcp://IP:PORT"),
             (["--zookeeper-min-session-timeout", "199"], "200 <= minimum"),
             (["--zookeeper-max-session-timeout", "1s"], "minimum <= maximum"),
-            (["--zookeeper-words", "ruok,nope"], "has \"nope\""),
+            (["--zookeeper-words", "ruok,nope"], "invalid value \"nope\""),
         ] {
             let error = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(error.contains(part), "{flags:?}: {error}");
@@ -489,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn consul_and_dns_listeners_are_off_by_default_and_closed_beyond_loopback() {
+    fn consul_and_dns_listeners_are_off_by_default_and_validated() {
         assert_eq!(resolved(&[], &[]).map(|it| it.consul), Ok(Default::default()));
         let http = "--listen-consul-urls";
         let dns = "--listen-dns-urls";
@@ -508,8 +532,8 @@ mod tests {
             (["--consul-session-ttl-min", "10"], "100ms to 24h"),
             (["--consul-max-value-bytes", "0"], "from 1 to"),
             (["--consul-acl-default-policy", "read"], "expected allow or deny"),
-            (["--consul-config-dir", "/etc/consul.d"], "needs --listen-consul-urls"),
-            (["--dns-token-file", "/dev/null"], "one line with a token"),
+            (["--consul-config-dir", "/etc/consul.d"], "requires --listen-consul-urls"),
+            (["--dns-token-file", "/dev/null"], "a single token on one line"),
         ] {
             let error = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(error.contains(part), "{flags:?}: {error}");
@@ -638,7 +662,7 @@ mod tests {
         let other = resolved(&flags, &[]).err().unwrap_or_default();
         assert!(other.contains("they must be the same"), "{other}");
         let unlisted = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
-        assert!(unlisted.contains("no member \"default\""), "{unlisted}");
+        assert!(unlisted.contains("no member named \"default\""), "{unlisted}");
     }
 
     #[test]
@@ -686,13 +710,16 @@ mod tests {
     }
 
     #[test]
-    fn invalid_values_are_refused() {
+    fn invalid_values_are_rejected() {
         for (flags, part) in [
             (["--initial-cluster-state", "old"], "expected new or existing"),
             (["--election-timeout", "100"], "at least 5 times"),
             (["--election-timeout", "60000"], "too long"),
             (["--heartbeat-interval", "x"], "expected milliseconds"),
-            (["--listen-client-urls", "http://0.0.0.0:2379"], "--advertise-client-urls is needed"),
+            (
+                ["--listen-client-urls", "http://0.0.0.0:2379"],
+                "--advertise-client-urls is required",
+            ),
         ] {
             let settings = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(settings.contains(part), "{flags:?}: {settings}");

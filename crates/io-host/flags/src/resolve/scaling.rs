@@ -1,4 +1,4 @@
-//! Resolves the flags that place a node in a large cluster, and those by which the cluster repairs itself.
+//! Resolves the flags for replica placement and for automatically replacing failed members.
 
 use crate::duration;
 use crate::sources::settings::Settings;
@@ -6,7 +6,8 @@ use config::{RepairPolicy, Site, VOTERS_MAX, ZONE_BYTES_MAX};
 use placement::place::WEIGHT_MAX;
 use std::time::Duration;
 
-/// A node must be silent for longer than a restart takes.
+/// The minimum value for `--replace-after` and `--remove-after`. It must be longer than a node
+/// takes to restart.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
 pub(super) fn site(settings: &Settings<'_>) -> Result<Site, String> {
@@ -14,7 +15,8 @@ pub(super) fn site(settings: &Settings<'_>) -> Result<Site, String> {
     let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_./".contains(&it);
     if zone.len() > ZONE_BYTES_MAX || !zone.bytes().all(is_allowed) {
         return Err(format!(
-            "--zone is {zone:?}; expected at most {ZONE_BYTES_MAX} letters, digits and -_./, such as eu-west-1a"
+            "invalid value {zone:?} for --zone; expected up to {ZONE_BYTES_MAX} letters, digits \
+             or the characters -_./, for example eu-west-1a"
         ));
     }
     let weight = settings.number("weight", 1..=WEIGHT_MAX)?.unwrap_or(1);
@@ -35,7 +37,7 @@ pub(super) fn repair(
     })
 }
 
-/// `Some(None)` stands for `off`.
+/// Parses a timeout. Returns `Some(None)` for `off`, and `None` if the value is invalid.
 fn silence(text: &str) -> Option<Option<Duration>> {
     if text == "off" {
         return Some(None);

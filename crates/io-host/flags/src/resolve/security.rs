@@ -1,4 +1,4 @@
-//! Resolves and validates the TLS flags, and refuses protective settings that are empty.
+//! Resolves and validates the TLS flags, and rejects security settings that have an empty value.
 
 use super::keyspaces::client_listeners;
 use super::zookeeper::schemes;
@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use tls::{Files, KeyPair, Options, Role, Rules};
 
-/// The subdirectory of the data directory for generated certificates, as in etcd.
+/// The subdirectory of the data directory that holds generated certificates. Matches etcd.
 pub const AUTO_DIR: &str = "fixtures";
 
 /// Adds the TLS settings to a configuration whose listeners are already resolved.
@@ -23,7 +23,8 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     let mut named = config.trusted_proxies.iter().filter(|it| it.parse::<IpAddr>().is_err());
     if let Some(name) = named.next().filter(|_| !is_verified) {
         return Err(format!(
-            "--trusted-proxy {name} is no IP address, and a certificate's name needs --trusted-ca-file"
+            "--trusted-proxy {name} is not an IP address, and identifying a proxy by its \
+             certificate name requires --trusted-ca-file"
         ));
     }
     config.peer_names = PeerNames {
@@ -37,16 +38,18 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     }
     let is_unverified = config.peer_tls.as_ref().is_some_and(|it| it.role == Role::UnverifiedPeer);
     if is_unverified && config.peer_names != PeerNames::default() {
-        return Err(
-            "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
-        );
+        return Err("--peer-auto-tls does not verify certificates, so it cannot enforce \
+             --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
+            .into());
     }
     Ok(())
 }
 
-/// Rejects the settings that restrict who may connect if no listener can enforce them. etcd ignores them, and serves anyone.
+/// Rejects settings that restrict who may connect if there is no TLS listener to enforce them. In
+/// the same situation, etcd ignores the settings and accepts every connection.
 ///
-/// One TLS listener is enough: plain listeners on loopback, or during a migration to TLS, are common.
+/// A single TLS listener is enough, because it is common to also have plaintext listeners on
+/// loopback or during a migration to TLS.
 pub(super) fn require_tls_listeners(
     config: &ServerConfig,
     settings: &Settings<'_>,
@@ -77,7 +80,8 @@ pub(super) fn require_tls_listeners(
     Ok(())
 }
 
-/// `switch` if it is on, or else the first of `flags` that has a value.
+/// Returns `switch` if that boolean flag is enabled, or otherwise the first of `flags` that has a
+/// value.
 fn first_given(
     settings: &Settings<'_>,
     switch: &'static str,
@@ -89,7 +93,8 @@ fn first_given(
     Ok(flags.iter().copied().find(|flag| settings.of(flag).is_some()))
 }
 
-/// Refuses an empty value where the default protects less. It is usually a variable of a script that was not set.
+/// Rejects empty values for settings whose default is less secure. An empty value usually comes
+/// from an unset variable in a script.
 pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     settings.refuse_empty("root-password-file")?;
     settings.refuse_empty("audit-log")?;
@@ -99,13 +104,14 @@ pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Re
     settings.refuse_empty("zookeeper-config")?;
     settings.refuse_empty("zookeeper-require-auth")?;
     settings.refuse_empty("host-whitelist")?;
-    // Templates for etcd leave all TLS settings empty for a port that is plain or has a generated certificate.
+    // etcd configuration templates leave all TLS settings empty for a port that is plaintext or
+    // uses a generated certificate.
     let has_files = |options: &Option<Options>, port| {
         options.as_ref().is_some_and(|it| {
             it.files.authorities.is_some() || it.files.own != Some(auto_files(config, port))
         })
     };
-    // A CA makes a port verify its clients even if its own certificate is generated.
+    // Setting a CA makes a port verify its clients, even if its own certificate is generated.
     if config.client_tls.is_some() {
         settings.refuse_empty("trusted-ca-file")?;
     }
@@ -115,7 +121,7 @@ pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Re
     }
     if has_files(&config.peer_tls, "peer") {
         settings.refuse_empty("peer-crl-file")?;
-        // Only one of the two lists can be set.
+        // The two allowlists are mutually exclusive, so one may be empty if the other is set.
         if config.peer_names == PeerNames::default() {
             settings.refuse_empty("peer-cert-allowed-cn")?;
             settings.refuse_empty("peer-cert-allowed-hostname")?;
@@ -124,13 +130,13 @@ pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Re
     Ok(())
 }
 
-/// The validity of generated certificates in years.
+/// Returns the validity period of generated certificates, in years.
 pub(crate) fn validity(settings: &Settings<'_>) -> Result<i64, String> {
     let years = |text: &str| text.parse().ok().filter(|it| (1..=100).contains(it));
     Ok(settings.parse("self-signed-cert-validity", "1 to 100 years", years)?.unwrap_or(1))
 }
 
-/// The flags take precedence over what a zoo.cfg says for this port.
+/// Resolves the TLS versions and cipher suites for a port. Flags take precedence over the zoo.cfg.
 fn rules(settings: &Settings<'_>, port: &PortTls) -> Result<Rules, String> {
     Rules::parse(
         &settings.text("tls-min-version", port.version_min),
@@ -144,13 +150,14 @@ fn client(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Optio
     let rules = rules(settings, port)?;
     let own = key_pair(settings, "cert-file", "key-file")?;
     let auto = settings.is_set("auto-tls")?;
-    // As in etcd, files take precedence.
+    // As in etcd, certificate files take precedence over --auto-tls.
     let own = own.or_else(|| auto.then(|| auto_files(config, "client")));
     let authorities = settings.of("trusted-ca-file").map(PathBuf::from);
     let wanted = settings.is_set("client-cert-auth")?;
     if wanted && authorities.is_none() {
         return Err(
-            "--client-cert-auth needs --trusted-ca-file: the CAs that verify client certificates"
+            "--client-cert-auth requires --trusted-ca-file, which is used to verify client \
+             certificates"
                 .into(),
         );
     }
@@ -159,8 +166,8 @@ fn client(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Optio
         return match client_listeners(config).chain(metrics).find(|(_, it)| it.secure) {
             Some((flag, _)) => Err(missing(flag, "--cert-file and --key-file, or --auto-tls")),
             None if wanted => Err(
-                "--client-cert-auth needs --cert-file and --key-file, or --auto-tls: without TLS, \
-                                   clients present no certificates"
+                "--client-cert-auth requires --cert-file and --key-file, or --auto-tls, because \
+                 clients can only present certificates over TLS"
                     .into(),
             ),
             None => Ok(None),
@@ -169,7 +176,8 @@ fn client(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Optio
     let revoked = settings.of("client-crl-file").map(PathBuf::from);
     if revoked.is_some() && authorities.is_none() {
         return Err(
-            "--client-crl-file needs --trusted-ca-file: without it, clients present no certificates"
+            "--client-crl-file requires --trusted-ca-file, because clients are not asked for a \
+             certificate without it"
                 .into(),
         );
     }
@@ -187,8 +195,12 @@ fn peer(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options
     let is_wanted = settings.is_set("peer-client-cert-auth")?;
     if settings.is_set("peer-auto-tls")? && own.is_none() {
         if is_wanted || authorities.is_some() || settings.of("peer-crl-file").is_some() {
-            return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth, \
-                        --peer-trusted-ca-file or --peer-crl-file\n  try: --peer-cert-file and --peer-key-file".into());
+            return Err(
+                "--peer-auto-tls does not verify certificates, so it cannot be combined with \
+                 --peer-client-cert-auth, --peer-trusted-ca-file or --peer-crl-file\n  \
+                 try: use --peer-cert-file and --peer-key-file instead"
+                    .into(),
+            );
         }
         let files = Files { own: Some(auto_files(config, "peer")), ..Files::default() };
         return Ok(Some(Options { files, rules, role: Role::UnverifiedPeer }));
@@ -200,8 +212,8 @@ fn peer(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options
                 "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file",
             )),
             false if is_wanted => {
-                Err("--peer-client-cert-auth needs --peer-cert-file, --peer-key-file and \
-                                       --peer-trusted-ca-file"
+                Err("--peer-client-cert-auth requires --peer-cert-file, --peer-key-file and \
+                     --peer-trusted-ca-file"
                     .into())
             }
             false => Ok(None),
@@ -213,15 +225,20 @@ fn peer(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options
     Ok(Some(Options { files, rules, role: Role::Peer }))
 }
 
-/// The peer settings with the certificate of `--peer-client-cert-file`.
+/// Returns the TLS options for outgoing peer connections, if `--peer-client-cert-file` specifies a
+/// separate certificate for them.
 fn dialling(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options>, String> {
     let own = key_pair(settings, "peer-client-cert-file", "peer-client-key-file")?;
     match &config.peer_tls {
         _ if own.is_none() => Ok(None),
-        Some(Options { files, rules, role: Role::Peer }) => {
-            Ok(Some(Options { files: Files { own, ..files.clone() }, rules: rules.clone(), role: Role::Peer }))
-        }
-        _ => Err("--peer-client-cert-file needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file".into()),
+        Some(Options { files, rules, role: Role::Peer }) => Ok(Some(Options {
+            files: Files { own, ..files.clone() },
+            rules: rules.clone(),
+            role: Role::Peer,
+        })),
+        _ => Err("--peer-client-cert-file requires --peer-cert-file, --peer-key-file and \
+             --peer-trusted-ca-file"
+            .into()),
     }
 }
 
@@ -229,12 +246,12 @@ fn missing(flag: &str, needed: &str) -> String {
     let (_, secure) = schemes(flag);
     let article = if secure == "https" { "an" } else { "a" };
     format!(
-        "--{flag} has {article} {secure} URL, which needs {needed}\n  \
+        "--{flag} has {article} {secure} URL, which requires {needed}\n  \
          try: create certificates with `trimaran certs`"
     )
 }
 
-/// A flag that names a file.
+/// A flag whose value is a file path.
 pub(crate) struct FileFlag {
     pub(crate) name: &'static str,
     pub(crate) path: Option<String>,
@@ -249,19 +266,20 @@ fn key_pair(
     pair(flag(certificate), flag(key))
 }
 
-/// A certificate and its key, or neither. Errors name their flags.
+/// Combines a certificate flag and a key flag into a key pair. Returns `None` if neither is set,
+/// and an error if only one is.
 pub(crate) fn pair(certificate: FileFlag, key: FileFlag) -> Result<Option<KeyPair>, String> {
     match (certificate.path, key.path) {
         (Some(certificate), Some(key)) => {
             Ok(Some(KeyPair { certificate: certificate.into(), key: key.into() }))
         }
         (None, None) => Ok(None),
-        (Some(_), None) => Err(format!("--{} needs --{}", certificate.name, key.name)),
-        (None, Some(_)) => Err(format!("--{} needs --{}", key.name, certificate.name)),
+        (Some(_), None) => Err(format!("--{} requires --{}", certificate.name, key.name)),
+        (None, Some(_)) => Err(format!("--{} requires --{}", key.name, certificate.name)),
     }
 }
 
-/// The paths of a generated certificate and its key.
+/// Returns the paths of the generated certificate and key for a port.
 fn auto_files(config: &ServerConfig, port: &str) -> KeyPair {
     let dir = config.data_dir.join(AUTO_DIR).join(port);
     KeyPair { certificate: dir.join("cert.pem"), key: dir.join("key.pem") }

@@ -1,4 +1,5 @@
-//! Asks a name server for SRV records (RFC 2782), over UDP and, if the response is truncated, over TCP (RFC 7766).
+//! Queries a name server for SRV records (RFC 2782). The query is sent over UDP, and retried over
+//! TCP if the response is truncated (RFC 7766).
 
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
@@ -7,15 +8,16 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// For each attempt, and for each step over TCP.
+/// The timeout for each UDP attempt and for each TCP operation.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const UDP_ATTEMPTS: usize = 5;
-/// The largest response over UDP that the query asks for (RFC 6891). It fits into one packet of IPv6.
+/// The maximum UDP response size advertised in the query (RFC 6891). It fits in a single IPv6
+/// packet.
 const UDP_BYTES: u16 = 1232;
 
-const ANOTHER_QUERY: &str = "the response belongs to another query";
+const ANOTHER_QUERY: &str = "the response does not match the query";
 
-/// Returns each target as `HOST:PORT`; none if the name does not exist.
+/// Returns each SRV target as `HOST:PORT`, or an empty list if the name does not exist.
 pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<dyn Error>> {
     let mut query = Packet::new_query(getrandom::u32()? as u16);
     query.set_flags(PacketFlag::RECURSION_DESIRED);
@@ -36,7 +38,9 @@ pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<d
         return Err(ANOTHER_QUERY.into());
     }
     if !matches!(response.rcode(), RCODE::NoError | RCODE::NameError) {
-        return Err(format!("the response code is {:?}", response.rcode()).into());
+        return Err(
+            format!("the name server returned response code {}", response.rcode() as u16).into()
+        );
     }
     let targets = response.answers.iter().filter_map(|record| match &record.rdata {
         RData::SRV(srv) => Some(format!("{}:{}", srv.target, srv.port).to_lowercase()),
@@ -82,7 +86,7 @@ mod tests {
     use simple_dns::rdata::SRV;
     use std::net::TcpListener;
 
-    /// With half of the records, a node would found another cluster.
+    /// A node that saw only some of the records would bootstrap a separate cluster.
     #[test]
     fn a_truncated_response_is_requested_again_over_tcp() {
         let bind = || {

@@ -6,7 +6,7 @@ use config::{AuditConfig, ServerConfig, TokenKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The costs that bcrypt supports.
+/// The range of cost factors that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
 pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
@@ -14,8 +14,10 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     config.access.is_open = settings.is_set("open")?;
     let seconds = settings.text("auth-token-ttl", "300");
     let ttl = seconds.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
-    let ttl = ttl
-        .ok_or(format!("--auth-token-ttl is {seconds:?}; expected a positive number of seconds"))?;
+    let ttl = ttl.ok_or(format!(
+        "invalid value {seconds:?} for --auth-token-ttl; expected a positive number of \
+             seconds"
+    ))?;
     config.token_kind = token_kind(&settings.text("auth-token", "simple"), ttl)?;
     config.password_cost = settings.number("bcrypt-cost", COSTS)?.unwrap_or(config.password_cost);
     config.audit = audit(settings)?;
@@ -27,7 +29,11 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
     match parts.next() {
         Some("simple" | "") => return Ok(TokenKind::Simple(simple_ttl)),
         Some("jwt") => {}
-        _ => return Err(format!("--auth-token is {text:?}; expected simple or jwt,…")),
+        _ => {
+            return Err(format!(
+                "invalid value {text:?} for --auth-token; expected simple or jwt,…"
+            ));
+        }
     }
     let mut private_key = None;
     let mut public_key = None;
@@ -43,13 +49,14 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
             }
             _ => {
                 return Err(format!(
-                    "--auth-token has {part:?}; expected pub-key, priv-key, sign-method or ttl"
+                    "invalid option {part:?} in --auth-token; expected pub-key, priv-key, \
+                     sign-method or ttl"
                 ));
             }
         }
     }
     if method.is_empty() {
-        return Err("--auth-token jwt needs a sign-method, for example sign-method=RS256".into());
+        return Err("--auth-token jwt requires a sign-method, for example sign-method=RS256".into());
     }
     Ok(TokenKind::Jwt { method, private_key, public_key, ttl })
 }
@@ -62,12 +69,16 @@ fn audit(settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
         match kind {
             "reads" => reads = true,
             "writes" => writes = true,
-            _ => return Err(format!("--audit-also has {kind:?}; expected reads or writes")),
+            _ => {
+                return Err(format!(
+                    "invalid value {kind:?} for --audit-also; expected reads or writes"
+                ));
+            }
         }
     }
     let Some(file) = settings.of("audit-log") else {
         let none = also.is_empty();
-        return if none { Ok(None) } else { Err("--audit-also needs --audit-log".to_owned()) };
+        return if none { Ok(None) } else { Err("--audit-also requires --audit-log".to_owned()) };
     };
     let file = (file != "-").then(|| PathBuf::from(file));
     let prefix = settings.text("audit-prefix", "").into_bytes();

@@ -1,21 +1,22 @@
-//! Finds the settings that are valid, but may not do what their operator expects.
+//! Warns about settings that are valid but may not do what the operator expects.
 
 use super::zookeeper::MAX_BUFFER;
 use crate::sources::settings::Settings;
 use config::ServerConfig;
 use diagnosis::address::is_loopback;
 
-/// Logs those that are obeyed, and so are not among the notices. The log must have been started.
+/// Logs warnings about supported settings, which the notices do not cover. Logging must already be
+/// initialized.
 pub fn log_warnings(config: &ServerConfig) {
     if config.zookeeper.settings.skips_acls {
-        tracing::warn!("skipACL is set: every ZooKeeper client passes every ACL");
+        tracing::warn!("skipACL is set: ACL checks are disabled for all ZooKeeper clients");
     }
     warn_of_loopback(config);
     warn_of_unused(config);
     warn_of_restored_alone(config);
 }
 
-/// Notes the limits that are lower than their flags ask for.
+/// Adds a warning for each limit that was capped below its configured value.
 pub(super) fn note_lowered_limits(config: &mut ServerConfig, settings: &Settings<'_>) {
     for (flag, limit) in [
         ("max-request-bytes", config.request_limits.bytes),
@@ -23,8 +24,9 @@ pub(super) fn note_lowered_limits(config: &mut ServerConfig, settings: &Settings
         (MAX_BUFFER, config.zookeeper.settings.max_buffer_bytes),
     ] {
         if settings.of(flag).is_some_and(|it| crate::value::size(&it) != Ok(limit)) {
-            let why = format!("it is lowered to {limit}, and larger requests are refused");
-            let remedy = "make sure that no client sends more, and set that value";
+            let why = format!("the value is capped at {limit}, and larger requests are rejected");
+            let remedy = "check that no client sends larger requests, then lower the setting to that \
+                 value";
             config.notices.warn(format!("--{flag}"), &why, remedy);
         }
     }
@@ -36,8 +38,9 @@ fn warn_of_restored_alone(config: &ServerConfig) {
         && data_dir::is_restored_alone(&config.data_dir)
     {
         tracing::warn!(
-            "--initial-cluster is ignored: this directory was restored as a cluster of one. Unless the other members \
-             have joined it with `member add`, they are not in its cluster"
+            "ignoring --initial-cluster because this data directory was restored as a \
+             single-member cluster; the other members are only part of this cluster if they \
+             were added with `member add`"
         );
     }
 }
@@ -51,7 +54,8 @@ fn warn_of_unused(config: &ServerConfig) {
         if tls.is_some() && listen.iter().any(|listen| !listen.secure) {
             tracing::warn!(
                 flag,
-                "certificates are configured, but an http:// URL of this flag is served without TLS"
+                "certificates are configured, but this flag has an http:// URL, which is served \
+                 without TLS"
             );
         }
     }
@@ -64,8 +68,8 @@ fn warn_of_loopback(config: &ServerConfig) {
     if !alone && advertised.iter().all(|url| is_loopback(url)) {
         tracing::warn!(
             url = advertised.join(","),
-            "this node advertises a loopback address to clients; set \
-             --listen-client-urls or --advertise-client-urls to an address of this machine"
+            "this member advertises a loopback address to clients; set --listen-client-urls or \
+             --advertise-client-urls to an address that clients can reach"
         );
     }
 }

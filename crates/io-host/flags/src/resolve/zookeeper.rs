@@ -1,4 +1,4 @@
-//! Resolves the flags for ZooKeeper's clients.
+//! Resolves the flags for the ZooKeeper API.
 
 use crate::sources::jaas;
 use crate::sources::settings::{Listening, Settings};
@@ -14,26 +14,32 @@ const TIMEOUT_MIN: &str = "zookeeper-min-session-timeout";
 const TIMEOUT_MAX: &str = "zookeeper-max-session-timeout";
 
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
-/// The protocol carries a timeout as a signed 32-bit number of milliseconds.
+/// The maximum session timeout. The protocol encodes the timeout in milliseconds as a signed 32-bit
+/// integer.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
 
-/// A node cannot see the jobs that copy ZooKeeper's files, so it warns until its operator has removed those files.
-/// A node that begins without any warns during its first run.
+/// Warns that backup jobs which copy ZooKeeper's data files no longer work.
+///
+/// The node cannot detect such jobs, so it warns on every startup until the operator deletes the
+/// old ZooKeeper files. A node that starts without any old files warns only on its first run.
 fn warn_of_backup_jobs(config: &mut ServerConfig) {
     let Some(own) = config.zookeeper.directories.as_ref().map(Directories::below) else { return };
     if own.has_data().unwrap_or(false) || !own.kept().is_empty() {
         config.notices.warn(
             "dataDir",
-            "the tree is no longer in version-2, so jobs that copy that directory succeed and back up nothing",
-            "change them to `trimaran snapshot save`; then delete ZooKeeper's old files, before-trimaran-* in \
-             dataDir and dataLogDir, which ends this warning at the next start",
+            "the data is no longer stored in version-2, so backup jobs that copy that directory \
+             still succeed but back up nothing",
+            "switch the backup jobs to `trimaran snapshot save`, then delete the old ZooKeeper \
+             files (before-trimaran-* in dataDir and dataLogDir); this warning clears after the \
+             next restart",
         );
     } else if !has_node(&config.data_dir) {
         config.notices.warn(
             "dataDir",
-            "this new node keeps no data in version-2, so jobs that copy that directory back up nothing, and their \
-             copies restore nothing",
-            "use `trimaran snapshot save` and `trimaran recover cluster`; this warning ends at the next start",
+            "this new member does not store its data in version-2, so copying that directory \
+             does not produce a usable backup",
+            "back up with `trimaran snapshot save` and restore with `trimaran recover cluster`; \
+             this warning clears after the next restart",
         );
     }
 }
@@ -65,7 +71,9 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
         words.iter().find(|it| *it != "*" && !ZOOKEEPER_WORDS.contains(&it.as_str()))
     {
         let known = ZOOKEEPER_WORDS.join(", ");
-        return Err(format!("--zookeeper-words has {word:?}; expected * or some of {known}"));
+        return Err(format!(
+            "invalid value {word:?} for --zookeeper-words; expected * or a subset of {known}"
+        ));
     }
     if words.iter().any(|it| it == "*") {
         shared.words = ZOOKEEPER_WORDS.map(String::from).into();
@@ -75,13 +83,13 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     resolve_required_login(config, settings)
 }
 
-/// Every listener for ZooKeeper's clients, after the flag that it comes from.
+/// Returns each ZooKeeper listener, paired with the name of the flag that configured it.
 pub(super) fn listeners(config: &ServerConfig) -> impl Iterator<Item = (&'static str, &Listen)> {
     let local = config.zookeeper.listen.iter().map(|it| (LISTEN, it));
     local.chain(config.zookeeper.listen_linearizable.iter().map(|it| (LISTEN_LINEARIZABLE, it)))
 }
 
-/// The plain and the secure URL scheme of a listen flag.
+/// Returns the plaintext and TLS URL schemes for a listen flag.
 pub(super) fn schemes(flag: &str) -> (&'static str, &'static str) {
     if [LISTEN, LISTEN_LINEARIZABLE].contains(&flag) { ("tcp", "tls") } else { ("http", "https") }
 }
@@ -89,7 +97,8 @@ pub(super) fn schemes(flag: &str) -> (&'static str, &'static str) {
 fn listen(flag: &str, urls: &[String]) -> Result<Vec<Listen>, String> {
     let wrong = |url: &String| {
         format!(
-            "--{flag} has {url:?}; expected tcp://IP:PORT or tls://IP:PORT, for example tcp://127.0.0.1:2181"
+            "invalid value {url:?} for --{flag}; expected tcp://IP:PORT or tls://IP:PORT, for \
+             example tcp://127.0.0.1:2181"
         )
     };
     let mut places = Vec::new();
@@ -126,9 +135,9 @@ fn resolve_timeouts(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> 
 fn resolve_users(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Result<(), String> {
     shared.super_digest = settings.of("zookeeper-super-digest");
     if shared.super_digest.as_ref().is_some_and(|it| !it.contains(':')) {
-        return Err("--zookeeper-super-digest must be USER:HASH".into());
+        return Err("--zookeeper-super-digest must have the form USER:HASH".into());
     }
-    // A certificate's subject has commas.
+    // Certificate subjects contain commas, so the list may be separated by semicolons instead.
     let names = settings.text("zookeeper-super-users", "");
     let separator = if names.contains(';') { ';' } else { ',' };
     let names = names.split(separator).map(str::trim).filter(|it| !it.is_empty());
@@ -138,11 +147,13 @@ fn resolve_users(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Res
         shared.sasl_users = text
             .and_then(|text| jaas::parse(&text, &settings.zoo_cfg.jaas))
             .map_err(|why| format!("--zookeeper-sasl-users {path}: {why}"))?;
-        // The file of a JVM may have sections only for other programs, and ZooKeeper starts with it.
+        // A JAAS file passed to the JVM may contain only sections for other applications. ZooKeeper
+        // accepts such a file, so we do too.
         let is_of_jvm = settings.zoo_cfg.values.get("zookeeper-sasl-users") == Some(&path);
         if shared.sasl_users.is_empty() && !is_of_jvm {
             return Err(format!(
-                "--zookeeper-sasl-users {path}: the section Server has no entry user_NAME=\"PASSWORD\""
+                "--zookeeper-sasl-users {path}: the Server section has no \
+                 user_NAME=\"PASSWORD\" entries"
             ));
         }
     }
@@ -158,21 +169,32 @@ fn resolve_required_login(
     let Some(schemes) = settings.of("zookeeper-require-auth") else { return Ok(()) };
     for name in schemes.split_terminator(',') {
         shared.require(name.trim()).ok_or_else(|| {
-            format!("--zookeeper-require-auth (enforce.auth.schemes) has {name:?}; expected sasl, x509, digest or ip")
+            format!(
+                "invalid value {name:?} for --zookeeper-require-auth (enforce.auth.schemes); \
+                 expected sasl, x509, digest or ip"
+            )
         })?;
     }
-    let setting = "the required login of ZooKeeper's clients";
+    let setting = "required authentication for ZooKeeper clients";
     if !shared.requires_credentials() {
-        let why = "any client can pass the schemes digest and ip, as in ZooKeeper";
-        config.notices.warn(setting, why, "require only sasl or x509");
+        let why = "as in ZooKeeper, any client can authenticate with the digest and ip schemes";
+        config.notices.warn(setting, why, "allow only the sasl or x509 scheme");
     } else if shared.requires_sasl() && shared.sasl_users.is_empty() {
-        let remedy = "name a JAAS file with -Djava.security.auth.login.config, with users in its section Server";
-        config.notices.warn(setting, "there are no users, so every SASL login fails", remedy);
+        let remedy = "set -Djava.security.auth.login.config to a JAAS file that lists users in its \
+             Server section";
+        config.notices.warn(
+            setting,
+            "no SASL users are configured, so every SASL login will fail",
+            remedy,
+        );
     }
     if settings.is_set("open")? {
-        return Err("ZooKeeper's clients must log in, but with --open anybody could read and replace their tree \
-                    through a backup\n  try: remove --open"
-            .into());
+        return Err(
+            "ZooKeeper clients are required to authenticate, but --open would let anyone read \
+             or replace their data through backup and restore\n  \
+             try: remove --open"
+                .into(),
+        );
     }
     Ok(())
 }

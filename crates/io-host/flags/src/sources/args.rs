@@ -1,4 +1,4 @@
-//! The command line of `server`.
+//! Defines the command line for `trimaran server`.
 
 use super::{etcd, table};
 use crate::keys::KeyArgs;
@@ -8,24 +8,26 @@ use std::collections::BTreeMap;
 
 /// Run a member of a cluster
 ///
-/// `-h` shows only the flags of a typical cluster. Most flags are those of etcd, and a symlink named `etcd` runs this command. etcd's other flags are accepted and logged if
-/// they only tune it, and otherwise refused: see docs/reference/etcd-flags.md.
+/// Use `-h` for a summary of the most common flags. Most flags are the same as in etcd, and a
+/// symlink named `etcd` runs this command. etcd flags that are not listed here are accepted and
+/// logged if they only affect tuning, and rejected otherwise. See docs/reference/etcd-flags.md.
 ///
-/// Each flag can also be set in the environment: --data-dir is TRIMARAN_DATA_DIR or ETCD_DATA_DIR. A flag takes
-/// precedence over TRIMARAN_*, and that over ETCD_*.
+/// Every flag can also be set with an environment variable: for example, --data-dir is
+/// TRIMARAN_DATA_DIR or ETCD_DATA_DIR. Flags take precedence over TRIMARAN_* variables, which take
+/// precedence over ETCD_* variables.
 #[derive(Parser, Debug, Default)]
 #[command(name = "trimaran server", args_override_self = true, version)]
 pub struct ServerArgs {
-    /// Exits when the process PID:START_TIME exits; for `dev`.
+    /// Exits when the process identified by PID:START_TIME exits. Used by `trimaran dev`.
     #[arg(long, hide = true)]
     pub die_with: Option<String>,
-    /// Detaches from the terminal's session; for `dev -d`.
+    /// Detaches from the terminal session. Used by `trimaran dev -d`.
     #[arg(long, hide = true)]
     pub own_session: bool,
-    /// Runs the relay of this node of the dev cluster in DIR; for `dev`.
+    /// Runs this node's relay for the dev cluster in DIR. Used by `trimaran dev`.
     #[arg(long, hide = true)]
     pub dev_relay: Option<std::path::PathBuf>,
-    /// Where the master keys come from.
+    /// The flags that supply the master keys.
     #[command(flatten, next_help_heading = "Encryption options")]
     pub keys: KeyArgs,
     #[command(flatten)]
@@ -34,35 +36,38 @@ pub struct ServerArgs {
     pub(crate) jvm: JvmArgs,
 }
 
-/// What ZooKeeper's start scripts pass to Java.
+/// The options that ZooKeeper startup scripts pass to the JVM.
 #[derive(Args, Debug, Default)]
 pub(crate) struct JvmArgs {
-    /// A system property of ZooKeeper, such as -Djute.maxbuffer=4194304; needs --zookeeper-config
+    /// Set a ZooKeeper system property, such as -Djute.maxbuffer=4194304; requires
+    /// --zookeeper-config
     #[arg(short = 'D', value_name = "NAME=VALUE", help_heading = "ZooKeeper options")]
     pub(crate) properties: Vec<String>,
-    /// Another word of Java's command line.
+    /// Any other argument from the Java command line.
     #[arg(long, hide = true)]
     pub(crate) jvm_option: Vec<String>,
 }
 
 impl ServerArgs {
-    /// A command line that a program puts together. It has `--insecure`, so the caller judges what its listeners expose.
+    /// Creates an argument list to be filled in programmatically. It includes `--insecure`, so the
+    /// caller is responsible for checking which listeners are exposed.
     pub fn insecure(keys: KeyArgs) -> Self {
         let mut args = Self { keys, ..Self::default() };
         args.set("insecure", Some("true".into()));
         args
     }
 
-    /// Acts as if the command line had the flag `name` with this value, if there is one.
+    /// Sets the flag `name` as if it had been passed on the command line. Does nothing if `value`
+    /// is `None`.
     pub fn set(&mut self, name: &str, value: Option<String>) {
-        assert!(table::is_declared(name), "--{name} is no flag");
+        assert!(table::is_declared(name), "unknown flag --{name}");
         if let Some(value) = value {
             self.given.0.insert(name.into(), value);
         }
     }
 }
 
-/// The values on the command line, by the name under which each was given.
+/// The flag values from the command line, keyed by the flag name that was used.
 #[derive(Debug, Default)]
 pub(crate) struct FlagValues(pub(super) BTreeMap<String, String>);
 
@@ -90,7 +95,7 @@ impl FromArgMatches for FlagValues {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for arg in all_args() {
             let name = arg.get_id().as_str();
-            // The default of a bare flag must not hide its variable.
+            // A boolean flag's implicit default must not override its environment variable.
             if matches.value_source(name) == Some(ValueSource::CommandLine) {
                 let values = matches.get_raw(name).unwrap_or_default();
                 let values: Vec<_> = values.map(|it| it.to_string_lossy()).collect();

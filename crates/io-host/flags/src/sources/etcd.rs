@@ -1,6 +1,6 @@
-//! Lists every server flag of etcd 3.5 to 3.7, and what becomes of it here.
+//! Lists every server flag in etcd 3.5 to 3.7, along with how Trimaran handles it.
 //!
-//! `experimental-NAME` is the older spelling of `NAME`, and is treated alike.
+//! `experimental-NAME` is the older spelling of `NAME`, and is handled the same way.
 
 use super::table::Takes;
 pub(crate) use crate::value::boolean;
@@ -12,7 +12,8 @@ use treatment::Treatment::{self, Ignored, Obeyed, Refused, Warned};
 
 pub(crate) const EXPERIMENTAL: &str = "experimental-";
 
-/// Names, separated by spaces, and their treatment. A name that ends in `?` is a boolean, which needs no value.
+/// Space-separated flag names and how they are handled. A trailing `?` marks a boolean flag, which
+/// takes no value.
 pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     (
         "name data-dir listen-client-urls listen-peer-urls listen-metrics-urls advertise-client-urls",
@@ -47,15 +48,15 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         Obeyed(""),
     ),
     ("warning-unary-request-duration", Obeyed("")),
-    ("warning-apply-duration", Obeyed("the limit for one turn of the event loop")),
-    ("auto-compaction-retention", Obeyed("the default is 1h, unless the program is called `etcd`")),
-    ("quota-backend-bytes", Obeyed("the limit for each keyspace")),
-    ("max-request-bytes", Obeyed("more than 10 MiB is lowered to that, with a warning")),
-    ("max-txn-ops", Obeyed("more than 65,536 is lowered to that, with a warning")),
-    ("cors", Obeyed("no origin is allowed by default")),
+    ("warning-apply-duration", Obeyed("applies to one iteration of the event loop")),
+    ("auto-compaction-retention", Obeyed("defaults to 1h, unless the binary is invoked as `etcd`")),
+    ("quota-backend-bytes", Obeyed("applies to each keyspace separately")),
+    ("max-request-bytes", Obeyed("capped at 10 MiB, with a warning")),
+    ("max-txn-ops", Obeyed("capped at 65,536, with a warning")),
+    ("cors", Obeyed("no origins are allowed by default")),
     (
         "log-outputs",
-        Obeyed("`systemd/journal` is standard error, which systemd passes to the journal"),
+        Obeyed("`systemd/journal` logs to standard error, which systemd forwards to the journal"),
     ),
     (
         "peer-client-cert-auth?",
@@ -63,16 +64,22 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ),
     (
         "peer-client-cert-file peer-client-key-file",
-        Obeyed("a client-only certificate needs an allowed name, or a CA that signs no clients"),
+        Obeyed(
+            "a client-only certificate must have an allowed name, or come from a CA that is not \
+             used for clients",
+        ),
     ),
-    ("peer-auto-tls?", Obeyed("it authenticates nobody, so beyond loopback it needs --insecure")),
+    (
+        "peer-auto-tls?",
+        Obeyed("peers are not authenticated, so a non-loopback address requires --insecure"),
+    ),
     (
         "feature-gates",
-        Ignored("each gate has a row of its own; as in etcd, an unknown one is refused"),
+        Ignored("each gate is listed separately; as in etcd, an unknown gate is an error"),
     ),
     (
         "snapshot-count snapshot-catchup-entries max-snapshots max-wals",
-        Ignored("checkpoints and the log are bounded in bytes; see --checkpoint-bytes"),
+        Ignored("checkpoints and the log are limited by size instead; see --checkpoint-bytes"),
     ),
     (
         "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bootstrap-defrag-threshold-megabytes \
@@ -81,122 +88,154 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ),
     (
         "compaction-batch-limit compaction-sleep-interval",
-        Ignored("compaction works in small steps by itself"),
+        Ignored("compaction is always performed in small increments"),
     ),
     ("initial-corrupt-check?", CHECK_AT_START),
     ("corrupt-check-time compact-hash-check-enabled?", PERIODIC_CHECK),
-    ("compact-hash-check-time", Ignored("it only tunes a check that is warned of")),
+    (
+        "compact-hash-check-time",
+        Ignored("it only tunes the compaction hash check, which is not implemented"),
+    ),
     ("enable-lease-checkpoint? enable-lease-checkpoint-persist?", LEASE_CHECKPOINT),
     (
         "memory-mlock?",
         Warned {
-            why: "the data is not locked in memory, and may be swapped out",
-            remedy: "run without swap, or set MemorySwapMax=0 in the unit",
+            why: "data is not locked in memory, so it may be swapped out",
+            remedy: "disable swap, or set MemorySwapMax=0 in the systemd unit",
         },
     ),
-    ("unsafe-no-fsync?", Ignored("writes are always synced")),
-    ("pre-vote? initial-election-tick-advance?", Ignored("elections always begin with a pre-vote")),
+    ("unsafe-no-fsync?", Ignored("writes are always synced to disk")),
+    ("pre-vote? initial-election-tick-advance?", Ignored("pre-vote is always enabled")),
     (
         "strict-reconfig-check?",
         Obeyed(
-            "learners, standbys and nodes with --join are always admitted; removals are always checked",
+            "learners, standbys and servers that use --join are always admitted; removals are \
+             always checked",
         ),
     ),
-    ("max-learners", Ignored("up to 16 members may be learners, and none counts towards a quorum")),
+    (
+        "max-learners",
+        Ignored("a cluster can have up to 16 learners, which do not count toward the quorum"),
+    ),
     (
         "max-concurrent-streams",
-        Ignored("streams are bounded by the memory of each caller; see docs/reference/bounds.md"),
+        Ignored(
+            "streams are limited by a per-client memory budget instead; see \
+             docs/reference/bounds.md",
+        ),
     ),
-    ("raft-read-timeout raft-write-timeout", Ignored("peer connections have their own heartbeats")),
+    (
+        "raft-read-timeout raft-write-timeout",
+        Ignored("peer connections use heartbeats to detect failures"),
+    ),
     (
         "socket-reuse-address? socket-reuse-port?",
-        Ignored("SO_REUSEADDR is always set, so a restarted node gets its ports at once"),
+        Ignored("SO_REUSEADDR is always set, so a restarted member can bind its ports immediately"),
     ),
-    ("client-cert-file client-key-file", Ignored("the JSON gateway does not dial its own server")),
+    (
+        "client-cert-file client-key-file",
+        Ignored("the JSON gateway does not open a connection to its own server"),
+    ),
     (
         "peer-skip-client-san-verification?",
         Ignored(
-            "a certificate is checked against the member's URL, never against its source address",
+            "peer certificates are checked against the member's URL, never against the source \
+             address",
         ),
     ),
     (
         "enable-log-rotation? log-rotation-config-json",
-        Obeyed("old files have the Unix time in their names; `compress` is warned of"),
+        Obeyed(
+            "rotated files have a Unix timestamp in their names; `compress` is ignored with a \
+             warning",
+        ),
     ),
     (
         "logger log-package-levels log-output debug?",
         Warned {
-            why: "the logger of etcd 3.4 does not exist",
+            why: "the etcd 3.4 logging options are not implemented",
             remedy: "use --log-level, --log-format and --log-outputs",
         },
     ),
     (
         "cluster-active-size? cluster-remove-delay? cluster-sync-interval? force? max-result-buffer? \
          max-retry-attempts? peer-election-timeout? peer-heartbeat-interval? retry-interval? snapshot? v? vv?",
-        Ignored("etcd ignores it too"),
+        Ignored("etcd also ignores this flag"),
     ),
-    ("config?", Warned { why: "as in etcd, its file is not read", remedy: "use --config-file" }),
-    ("metrics", Ignored("all metrics are always served")),
-    ("enable-pprof?", Ignored("this is no Go program; profile it with perf")),
+    (
+        "config?",
+        Warned {
+            why: "as in etcd, the file given to this flag is not read",
+            remedy: "use --config-file",
+        },
+    ),
+    ("metrics", Ignored("all metrics are always exported")),
+    ("enable-pprof?", Ignored("pprof is specific to Go; use perf for profiling")),
     (
         "enable-distributed-tracing?",
         Warned {
-            why: "no traces are exported",
-            remedy: "use --warning-unary-request-duration, which logs slow requests with their stages",
+            why: "traces are not exported",
+            remedy: "use --warning-unary-request-duration to log slow requests with a timing \
+                 breakdown",
         },
     ),
     (
         "distributed-tracing-address distributed-tracing-instance-id \
          distributed-tracing-sampling-rate distributed-tracing-service-name",
-        Ignored("it only tunes --enable-distributed-tracing, which is warned of"),
+        Ignored("it only tunes distributed tracing, which is not implemented"),
     ),
     ("downgrade-check-time v2-deprecation", Ignored("there are no older storage versions")),
     (
         "proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout",
-        Ignored("there is no v2 proxy"),
+        Ignored("the v2 proxy is not implemented"),
     ),
     (
         "discovery-fallback discovery-proxy discovery-cacert discovery-cert discovery-key discovery-user \
          discovery-password discovery-dial-timeout discovery-request-timeout discovery-keepalive-time \
          discovery-keepalive-timeout discovery-insecure-transport? discovery-insecure-skip-tls-verify?",
-        Ignored("no discovery service is used"),
+        Ignored("the discovery service is not used"),
     ),
     ("discovery discovery-endpoints discovery-token", DISCOVERY),
     (
         "wal-dir",
         Refused {
-            why: "the log is always in the data directory",
-            remedy: "put --data-dir on that disk",
+            why: "the write-ahead log is always stored in the data directory",
+            remedy: "move the whole --data-dir to that disk",
         },
     ),
     (
         "force-new-cluster?",
         Refused {
-            why: "it can lose acknowledged writes without a word",
+            why: "it can silently lose acknowledged writes",
             remedy: "use `trimaran recover quorum`",
         },
     ),
     (
         "enable-v2? enable-v2v3",
-        Refused { why: "the v2 API is not served", remedy: "remove it if all clients use v3" },
+        Refused {
+            why: "the etcd v2 API is not implemented",
+            remedy: "remove the flag if all clients use the v3 API",
+        },
     ),
     (
         "proxy",
         Refused {
-            why: "this node would become a member and not a proxy",
+            why: "this server would start as a member instead of a proxy",
             remedy: "use `trimaran proxy`",
         },
     ),
     (
         "client-cert-allowed-hostname",
         Refused {
-            why: "every client of the CA would be admitted",
-            remedy: "use --client-cert-auth with users, or a CA for these clients",
+            why: "the hostname would not be checked, so any client certificate from the CA would \
+                 be accepted",
+            remedy: "use --client-cert-auth with users and roles, or a dedicated CA for these \
+                 clients",
         },
     ),
 ];
 
-/// The feature gates of etcd 3.6 and 3.7.
+/// The feature gates in etcd 3.6 and 3.7.
 pub(super) const GATES: &[(&str, Treatment)] = &[
     ("StopGRPCServiceOnDefrag TxnModeWriteWithSharedBuffer", NO_BBOLT),
     ("InitialCorruptCheck", CHECK_AT_START),
@@ -204,47 +243,50 @@ pub(super) const GATES: &[(&str, Treatment)] = &[
     ("LeaseCheckpoint LeaseCheckpointPersist", LEASE_CHECKPOINT),
     (
         "FastLeaseKeepAlive PriorityRequest AllBeta",
-        Ignored("it tunes etcd's queue of entries to apply"),
+        Ignored("it only tunes etcd's internal apply queue"),
     ),
     (
         "SetMemberLocalAddr",
         Warned {
-            why: "the kernel chooses the source address of connections to peers",
-            remedy: "allow that address in firewalls, or set `src` in the route",
+            why: "the kernel chooses the source address for peer connections",
+            remedy: "allow that address in your firewall rules, or set `src` on the route",
         },
     ),
 ];
 
-/// The commands of the program `etcd`, with all their flags.
+/// The subcommands of the `etcd` binary. An entry also covers all flags of its subcommands.
 pub(super) const COMMANDS: &[(&str, Treatment)] = &[(
     "grpc-proxy gateway",
     Refused {
-        why: "it is not implemented",
-        remedy: "`trimaran proxy`, with --listen for --listen-addr; --endpoints and the flags for certificates \
-                 have the same names. It has no --namespace and no cache",
+        why: "this subcommand is not implemented",
+        remedy: "use `trimaran proxy`, with --listen instead of --listen-addr; --endpoints and the \
+             TLS flags have the same names, but there is no --namespace and no cache",
     },
 )];
 
-const NO_BBOLT: Treatment = Ignored("there is no bbolt database");
+const NO_BBOLT: Treatment = Ignored("Trimaran does not use bbolt");
 const CHECK_AT_START: Treatment =
-    Ignored("every start verifies the checksums of the log and of the checkpoint that it loads");
+    Ignored("the log and checkpoint checksums are always verified at startup");
 const PERIODIC_CHECK: Treatment = Warned {
-    why: "members verify their own checksums, but do not compare their data periodically",
-    remedy: "run `trimaran doctor` from a timer, which compares it",
+    why: "members verify their own checksums, but do not periodically compare their data with \
+         each other",
+    remedy: "run `trimaran doctor` on a schedule to compare the members' data",
 };
-const LEASE_CHECKPOINT: Treatment = Ignored("changes of leader never keep a lease alive for ever");
+const LEASE_CHECKPOINT: Treatment =
+    Ignored("leader changes cannot keep a lease alive indefinitely");
 pub(super) const DISCOVERY: Treatment = Refused {
-    why: "without the discovery service each node would start a cluster of its own",
+    why: "the discovery service is not implemented, so each member would bootstrap a separate \
+         cluster",
     remedy: "use --initial-cluster, --discovery-srv or --join",
 };
-const ASKS_NOTHING: Treatment = Ignored("this value asks for nothing");
+const ASKS_NOTHING: Treatment = Ignored("this value does not enable anything");
 
 fn find(table: &[(&str, Treatment)], name: &str) -> Option<Treatment> {
     let has_name = |names: &str| names.split_whitespace().any(|it| it == name);
     table.iter().find_map(|(names, treatment)| has_name(names).then_some(*treatment))
 }
 
-/// Fails if the words after `etcd` start something else than a server.
+/// Returns an error if the arguments to `etcd` select a subcommand instead of starting a server.
 pub fn refuse_etcd_command(words: &[OsString]) -> Result<(), String> {
     let name = words.first().and_then(|it| it.to_str()).unwrap_or_default();
     let mut notices = Notices::default();
@@ -254,7 +296,7 @@ pub fn refuse_etcd_command(words: &[OsString]) -> Result<(), String> {
     notices.check()
 }
 
-/// A flag of etcd.
+/// An etcd flag and how it is handled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flag {
     pub(crate) name: &'static str,
@@ -274,13 +316,14 @@ impl Flag {
         })
     }
 
-    /// By either spelling.
+    /// Looks up a flag by name, with or without the `experimental-` prefix.
     pub(crate) fn named(name: &str) -> Option<Self> {
         let name = name.strip_prefix(EXPERIMENTAL).unwrap_or(name);
         Self::all().find(|flag| flag.name == name)
     }
 
-    /// Notes what becomes of it with this value. `origin` says how it was given.
+    /// Records in `notices` how this flag is handled for the given value. `origin` describes where
+    /// the flag was set.
     pub(crate) fn note(self, origin: &str, value: &str, has_data: bool, notices: &mut Notices) {
         if self.name == "feature-gates" {
             return note_gates(origin, value, notices);
@@ -294,7 +337,9 @@ impl Flag {
         };
         let treatment = match self.treatment {
             Refused { .. } | Warned { .. } if asks_nothing => ASKS_NOTHING,
-            DISCOVERY if has_data => Ignored("as in etcd, a member with data discovers nothing"),
+            DISCOVERY if has_data => {
+                Ignored("as in etcd, a member with existing data skips discovery")
+            }
             treatment => treatment,
         };
         notices.add(origin, treatment);
@@ -308,15 +353,16 @@ fn note_gates(origin: &str, list: &str, notices: &mut Notices) {
             (Some(Warned { .. }), Some(false)) => ASKS_NOTHING,
             (Some(treatment), Some(_)) => treatment,
             _ => Refused {
-                why: "the gate or its value is unknown",
-                remedy: "GATE=true or GATE=false, with a gate of etcd 3.6 or 3.7",
+                why: "unknown feature gate or invalid value",
+                remedy: "use GATE=true or GATE=false, with a feature gate from etcd 3.6 or 3.7",
             },
         };
         notices.add(format!("{} in {origin}", name.trim()), treatment);
     }
 }
 
-/// The flags that are accepted and left out of the help: those without effect, and the older spelling of all.
+/// Returns the flags that are accepted but hidden from the help: the flags that have no effect, and
+/// the `experimental-` spelling of every flag.
 pub(super) fn hidden_args() -> Vec<Arg> {
     let mut args = Vec::new();
     for flag in Flag::all() {
@@ -329,7 +375,7 @@ pub(super) fn hidden_args() -> Vec<Arg> {
     args
 }
 
-/// Normalizes flags to two dashes, because etcd also accepts one.
+/// Normalizes flags to two leading dashes, because etcd also accepts a single dash.
 pub fn with_two_dashes(words: &[OsString]) -> Vec<OsString> {
     let two_dashes = |word: &OsString| match word.as_bytes() {
         [b'-', letter, _, ..] if letter.is_ascii_lowercase() => {
@@ -353,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_declares_exactly_the_flags_that_are_obeyed() {
+    fn the_table_declares_exactly_the_supported_flags() {
         for flag in Flag::all() {
             assert_eq!(
                 is_declared(flag.name),
@@ -371,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_is_refused_only_where_it_has_an_effect_in_etcd() {
+    fn a_flag_is_rejected_only_if_it_has_an_effect_in_etcd() {
         let is_refused = |name, value| notices(name, value, false).check().is_err();
         for [name, off, on] in [
             ["enable-v2", "False", "true"],
@@ -386,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_on_which_its_owner_may_rely_is_warned_of_unless_it_is_off() {
+    fn unimplemented_features_produce_a_warning_unless_disabled() {
         for [name, off, on] in [
             ["experimental-corrupt-check-time", "0s", "240m"],
             ["memory-mlock", "false", "true"],

@@ -1,4 +1,5 @@
-//! Reads `--config-file`: etcd's YAML, whose keys are the names of flags, but for a few sections.
+//! Reads `--config-file`, which uses etcd's YAML format. Apart from a few nested sections, the keys
+//! are flag names.
 
 use super::args::ServerArgs;
 use super::etcd::Flag;
@@ -12,34 +13,36 @@ use yaml_rust2::parser::Parser;
 use yaml_rust2::yaml::Hash;
 use yaml_rust2::{Event, ScanError, Yaml, YamlLoader};
 
-/// A larger file is not a configuration.
+/// The size limit for the configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Levels of mappings and lists. A valid file has three.
+/// The maximum nesting depth of mappings and lists. A valid file needs only three levels.
 const DEPTH_MAX: usize = 8;
-/// Aliases of aliases grow exponentially: with this many, a value is copied at most a few hundred times.
+/// The maximum number of YAML aliases. Nested aliases expand exponentially, and this limit ensures
+/// that a value is copied at most a few hundred times.
 const ALIASES_MAX: usize = 12;
 
-/// The beginnings of keys that etcd obeys, and for which there is no flag here. Some are names of its fields in Go.
+/// The prefixes of keys that etcd supports but that have no equivalent flag in Trimaran. Some of
+/// them are etcd's Go field names.
 const UNSUPPORTED: &str = "client-transport-security.allowed-cn discovery-config. clienttlsinfo peertlsinfo \
     clientautotls peerautotls hostwhitelist";
 
-/// What a file says.
+/// The parsed contents of a configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigFile {
-    /// The values by the names of their flags.
+    /// The values, keyed by flag name.
     pub(super) values: BTreeMap<String, String>,
-    /// The keys that are no flags.
+    /// Notices about keys that do not correspond to a flag.
     pub(super) notices: Notices,
 }
 
-/// An error names every wrong key.
+/// Reads and parses a configuration file. The error lists every invalid key.
 pub(crate) fn read(path: &str) -> Result<ConfigFile, String> {
     let mut text = String::new();
     let outcome = match File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
     {
         Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
-            Err(format!("it is larger than {FILE_BYTES_MAX} bytes"))
+            Err(format!("the file is larger than {FILE_BYTES_MAX} bytes"))
         }
         Ok(_) => parse(&text),
         Err(why) => Err(why.to_string()),
@@ -53,11 +56,11 @@ fn parse(text: &str) -> Result<ConfigFile, String> {
     let top = match load(text) {
         Ok(Yaml::Hash(top)) => top,
         Ok(Yaml::Null) => Default::default(),
-        Ok(_) => return Err("expected lines of KEY: VALUE".into()),
+        Ok(_) => return Err("expected a YAML mapping of KEY: VALUE pairs".into()),
         Err(why) => {
             return Err(match text.lines().position(indented_by_tab) {
                 Some(line) => {
-                    format!("line {} is indented with a tab; YAML needs spaces", line + 1)
+                    format!("line {} is indented with a tab; indent YAML with spaces", line + 1)
                 }
                 None => why.to_string(),
             });
@@ -76,7 +79,7 @@ fn parse(text: &str) -> Result<ConfigFile, String> {
         value => vec![(key, value)],
     });
     for (key, value) in entries {
-        // etcd ignores the case of keys.
+        // Keys are case-insensitive in etcd.
         let key = key.to_lowercase();
         let flag = flag_of(&key);
         if !known.contains(&flag.as_str()) || key.contains('.') && Flag::named(&flag).is_none() {
@@ -87,11 +90,11 @@ fn parse(text: &str) -> Result<ConfigFile, String> {
             continue;
         }
         match text_of(&flag, &value) {
-            None => errors.push(format!("{key} must be a single value, or a list of them")),
+            None => errors.push(format!("{key} must be a single value or a list of values")),
             Some(text) if text.trim_matches(',').is_empty() && closes_etcd(&flag, &value) => {
                 errors.push(format!("{key} cannot be empty; give it a value, or remove it"));
             }
-            // etcd's sample file lists its keys without values.
+            // etcd's sample configuration lists keys without values.
             Some(text) if text.is_empty() && Flag::named(&flag).is_some() => {}
             Some(text) => {
                 errors.extend(values.insert(flag, text).map(|_| format!("{key} is set twice")))
@@ -101,33 +104,40 @@ fn parse(text: &str) -> Result<ConfigFile, String> {
     if errors.is_empty() { Ok(ConfigFile { values, notices }) } else { Err(errors.join("\n  ")) }
 }
 
-/// etcd skips a key that it does not know, so that only gets a warning. A misspelt flag of our own is an error.
+/// Reports an unknown key. etcd ignores unknown keys, so most of them only produce a warning. A key
+/// that looks like a misspelled Trimaran-specific flag is an error.
 fn note_unknown(key: &str, nearest: Option<&str>, notices: &mut Notices) -> Result<(), String> {
     if key.ends_with("-transport-security") {
-        return Err(format!("{key} must have lines of KEY: VALUE"));
+        return Err(format!("{key} must be a mapping of KEY: VALUE pairs"));
     }
     if UNSUPPORTED.split_whitespace().any(|it| key.starts_with(it)) {
-        return Err(format!("{key} is not supported; use a key of docs/reference/etcd-flags.md"));
+        return Err(format!(
+            "{key} is not supported; see docs/reference/etcd-flags.md for the supported keys"
+        ));
     }
     if let Some(own) = nearest.filter(|it| Flag::named(it).is_none()) {
         return Err(format!("unknown key {key}; did you mean {own}?"));
     }
-    let remedy = nearest.map_or_else(|| "remove it".into(), |it| format!("the key for --{it}"));
-    let why = "this key is unknown, and has no effect in etcd either";
+    let remedy =
+        nearest.map_or_else(|| "remove the key".into(), |it| format!("use the key for --{it}"));
+    let why = "unknown key, which etcd also ignores";
     notices.warn(format!("{key} in --config-file"), why, &remedy);
     Ok(())
 }
 
-/// Whether etcd would not run open with this empty value. A list of empty names admits nobody, and `""` is neither a list nor a boolean.
+/// Returns true if etcd would not treat this empty value as "no restriction". In etcd, a list of
+/// empty names rejects every caller, and `""` is invalid as a list or a boolean.
 fn closes_etcd(flag: &str, value: &Yaml) -> bool {
     let is_given = value.as_str() == Some("") || value.as_vec().is_some_and(|it| !it.is_empty());
     is_given && (flag.contains("cert-allowed-") || flag.ends_with("client-cert-auth"))
 }
 
-/// Parses one document of YAML 1.2, in which `proxy: off` and `name: n` are strings.
+/// Parses a single YAML 1.2 document. In that version, the values in `proxy: off` and `name: n` are
+/// strings.
 fn load(text: &str) -> Result<Yaml, ScanError> {
     let text = text.trim_start_matches('\u{feff}');
-    // The loader recurses into every level and copies the value of every alias, so both are counted first.
+    // The loader recurses at every level and copies the value of every alias, so check both limits
+    // before loading.
     let mut parser = Parser::new_from_str(text);
     let mut depth = 0;
     let mut aliases = 0;
@@ -144,7 +154,8 @@ fn load(text: &str) -> Result<Yaml, ScanError> {
         }
         if documents > 1 || depth > DEPTH_MAX || aliases > ALIASES_MAX {
             let why = format!(
-                "expected one document with at most {DEPTH_MAX} levels and {ALIASES_MAX} aliases"
+                "expected a single YAML document with at most {DEPTH_MAX} levels of nesting and \
+                 {ALIASES_MAX} aliases"
             );
             return Err(ScanError::new(position, &why));
         }
@@ -152,26 +163,27 @@ fn load(text: &str) -> Result<Yaml, ScanError> {
     Ok(YamlLoader::load_from_str(text)?.pop().unwrap_or(Yaml::Null))
 }
 
-/// The entries of a mapping by name. Its own entries override those that a merge key (`<<`) brings in.
+/// Returns the entries of a mapping, keyed by name. Explicit entries override entries from a merge
+/// key (`<<`).
 fn entries_of(mut mapping: Hash) -> BTreeMap<String, Yaml> {
     let mut entries = BTreeMap::new();
     let merged = match mapping.remove(&Yaml::String("<<".into())) {
         Some(Yaml::Array(list)) => list,
         single => single.into_iter().collect(),
     };
-    // Of a list of mappings, the first wins.
+    // When a list of mappings is merged, earlier mappings take precedence.
     for value in merged.into_iter().rev() {
         match value {
             Yaml::Hash(mapping) => entries.extend(entries_of(mapping)),
             value => entries.extend([("<<".into(), value)]),
         }
     }
-    let name = |key: Yaml| text_of("", &key).unwrap_or_else(|| format!("{key:?}"));
+    let name = |key: Yaml| text_of("", &key).unwrap_or_else(|| "(complex key)".into());
     entries.extend(mapping.into_iter().map(|(key, value)| (name(key), value)));
     entries
 }
 
-/// The flag that a key stands for. Keys in sections are written `SECTION.KEY`.
+/// Returns the flag name that corresponds to a key. Nested keys are written as `SECTION.KEY`.
 fn flag_of(key: &str) -> String {
     match key.split_once('.') {
         Some(("client-transport-security", "allowed-hostname")) => {
@@ -189,9 +201,10 @@ fn flag_of(key: &str) -> String {
     }
 }
 
-/// The value as a flag would have it.
+/// Converts a YAML value to the equivalent flag value. Returns `None` if the value is or contains a
+/// mapping.
 fn text_of(flag: &str, value: &Yaml) -> Option<String> {
-    // Go writes durations as nanoseconds.
+    // Go serializes durations as nanoseconds.
     let is_duration = flag.starts_with("grpc-keepalive-")
         || flag.ends_with("-duration")
         || flag.ends_with("-notify-interval");
@@ -202,7 +215,7 @@ fn text_of(flag: &str, value: &Yaml) -> Option<String> {
     match value {
         Yaml::Null => Some(String::new()),
         Yaml::String(text) if text == "Null" || text == "NULL" => Some(String::new()),
-        // etcd reads YAML 1.1, in which underscores may group digits.
+        // etcd uses YAML 1.1, which allows underscores as digit separators.
         Yaml::String(text) if is_number && text.contains('_') => {
             let number = text.replace('_', "").parse().ok();
             number.map_or(Some(text.clone()), |number| text_of(flag, &Yaml::Integer(number)))
@@ -268,7 +281,7 @@ mod tests {
             parse("Name: a\nlog-levle: info\npeer-transport-security:\n  ca-file:\n").unwrap();
         assert_eq!(file.values["name"], "a");
         let [warning] = &file.notices.warnings[..] else { panic!("{file:?}") };
-        assert_eq!(warning.remedy, "the key for --log-level");
+        assert_eq!(warning.remedy, "use the key for --log-level");
     }
 
     #[test]
@@ -276,7 +289,7 @@ mod tests {
         let level = |n: usize| format!("a{}: &a{} [*a{n}, *a{n}]\n", n + 1, n + 1);
         let bomb = format!("a0: &a0 x\n{}", (0..64).map(level).collect::<String>());
         for text in [bomb, "- ".repeat(100_000), "name: a\n---\nname: b\n".into()] {
-            assert!(parse(&text).unwrap_err().contains("expected one document"));
+            assert!(parse(&text).unwrap_err().contains("expected a single YAML document"));
         }
     }
 
@@ -291,12 +304,12 @@ mod tests {
             ("encryption-keyfile: a\n", &["did you mean encryption-key-file?"]),
             ("client-transport-security: {allowed-cn: [a]}\n", &["is not supported"]),
             ("ClientTLSInfo: {CRLFile: a}\n", &["is not supported"]),
-            ("peer-transport-security: [a]\n", &["must have lines"]),
+            ("peer-transport-security: [a]\n", &["must be a mapping"]),
             ("data-dir: {{ template }}\n", &["must be a single value"]),
             ("cert-file: a\nclient-transport-security:\n  cert-file: b\n", &["is set twice"]),
             ("name: [{a: b}]\n", &["must be a single value"]),
             ("discovery-config: {insecure: true}\n", &["insecure is not supported"]),
-            ("- a\n", &["expected lines of KEY: VALUE"]),
+            ("- a\n", &["expected a YAML mapping"]),
         ] {
             let error = parse(text).unwrap_err();
             assert!(parts.iter().all(|part| error.contains(part)), "{text:?}: {error}");

@@ -1,4 +1,5 @@
-//! Reads the SASL users from a JAAS file. The grammar is that of `javax.security.auth.login.Configuration`:
+//! Reads SASL users from a JAAS file, using the same grammar as
+//! `javax.security.auth.login.Configuration`:
 //!
 //! ```text
 //! file    = section*
@@ -6,8 +7,9 @@
 //! module  = CLASS FLAG (KEY "=" VALUE)* ";"
 //! ```
 //!
-//! Anything else rejects the whole file, as in Java. Skipping unknown syntax would be unsafe: `#` does not start a comment
-//! here, so a user that the operator meant to disable could still log in.
+//! As in Java, any other syntax causes the whole file to be rejected. Skipping unknown syntax would
+//! be unsafe: `#` does not start a comment in this format, so a user that the operator meant to
+//! disable could still log in.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +21,12 @@ struct Module {
     options: BTreeMap<String, String>,
 }
 
-/// The system properties that change what a file means.
+/// The system properties that affect how a JAAS file is interpreted.
 #[derive(Default)]
 pub(crate) struct Selection {
-    /// The section with the users, if that is not `Server`.
+    /// The name of the section that lists the users. `None` selects `Server`.
     pub(crate) section: Option<String>,
-    /// It replaces the password of the user `super`, if the file has that user.
+    /// Overrides the password of the user `super`, if the file defines that user.
     pub(crate) super_password: Option<String>,
 }
 
@@ -35,31 +37,38 @@ impl std::fmt::Debug for Selection {
     }
 }
 
-/// Returns the passwords by user. An error never quotes the file.
+/// Parses a JAAS file into a map from username to password. Errors never quote the file, since it
+/// contains passwords.
 pub(crate) fn parse(text: &str, selection: &Selection) -> Result<BTreeMap<String, String>, String> {
     let mut sections = Parser { text, rest: text }.sections()?;
-    // The users of other sections, such as QuorumServer, are not clients.
+    // Users in other sections, such as QuorumServer, are not clients.
     let wanted = selection.section.as_deref().unwrap_or("Server");
     let mut users = BTreeMap::<String, String>::new();
     for module in sections.remove(wanted).unwrap_or_default() {
         if module.class.ends_with(".Krb5LoginModule") {
             return Err(format!(
-                "the section {wanted} asks for Kerberos, which is not supported; use DigestLoginModule or client certificates"
+                "the {wanted} section uses Kerberos, which is not supported; use \
+                 DigestLoginModule or client certificates"
             ));
         }
         for (key, password) in module.options {
             users.extend(key.strip_prefix("user_").map(|name| (name.to_owned(), password)));
         }
     }
-    // Java would expand it. Taken literally, it is a password that anybody can guess.
+    // Java would expand the property reference. Used literally, it would be an easily guessed
+    // password.
     if users.values().any(|it| it.split_once("${").is_some_and(|parts| parts.1.contains('}'))) {
-        return Err("a password names a property with ${…}; write its value into the file".into());
+        return Err(
+            "a password contains a ${…} property reference, which is not supported; put the \
+             actual value in the file"
+                .into(),
+        );
     }
     if let Some(password) = &selection.super_password {
         users.entry("super".into()).and_modify(|it| it.clone_from(password));
     }
     if users.values().any(String::is_empty) {
-        return Err("the password of a user cannot be empty".into());
+        return Err("a user's password cannot be empty".into());
     }
     Ok(users)
 }
@@ -76,7 +85,7 @@ impl Parser<'_> {
         while self.peek()?.is_some() {
             let name = self.value("a section name")?;
             if sections.contains_key(&name) {
-                return Err(self.error("a section name that has not been used yet"));
+                return Err(self.error("a unique section name"));
             }
             self.expect('{')?;
             let mut modules = Vec::new();
@@ -132,7 +141,8 @@ impl Parser<'_> {
         if self.accept(sign)? { Ok(()) } else { Err(self.error(&format!("`{sign}`"))) }
     }
 
-    /// Reads a word or a quoted string. Java takes a leading digit, dot or dash for the start of a number, which is neither.
+    /// Reads an unquoted word or a quoted string. A word cannot start with a digit, dot or dash,
+    /// because Java would parse it as a number.
     fn value(&mut self, expected: &str) -> Result<String, String> {
         let starts_word =
             |it: char| it.is_ascii_alphabetic() || matches!(it, '$' | '_' | '*' | '\u{a0}'..);
@@ -164,7 +174,8 @@ impl Parser<'_> {
         Some(string)
     }
 
-    /// Names only the line, because the text may be a password.
+    /// Builds a syntax error. It includes the line number but not the text, which may be a
+    /// password.
     fn error(&self, expected: &str) -> String {
         let line = 1 + self.text.matches('\n').count() - self.rest.matches('\n').count();
         let hint = if self.rest.starts_with('#') {
@@ -205,7 +216,7 @@ mod tests {
     use super::{Selection, parse};
 
     #[test]
-    fn only_the_users_of_the_server_section_count() {
+    fn only_users_in_the_server_section_are_loaded() {
         let text = r#"QuorumServer { a.Module required user_peer="p"; };
             Server { a.Module required // user_old="o"
               user_ann = "a;\"//" /* user_gone="g" */ user_bob=b; };"#;
@@ -231,7 +242,8 @@ mod tests {
         assert_eq!(users, Ok([("a@b".into(), "\tA'7q\\".into())].into()));
     }
 
-    /// Unknown syntax used to be skipped, so a user behind `#` could log in.
+    /// Regression test: unknown syntax used to be skipped, so a user commented out with `#` could
+    /// still log in.
     #[test]
     fn a_syntax_error_rejects_the_file_and_names_only_its_line() {
         for line in [

@@ -1,5 +1,6 @@
-//! Collects the settings of a node as text, by the names of their flags. `table` and `etcd` list the flags, `args`, `file` and
-//! `zoo_cfg` read one source each, and `settings` says which source wins.
+//! Collects node settings as strings, keyed by flag name. `table` and `etcd` declare the flags.
+//! `args`, `file` and `zoo_cfg` each read one source, and `settings` defines the precedence between
+//! the sources.
 
 pub(crate) mod args;
 pub(crate) mod etcd;

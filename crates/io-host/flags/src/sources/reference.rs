@@ -1,4 +1,5 @@
-//! Generates the references of the settings from their tables, and holds the names in lookups to the table of flags.
+//! Generates the settings reference pages from the settings tables, and checks that every flag name
+//! used in a lookup is declared.
 
 use super::{etcd, table, zoo_cfg};
 use std::fs;
@@ -7,26 +8,28 @@ use treatment::{Row, Treatment};
 
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 
-const ETCD: &str = "# etcd's flags
+const ETCD: &str = "# etcd flags
 
-What becomes of each server flag of etcd 3.5 to 3.7, of its variable (`--data-dir` is `ETCD_DATA_DIR`) and of its key in
-`--config-file`. `--experimental-NAME` is treated like `--NAME`, and names in CamelCase are feature gates.
+This page lists how Trimaran handles each server flag in etcd 3.5 to 3.7. The same rules apply to the flag's environment variable
+(`ETCD_DATA_DIR` for `--data-dir`) and to its key in `--config-file`. `--experimental-NAME` is handled like `--NAME`, and CamelCase names
+are feature gates.
 
-A value that asks for nothing, such as `false`, `--proxy off` or `--logger zap`, is neither refused nor warned of.
-An unknown key gets a warning, and so does a variable that looks misspelt. `allowed-cn` for clients is refused, like `allowed-hostname`.";
+Values that do not enable anything, such as `false`, `--proxy off` or `--logger zap`, are always accepted without a warning.
+Unknown keys and environment variables that look misspelled produce a warning. `allowed-cn` and `allowed-hostname` are not supported for
+clients.";
 
-const ZOOKEEPER: &str = "# ZooKeeper's settings
+const ZOOKEEPER: &str = "# ZooKeeper settings
 
-What becomes of each key of a `zoo.cfg` and of each system property. [Start from a zoo.cfg](../zookeeper/configuration.md) says where they
-are read. `*` stands for any text.";
+This page lists how Trimaran handles each `zoo.cfg` key and system property. [Start from a zoo.cfg](../zookeeper/configuration.md)
+explains where they are read from. `*` matches any text.";
 
-const CONSUL: &str = "# Consul's settings
+const CONSUL: &str = "# Consul settings
 
-What becomes of each key in Consul's files, and of the flag that sets it. [Flags and configuration files](../consul/configuration.md) says
-how they are read.";
+This page lists how Trimaran handles each Consul configuration key and its corresponding flag.
+[Flags and configuration files](../consul/configuration.md) explains how they are read.";
 
 const INTRODUCTION: &str = "
-`trimaran doctor -- START_LINE` [checks your own settings](../guides/doctor.md#check-a-start-line).
+To [check your own settings](../guides/doctor.md#check-a-start-line), run `trimaran doctor -- COMMAND_LINE`.
 
 <!-- This page is generated. After changing a table of settings, run `cargo xtask fix`. -->
 ";
@@ -36,16 +39,26 @@ fn page(head: &str, rows: Vec<Row>) -> String {
         let rule = "---|".repeat(columns.split('|').count());
         format!("\n## {title}\n\n{meaning}\n\n| settings | {columns} |\n|---|{rule}\n")
     };
-    let mut refused = section("Refused", "The process does not start.", "why | what to do");
-    let mut warned = section(
-        "Warned of",
-        "The process starts. Its log and `doctor` warn of these.",
+    let mut refused = section(
+        "Not supported",
+        "The process refuses to start if any of these are set.",
         "why | what to do",
     );
-    let mut obeyed =
-        section("Obeyed", "These work as in the original, but for the remark.", "remark");
-    let mut ignored =
-        section("Ignored", "These have no effect, and the log names them.", "why that is safe");
+    let mut warned = section(
+        "Accepted with a warning",
+        "The process starts, but logs a warning. `doctor` reports the same warning.",
+        "why | what to do",
+    );
+    let mut obeyed = section(
+        "Supported",
+        "These work as they do in the original system, except as noted.",
+        "notes",
+    );
+    let mut ignored = section(
+        "Ignored",
+        "These have no effect. They are listed in the log at startup.",
+        "why it is safe to ignore",
+    );
     for Row { names, condition, treatment } in merged(rows) {
         let (section, texts) = match treatment {
             Treatment::Obeyed(remark) => (&mut obeyed, vec![remark]),
@@ -54,7 +67,7 @@ fn page(head: &str, rows: Vec<Row>) -> String {
             Treatment::Refused { why, remedy } => (&mut refused, vec![why, remedy]),
         };
         let is_obeyed = matches!(treatment, Treatment::Obeyed(_));
-        assert!(is_obeyed || !texts.contains(&""), "{names:?} lack a reason or a remedy");
+        assert!(is_obeyed || !texts.contains(&""), "{names:?} are missing a reason or a fix");
         *section += &format!("| `{}`", names.join("`, `"));
         if !condition.is_empty() {
             *section += &format!(" ({condition})");
@@ -81,7 +94,7 @@ fn etcd_rows() -> Vec<Row> {
     rows
 }
 
-/// Joins the rows that differ only in their names.
+/// Merges rows that differ only in their setting names.
 fn merged(rows: Vec<Row>) -> Vec<Row> {
     let mut merged: Vec<Row> = Vec::new();
     for row in rows {
@@ -118,7 +131,8 @@ fn sources_in(path: &Path) -> String {
     }
 }
 
-/// The assertion in a lookup finds a misspelt name only if its branch runs.
+/// Scans the source for flag lookups. The runtime assertion in a lookup only catches a misspelled
+/// name if that code path is executed.
 #[test]
 fn every_name_in_a_lookup_is_a_flag() {
     let code: String = sources_in(&Path::new(CRATE).join("src")).split_whitespace().collect();
@@ -126,9 +140,9 @@ fn every_name_in_a_lookup_is_a_flag() {
     for call in code.split("settings.").skip(1).chain(code.split(".values.").skip(1)) {
         let arguments = call.trim_start_matches(|it: char| it.is_ascii_lowercase() || it == '_');
         if let Some((name, _)) = arguments.strip_prefix("(\"").and_then(|it| it.split_once('"')) {
-            assert!(table::is_declared(name), "--{name} is no flag");
+            assert!(table::is_declared(name), "unknown flag --{name}");
             count += 1;
         }
     }
-    assert!(count > 50, "the lookups have another form now");
+    assert!(count > 50, "found too few lookups; has their syntax changed?");
 }

@@ -1,4 +1,5 @@
-//! Looks up a server setting by flag name, in the flags, the environment and the configuration file.
+//! Looks up server settings by flag name, across the command line, the environment and the
+//! configuration files.
 
 use super::args::ServerArgs;
 use super::etcd::{EXPERIMENTAL, Flag, boolean};
@@ -19,7 +20,7 @@ use std::str::FromStr;
 use std::time::Duration;
 use treatment::{Notices, Treatment};
 
-/// The flags of etcd that restrict who may connect.
+/// The etcd flags that restrict who may connect.
 const RESTRICTIONS: [&str; 9] = [
     "trusted-ca-file",
     "client-cert-auth",
@@ -39,7 +40,7 @@ pub(crate) struct Listening {
 }
 
 impl Listening {
-    /// From the URLs of the flag `name`.
+    /// Parses the listen URLs that were given for the flag `name`.
     pub(crate) fn of(name: &str, urls: Vec<String>) -> Result<Self, String> {
         let mut listen = Self { urls: Vec::new(), places: Vec::new() };
         for url in urls {
@@ -53,8 +54,9 @@ impl Listening {
         Ok(listen)
     }
 
-    /// The URLs to advertise without the flag `name`: the listen URLs, unless one is a wildcard. Loopback URLs are
-    /// useless to other machines, so they are used only if there are no others.
+    /// Returns the URLs to advertise when the flag `name` is not set. These are the listen URLs,
+    /// and it is an error if any of them is a wildcard. Other machines cannot use loopback URLs, so
+    /// those are advertised only if there is no alternative.
     pub(crate) fn advertised(&self, name: &str) -> Result<Vec<String>, String> {
         if self
             .places
@@ -62,8 +64,8 @@ impl Listening {
             .any(|place| place.address.tcp().is_some_and(|it| it.ip().is_unspecified()))
         {
             return Err(format!(
-                "--{name} is needed, because this node listens on all interfaces and cannot tell which address to \
-                 advertise"
+                "--{name} is required, because this member listens on all interfaces and cannot \
+                 determine which address to advertise"
             ));
         }
         let all = self.urls.iter().zip(&self.places);
@@ -73,30 +75,35 @@ impl Listening {
     }
 }
 
-/// Looks up settings: in the flags, then in `TRIMARAN_…`, then in `ETCD_…`. A configuration file takes the place of
-/// `ETCD_…`, and is the only source of the settings that etcd has too. A `zoo.cfg` and Consul's files come last.
+/// The raw server settings from all sources.
+///
+/// Flags take precedence, followed by `TRIMARAN_*` variables and then `ETCD_*` variables. If
+/// `--config-file` is set, the file replaces the `ETCD_*` variables and becomes the only source for
+/// settings that also exist in etcd. A `zoo.cfg` and Consul configuration files have the lowest
+/// precedence.
 pub struct Settings<'a> {
-    /// The name of the program selects some defaults.
+    /// The name under which the binary was invoked, which affects some defaults.
     pub program: Program,
-    /// Whether the command only creates a data directory.
+    /// True if the command only creates a data directory and does not start a server.
     pub(crate) is_offline: bool,
     environment: &'a dyn Environment,
     pub(crate) args: &'a ServerArgs,
     file: Option<file::ConfigFile>,
-    /// What `--address` and `--certs-dir` stand for, by the names of the flags.
+    /// The values implied by `--address` and `--certs-dir`, keyed by flag name.
     implied: BTreeMap<&'static str, String>,
     pub(crate) zoo_cfg: ZooCfg,
-    /// What Consul's files say, by the names of the flags.
+    /// The values from the Consul configuration files, keyed by flag name.
     pub(crate) of_consul: BTreeMap<&'static str, String>,
 }
 
 impl<'a> Settings<'a> {
-    /// Reads the configuration files that are named.
+    /// Collects the settings, reading any configuration files that they refer to.
     pub fn new(args: &'a ServerArgs, environment: &'a dyn Environment) -> Result<Self, String> {
         Self::for_program(Program::current(), args, environment)
     }
 
-    /// The same for a start line, whose program may have another name than this process.
+    /// Like [`Self::new`], but for a command line that may invoke the binary under a different name
+    /// than the current process.
     pub fn for_program(
         program: Program,
         args: &'a ServerArgs,
@@ -105,7 +112,8 @@ impl<'a> Settings<'a> {
         Self::read(program, args, environment, false)
     }
 
-    /// Enough to find the log of a node with a `zoo.cfg`, even an invalid one. `None` for any other node.
+    /// Loads only the settings needed to set up logging for a node that uses a `zoo.cfg`, even if
+    /// that file is invalid. Returns `None` if the node does not use a `zoo.cfg`.
     pub fn for_zookeeper_log(
         program: Program,
         args: &'a ServerArgs,
@@ -160,15 +168,16 @@ impl<'a> Settings<'a> {
             let launch = Launch { args: &args.jvm, environment };
             settings.zoo_cfg = zoo_cfg::read(path.as_ref(), &given, &launch)?;
         } else if !args.jvm.properties.is_empty() || !args.jvm.jvm_option.is_empty() {
-            return Err("-D and Java's other options need --zookeeper-config".into());
+            return Err("-D and other Java options require --zookeeper-config".into());
         }
         Ok(settings)
     }
 
-    /// An empty value selects the default.
+    /// Returns the value of a setting, or `None` if it is not set. An empty value is treated as
+    /// unset.
     pub fn of(&self, name: &str) -> Option<String> {
         let old_name = format!("{EXPERIMENTAL}{name}");
-        assert!(table::is_declared(name), "--{name} is no flag");
+        assert!(table::is_declared(name), "unknown flag --{name}");
         self.find(name)
             .or_else(|| self.find(&old_name))
             .filter(|it| !it.is_empty())
@@ -177,10 +186,10 @@ impl<'a> Settings<'a> {
             .or_else(|| self.of_consul.get(name).cloned())
     }
 
-    /// Fails if a setting is given, but no source has a value for it.
+    /// Returns an error if a setting is present but empty, and no other source provides a value.
     pub(crate) fn refuse_empty(&self, name: &str) -> Result<(), String> {
         let value = self.find(name);
-        // Consul's files yield `allow` also where they name no policy.
+        // The Consul configuration yields `allow` even when it does not specify a policy.
         let selects_allow = value.as_ref().is_none_or(String::is_empty)
             && self.of_consul.get(name).is_some_and(|it| it == "allow");
         let given = value.map(|_| format!("--{name}"));
@@ -190,18 +199,19 @@ impl<'a> Settings<'a> {
         };
         match given.or_else(|| blank_variable(name, self.environment).filter(is_read)) {
             Some(origin) if selects_allow || self.list(name).is_empty() => Err(format!(
-                "{origin} cannot be empty: the node would fall back to a default that may be unsafe\n  \
+                "{origin} cannot be empty, because the server would fall back to a default that \
+                 may be insecure\n  \
                  try: give it a value, or remove it"
             )),
             _ => Ok(()),
         }
     }
 
-    /// The value from a flag, a variable or `--config-file`.
+    /// Returns the raw value from a flag, an environment variable or `--config-file`.
     pub(crate) fn find(&self, name: &str) -> Option<String> {
         let flag = self.args.given.0.get(name).map(String::as_str);
         match &self.file {
-            // Scripts around etcd use variables such as ETCD_CERTS_DIR for their own purposes.
+            // Wrapper scripts for etcd use variables such as ETCD_CERTS_DIR for their own purposes.
             None if shorthands::FLAGS.contains(&name) => {
                 resolve_option(flag, name, "TRIMARAN_", self.environment)
             }
@@ -212,17 +222,22 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// How a setting was given outside the file: `--wal-dir` or `ETCD_WAL_DIR`.
+    /// Returns the flag or environment variable that provides a setting, such as `--wal-dir` or
+    /// `ETCD_WAL_DIR`. The configuration file is not considered.
     fn origin(&self, name: &str) -> Option<String> {
         let mut variables = ["TRIMARAN_", "ETCD_"].into_iter().map(|prefix| variable(prefix, name));
         let flag = self.args.given.0.contains_key(name).then(|| format!("--{name}"));
         flag.or_else(|| variables.find(|it| self.environment.get(it).is_some()))
     }
 
-    /// Sorts out the flags, the variables and the keys of both files that are not obeyed.
+    /// Returns notices for all flags, environment variables and configuration keys that are ignored
+    /// or unsupported.
     pub fn notices(&self) -> Notices {
         for name in self.zoo_cfg.values.keys().chain(self.of_consul.keys()) {
-            assert!(table::is_declared(name), "a key was translated to --{name}, which is no flag");
+            assert!(
+                table::is_declared(name),
+                "a configuration key was translated to the unknown flag --{name}"
+            );
         }
         let mut notices = self.zoo_cfg.notices.clone();
         if let Some(file) = &self.file {
@@ -236,8 +251,9 @@ impl<'a> Settings<'a> {
             if let Some(origin) =
                 origin.take_if(|_| self.file.is_some()).filter(|_| name != "config-file")
             {
-                let why = "--config-file replaces etcd's flags and variables";
-                let remedy = "move it into the file, or remove it";
+                let why =
+                    "etcd flags and environment variables are ignored when --config-file is set";
+                let remedy = "move the setting into the configuration file, or remove it";
                 if self.loses_protection(name) {
                     notices.refuse(origin, why, remedy);
                 } else {
@@ -253,7 +269,8 @@ impl<'a> Settings<'a> {
         notices
     }
 
-    /// Whether a flag or variable restricts who may connect, and the file that replaces it leaves that restriction out.
+    /// Returns true if a flag or environment variable restricts who may connect, but is overridden
+    /// by a configuration file that does not include the same restriction.
     fn loses_protection(&self, name: &str) -> bool {
         let is_on = |value: String| !value.is_empty() && boolean(&value) != Some(false);
         let flag = self.args.given.0.get(name).map(String::as_str);
@@ -262,7 +279,8 @@ impl<'a> Settings<'a> {
             && !self.find(name).is_some_and(is_on)
     }
 
-    /// Images and Kubernetes set many variables with these prefixes, so only one that resembles a flag gets a warning.
+    /// Reports unknown environment variables. Container images and Kubernetes set many unrelated
+    /// variables with these prefixes, so only names that resemble a flag produce a warning.
     fn note_unknown_variables(&self, flags: &[&str], notices: &mut Notices) {
         for name in self.environment.names() {
             let mut prefixes = ["TRIMARAN_", "ETCD_"].into_iter();
@@ -270,28 +288,31 @@ impl<'a> Settings<'a> {
             let as_flag = name.trim_start_matches(prefix).replace('_', "-").to_lowercase();
             match table::nearest(&as_flag, flags).map(|it| variable(prefix, it)) {
                 Some(meant) if meant == name => {}
-                Some(meant) => notices.warn(name, "this variable matches no flag", &meant),
+                Some(meant) => {
+                    let why = "this environment variable does not match any flag";
+                    notices.warn(name, why, &format!("rename it to {meant}"));
+                }
                 None if prefix == "ETCD_" => {
-                    notices
-                        .add(name, Treatment::Ignored("etcd does not read this variable either"));
+                    notices.add(name, Treatment::Ignored("etcd also ignores this variable"));
                 }
                 None => {}
             }
         }
     }
 
-    /// A list, separated by commas.
+    /// Returns the items of a comma-separated setting.
     pub fn list(&self, name: &str) -> Vec<String> {
         let all = self.text(name, "");
         all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
     }
 
-    /// The value of a setting, or `default`.
+    /// Returns the value of a setting, or `default` if it is not set.
     pub fn text(&self, name: &str, default: &str) -> String {
         self.of(name).unwrap_or_else(|| default.to_owned())
     }
 
-    /// Converts a setting, if it is given. If `convert` refuses its text, the error says what is `expected`.
+    /// Parses a setting with `convert`, or returns `None` if it is not set. If the value is
+    /// invalid, the error message includes `expected`.
     pub(crate) fn parse<T>(
         &self,
         name: &str,
@@ -299,10 +320,12 @@ impl<'a> Settings<'a> {
         convert: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, String> {
         let Some(text) = self.of(name) else { return Ok(None) };
-        convert(&text).map(Some).ok_or_else(|| format!("--{name} is {text:?}; expected {expected}"))
+        convert(&text)
+            .map(Some)
+            .ok_or_else(|| format!("invalid value {text:?} for --{name}; expected {expected}"))
     }
 
-    /// A flag that is on or off; `None` if it is not given.
+    /// Parses a boolean flag. Returns `None` if it is not set.
     pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>, String> {
         self.parse(name, "true or false", boolean)
     }
@@ -316,12 +339,13 @@ impl<'a> Settings<'a> {
         self.parse(name, &expected, |text| text.parse().ok().filter(|it| range.contains(it)))
     }
 
-    /// A limit on requests. Many start lines ask for more than any client sends, so one above `most` is lowered.
+    /// Parses a request limit. A value above `most` is capped instead of rejected, because many
+    /// deployments configure a far higher limit than their clients need.
     pub(crate) fn limit(&self, name: &str, most: usize, default: usize) -> Result<usize, String> {
         Ok(self.size(name, 1..=usize::MAX >> 1)?.unwrap_or(default).min(most))
     }
 
-    /// A number that may have a unit.
+    /// Parses a size with an optional unit, and checks that it is within `range`.
     pub(crate) fn size(
         &self,
         name: &str,
@@ -332,11 +356,11 @@ impl<'a> Settings<'a> {
     }
 
     pub(crate) fn bytes(&self, name: &str, least: u64) -> Result<Option<u64>, String> {
-        let expected = format!("a number of bytes such as 64MiB, at least {least}");
+        let expected = format!("a size of at least {least} bytes, for example 64MiB");
         self.parse(name, &expected, |text| value::size(text).ok().filter(|it| *it >= least))
     }
 
-    /// A duration; 0 needs no unit.
+    /// Parses a duration. The unit may be omitted for 0.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
         match self.of(name).as_deref() {
             None => Ok(None),
@@ -345,12 +369,12 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A flag that is off by default.
+    /// Returns true if a boolean flag is enabled. The default is false.
     pub(crate) fn is_set(&self, name: &str) -> Result<bool, String> {
         Ok(self.switch(name)?.unwrap_or(false))
     }
 
-    /// Listeners that do not exist by default.
+    /// Parses a listen flag that has no default. Returns an empty list if it is not set.
     pub(crate) fn optional_listen(&self, name: &str) -> Result<Vec<Listen>, String> {
         let urls = self.of(name).map_or(Ok(Vec::new()), |text| urls::parse(name, &text))?;
         Ok(Listening::of(name, urls)?.places)
@@ -361,12 +385,12 @@ impl<'a> Settings<'a> {
         Listening::of(name, urls::parse(name, &text)?)
     }
 
-    /// The URLs to advertise; by default those that follow from the listen URLs.
+    /// Returns the URLs to advertise. By default, they are derived from the listen URLs.
     pub(crate) fn advertise(&self, name: &str, listen: &Listening) -> Result<Vec<String>, String> {
         self.of(name).map_or_else(|| listen.advertised(name), |text| urls::parse(name, &text))
     }
 
-    /// A bare number, as in etcd, or a duration with a unit.
+    /// Parses a duration. As in etcd, a number without a unit is a number of milliseconds.
     pub(crate) fn milliseconds(&self, name: &str, default: Duration) -> Result<Duration, String> {
         let expected = format!("milliseconds, for example --{name} 100");
         let bare = |text: &str| text.parse().map(Duration::from_millis).ok();

@@ -1,6 +1,6 @@
-//! Expands `--address` and `--certs-dir` into the etcd flags that they stand for.
+//! Expands `--address` and `--certs-dir` into the equivalent etcd flags.
 //!
-//! They supply only defaults, so any of those flags can still be given to override one value.
+//! The shorthands only supply defaults, so each of the etcd flags can still be set explicitly.
 
 use crate::value::boolean;
 use diagnosis::address::is_loopback;
@@ -18,7 +18,8 @@ type Values = BTreeMap<&'static str, String>;
 /// Looks up a setting by its flag name.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// `is_offline` is set for commands that only create a data directory, and so need no certificates.
+/// Returns the flag values that the shorthands imply. `is_offline` is set for commands that only
+/// create a data directory, and so do not need certificates.
 pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, String> {
     let mut values = Values::new();
     let certs_dir = setting("certs-dir");
@@ -26,7 +27,8 @@ pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, St
         add_certificates(&mut values, dir.as_ref(), setting, is_offline)?;
     }
     let address = setting("address");
-    // Without it, certificates would be given to the default listeners, which have no TLS.
+    // `--certs-dir` alone implies localhost. Otherwise the default listeners would be used, and
+    // they do not enable TLS.
     let Some(host) = address.as_deref().or(certs_dir.as_ref().map(|_| "localhost")) else {
         return Ok(values);
     };
@@ -57,20 +59,20 @@ pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, St
     Ok(values)
 }
 
-/// `None` for a Unix socket.
+/// Returns the scheme and port of a URL, or `None` for a Unix socket.
 fn scheme_and_port(url: &str) -> Option<(&str, u16)> {
     let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
     let port = rest.trim_end_matches('/').rsplit_once(':')?.1.parse().ok()?;
     Some((scheme, port))
 }
 
-/// The `HOST:PORT` to advertise, and those to listen on.
+/// Returns the `HOST:PORT` to advertise, and the addresses to listen on.
 fn endpoints(host: &str, port: u16, is_for_clients: bool) -> Result<(String, Vec<String>), String> {
     let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(ip) if !ip.is_unspecified() => {
             let own = SocketAddr::new(ip, port).to_string();
-            // Commands on this machine connect to loopback by default.
+            // Also listen on loopback, because local client commands connect there by default.
             let loopback =
                 (is_for_clients && !ip.is_loopback()).then(|| format!("127.0.0.1:{port}"));
             Ok((own.clone(), [own].into_iter().chain(loopback).collect()))
@@ -78,11 +80,13 @@ fn endpoints(host: &str, port: u16, is_for_clients: bool) -> Result<(String, Vec
         Err(_) if host == "localhost" => {
             Ok((format!("{host}:{port}"), vec![format!("{host}:{port}")]))
         }
-        // The address behind a name may change, or may not exist yet.
+        // Listen on all interfaces, because the name may not resolve yet and its address may
+        // change.
         Err(_) if is_name => Ok((format!("{host}:{port}"), vec![format!("0.0.0.0:{port}")])),
         _ => Err(format!(
-            "--address is {host:?}; expected the IP address or DNS name at which others reach this member, without a port\n  \
-             try: --listen-client-urls and --listen-peer-urls for other ports"
+            "invalid value {host:?} for --address; expected an IP address or DNS name that \
+             other machines can reach, without a port\n  \
+             try: to use other ports, set --listen-client-urls and --listen-peer-urls"
         )),
     }
 }
@@ -96,20 +100,22 @@ fn add_certificates(
     let stored_name = || data_dir::name_in(setting("data-dir")?.as_ref());
     let name = setting("name")
         .or_else(stored_name)
-        .ok_or("--certs-dir needs --name, which selects NAME.crt and NAME.key")?;
+        .ok_or("--certs-dir requires --name, which is used to find NAME.crt and NAME.key")?;
     for (file, flags) in [
         (format!("{name}.crt"), ["cert-file", "peer-cert-file"]),
         (format!("{name}.key"), ["key-file", "peer-key-file"]),
         ("ca.crt".into(), ["trusted-ca-file", "peer-trusted-ca-file"]),
-        // It is required, because a list that appeared later would not be loaded.
+        // The CRL must exist at startup, because one that was created later would not be loaded.
         ("crl.pem".into(), ["client-crl-file", "peer-crl-file"]),
     ] {
         let path = dir.join(&file);
         let is_used = !is_offline && flags.iter().any(|flag| setting(flag).is_none());
         if is_used && path.try_exists().is_ok_and(|exists| !exists) {
             return Err(format!(
-                "--certs-dir: {} does not exist\n  try: copy ca.crt, crl.pem, {name}.crt and {name}.key there. \
-                 `trimaran certs init` and `trimaran certs node {name} HOST` create them",
+                "--certs-dir: {} does not exist\n  \
+                 try: copy ca.crt, crl.pem, {name}.crt and {name}.key into the directory. You \
+                 can create them with `trimaran certs init` and `trimaran certs node {name} \
+                 HOST`",
                 path.display()
             ));
         }
@@ -124,7 +130,7 @@ mod tests {
     use super::endpoints;
 
     #[test]
-    fn an_address_is_bound_if_it_is_an_ip_and_advertised_in_any_case() {
+    fn address_is_always_advertised_but_only_bound_if_it_is_an_ip() {
         let text = |host| {
             endpoints(host, 2379, true).map(|(own, listen)| format!("{own} {}", listen.join(",")))
         };

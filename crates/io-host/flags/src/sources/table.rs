@@ -1,21 +1,23 @@
-//! Declares the flags of `server` that have an effect, with their help. Their values stay text until `resolve` reads
-//! them by name, because a variable or a file may supply each of them too.
+//! Declares the supported `trimaran server` flags and their help text.
+//!
+//! Values are kept as strings until `resolve` looks them up by name, because each one may also come
+//! from an environment variable or a configuration file.
 
 use super::removed::REMOVED;
 use Takes::{Bare, Repeated, Signed, Switch, Value};
 use clap::{Arg, ArgAction};
 
-/// What follows a flag. The text names its value in the help.
+/// The kind of value that a flag takes. The string is the placeholder shown in the help.
 #[derive(Clone, Copy)]
 pub(super) enum Takes {
     Value(&'static str),
     /// A value that may be negative.
     Signed(&'static str),
-    /// A list, to which each occurrence of the flag adds.
+    /// A list. Each occurrence of the flag appends to it.
     Repeated(&'static str),
-    /// Nothing, `=true` or `=false`.
+    /// A boolean, optionally followed by `=true` or `=false`.
     Switch,
-    /// Nothing.
+    /// A boolean that takes no value.
     Bare,
 }
 
@@ -51,7 +53,7 @@ struct Section {
     flags: &'static [ServerFlag],
 }
 
-/// All flags, in the order of the help.
+/// Returns all flags, in the order in which they appear in the help.
 pub(super) fn args() -> Vec<Arg> {
     let mut args = Vec::new();
     for Section { heading, flags } in SECTIONS {
@@ -66,7 +68,8 @@ pub(super) fn args() -> Vec<Arg> {
     args
 }
 
-/// Whether this table or [`KeyArgs`](crate::KeyArgs) has a flag of this name.
+/// Returns true if a flag with this name is declared in this table or in
+/// [`KeyArgs`](crate::KeyArgs).
 pub(super) fn is_declared(name: &str) -> bool {
     let mut flags = SECTIONS.iter().flat_map(|it| it.flags);
     flags.any(|it| it.name == name)
@@ -74,7 +77,8 @@ pub(super) fn is_declared(name: &str) -> bool {
         || matches!(name, "encryption-key-file" | "encryption-key-command")
 }
 
-/// The flag that `name` is, or of which it is probably a misspelling. A short name may differ in fewer letters.
+/// Returns the flag that equals `name` or that `name` is most likely a misspelling of. Shorter
+/// names must match more closely.
 pub(super) fn nearest<'a>(name: &str, flags: &[&'a str]) -> Option<&'a str> {
     let distance = |flag: &&str| strsim::osa_distance(flag, name);
     flags.iter().copied().min_by_key(distance).filter(|it| distance(it) <= (it.len() / 4).min(2))
@@ -102,211 +106,279 @@ const MEMBER: &[ServerFlag] = &[
     flag("name", Value("NAME"), "Name of this member in the cluster [default: default]"),
     flag("data-dir", Value("DIR"), "Data directory [default: NAME.trimaran]"),
     flag("address", Value("HOST"),
-        "IP address or DNS name at which others reach this member. It sets the default client and peer URLs, on the ports 2379 \
-         and 2380, with https if there are certificates"),
+        "IP address or DNS name that clients and other members use to reach this member. Sets \
+         the default client URL (port 2379) and peer URL (port 2380), using https if \
+         certificates are configured"),
     flag("zone", Value("NAME"),
-        "Failure domain of this node, such as a rack or an availability zone; replicas and votes are spread over zones"),
-    flag("weight", Value("NUMBER"), "This node's share of the shards relative to other nodes, 1 to 10000 [default: 1]"),
+        "Failure domain of this member, such as a rack or an availability zone; replicas and \
+         voters are spread across zones"),
+    flag("weight", Value("NUMBER"), "Relative weight of this member for shard placement, from 1 to 10000 [default: 1]"),
     flag("insecure", Bare,
-        "Declare the network trusted, which allows unprotected listeners beyond loopback; it grants no rights"),
-    flag("config-file", Value("FILE"), "YAML file with these settings; as in etcd, it replaces etcd's flags and variables"),
+        "Treat the network as trusted, which allows unauthenticated listeners on non-loopback \
+         addresses; does not grant any permissions"),
+    flag("config-file", Value("FILE"),
+        "Path to a YAML configuration file; as in etcd, etcd flags and environment variables \
+         are ignored if this is set"),
 ];
 
 #[rustfmt::skip]
 const MEMBERSHIP: &[ServerFlag] = &[
-    flag("initial-cluster", Value("NAME=URL,…"), "Members of a new cluster [default: only this node]"),
+    flag("initial-cluster", Value("NAME=URL,…"),
+        "Initial members for bootstrapping a new cluster [default: only this member]"),
     flag("join", Value("HOST:PORT,…"),
-        "Join the cluster at these client addresses; a node with data only seeks its peers there"),
+        "Client addresses of an existing cluster to join; a member that already has data only \
+         uses them to find its peers"),
     flag("initial-cluster-state", Value("STATE"),
-        "`new`, or `existing` for a node that `member add` has added [default: new]"),
+        "Initial cluster state: `new`, or `existing` for a member that was added with `member \
+         add` [default: new]"),
     flag("initial-cluster-token", Value("TEXT"),
-        "Token that distinguishes clusters with the same members [default: etcd-cluster]"),
+        "Token that distinguishes clusters with the same initial members [default: etcd-cluster]"),
     flag("discovery-srv", Value("DOMAIN"),
-        "Domain whose SRV records _etcd-server and _etcd-server-ssl list the members, in place of --initial-cluster"),
-    flag("discovery-srv-name", Value("NAME"), "Suffix of those service names, for several clusters in one domain"),
+        "Domain whose _etcd-server and _etcd-server-ssl SRV records list the initial members; \
+         an alternative to --initial-cluster"),
+    flag("discovery-srv-name", Value("NAME"),
+        "Suffix for the SRV service names, to run multiple clusters in one domain"),
     flag("bootstrap-signal", Value("HOST"),
-        "With --join and --initial-cluster: a listed node creates the cluster if it cannot join while this DNS name resolves"),
+        "DNS name that permits bootstrapping: while it resolves, a member listed in \
+         --initial-cluster creates the cluster if it cannot join one. Requires --join and \
+         --initial-cluster"),
     flag("protocol", Value("NAME"),
-        "Consensus protocol: raft, paxos or zab; fixed when the data directory is created [default: raft]"),
+        "Consensus protocol: raft, paxos or zab; cannot be changed after the data directory is \
+         created [default: raft]"),
 ];
 
 #[rustfmt::skip]
 const LISTENERS: &[ServerFlag] = &[
     flag("listen-client-urls", Value("URL,…"),
-        "URLs to listen on for clients: http, https, or unix and unixs for Unix sockets [default: http://localhost:2379]"),
+        "URLs to listen on for client traffic; the scheme is http or https, or unix or unixs \
+         for Unix sockets [default: http://localhost:2379]"),
     flag("advertise-client-urls", Value("URL,…"), "Client URLs to advertise [default: the listen URLs]"),
-    flag("listen-peer-urls", Value("URL,…"), "URLs to listen on for other nodes [default: http://localhost:2380]"),
+    flag("listen-peer-urls", Value("URL,…"), "URLs to listen on for peer traffic [default: http://localhost:2380]"),
     flag("initial-advertise-peer-urls", Value("URL,…"), "Peer URLs to advertise [default: the listen URLs]"),
     flag("listen-metrics-urls", Value("URL,…"),
-        "Additional URLs that serve only metrics and health, without client certificates"),
-    flag("listen-client-http-urls", Value("URL,…"), "URLs that serve only HTTP; the JSON gateway is then only here"),
+        "Additional URLs that serve only the metrics and health endpoints, without requiring \
+         client certificates"),
+    flag("listen-client-http-urls", Value("URL,…"),
+        "URLs to listen on for HTTP-only client traffic; if set, the JSON gateway is served \
+         only on these URLs"),
     flag("listen-keyspace-urls", Repeated("KEYSPACE=URL,…"),
-        "Listen for clients of this one keyspace, who then need no metadata; may be repeated"),
+        "URLs dedicated to a single keyspace, so that clients do not have to specify it in \
+         their requests; may be repeated"),
     flag("advertise-keyspace-urls", Repeated("KEYSPACE=URL,…"),
-        "URLs to advertise to those clients; may be repeated [default: the listen URLs]"),
+        "Keyspace URLs to advertise; may be repeated [default: the listen URLs]"),
     flag("enable-grpc-gateway", Switch, "Serve the JSON gateway under /v3/ [default: true]"),
     flag("cors", Value("ORIGIN,…"),
-        "Origins of the web pages that may call the JSON gateway and Consul's API, or `*` [default: none]"),
+        "Origins allowed to make cross-origin requests to the JSON gateway and the Consul API, \
+         or `*` [default: none]"),
     flag("host-whitelist", Value("HOST,…"),
-        "Host names by which the JSON gateway and Consul's API may be called [default: any; for browsers without TLS, IP \
-         addresses, localhost and the advertised names]"),
-    flag("ui", Value("MODE"), "The dashboard at /ui, beside the JSON gateway: on, read-only or off [default: on]"),
+        "Hostnames accepted in requests to the JSON gateway and the Consul API [default: any, \
+         but browsers without TLS must use an IP address, localhost or an advertised name]"),
+    flag("ui", Value("MODE"), "Dashboard mode: on, read-only or off. The dashboard is served at /ui alongside the \
+         JSON gateway [default: on]"),
 ];
 
 #[rustfmt::skip]
 const FAILOVER: &[ServerFlag] = &[
     flag("heartbeat-interval", Value("MS"), "Time between heartbeats, in milliseconds [default: 100]"),
     flag("election-timeout", Value("MS"),
-        "Longest silence of a leader before followers start an election, in milliseconds [default: 1000]"),
+        "Time without a heartbeat from the leader before followers start an election, in \
+         milliseconds [default: 1000]"),
     flag("voters", Value("COUNT"),
-        "Number of members that vote on the metadata and on `default`, 1 to 7; the cluster remembers it [default: 7]"),
+        "Number of voting members for the metadata group and the `default` keyspace, from 1 to \
+         7; the value is stored in the cluster [default: 7]"),
     flag("replace-after", Value("TIME"),
-        "Time after which the vote and the shards of an unreachable node move to other nodes, or `off` [default: 10m]"),
+        "How long a member can be unreachable before its vote and shards are moved to other \
+         members, or `off` [default: 10m]"),
     flag("remove-after", Value("TIME"),
-        "Further time after which such a node is removed, unless it is drained or still needed, or `off` [default: 24h]"),
+        "How long after --replace-after an unreachable member is removed from the cluster, or \
+         `off`. Members that are drained or still needed are kept [default: 24h]"),
     flag("strict-reconfig-check", Switch,
-        "Refuse a `member add` or `member update` after which the members that answer would be no quorum [default: true]"),
+        "Reject a `member add` or `member update` if the responsive members would no longer \
+         form a quorum [default: true]"),
 ];
 
 #[rustfmt::skip]
 const STORAGE: &[ServerFlag] = &[
     flag("quota-backend-bytes", Signed("SIZE"),
-        "Size limit for the data and history of each keyspace that has no quota of its own; 0 means the default, a negative \
-         number the maximum of 64 GiB for each shard, of which 8 GiB may be in memory [default: 2GiB]"),
+        "Default size limit for each keyspace, including its history. 0 selects the default. A \
+         negative value selects the maximum, which is 64 GiB per shard with up to 8 GiB in \
+         memory [default: 2GiB]"),
     flag("memory-limit", Value("SIZE"),
-        "Memory that the node may use; its shards refuse to grow before they need more [default: that of the machine, or the \
-         limit of the control group]"),
+        "Maximum memory that this member may use; writes are rejected before its shards outgrow \
+         the limit [default: the machine's memory or the cgroup limit]"),
     flag("auto-compaction-mode", Value("MODE"), "Compaction mode: `periodic` or `revision` [default: periodic]"),
     flag("auto-compaction-retention", Value("TIME"),
-        "History to keep: hours, a duration, or a number of revisions; 0 or `off` keeps all [default: 1h; as `etcd`, 0]"),
+        "How much history to keep: a number of hours, a duration, or a number of revisions; 0 \
+         or `off` keeps all history [default: 1h, or 0 when invoked as `etcd`]"),
     flag("checkpoint-bytes", Value("SIZE"),
-        "Write a checkpoint when the log has grown by this much and by half the data in memory [default: 64MiB]"),
+        "Write a checkpoint once the log has grown by this amount and by at least half the size \
+         of the in-memory data [default: 64MiB]"),
     flag("cache-bytes", Value("SIZE"),
-        "Memory for recently used values of 1 KiB or more, which stay on disk [default: 128MiB, or a sixteenth of a \
-         smaller memory]"),
+        "Size of the cache for values of 1 KiB or more, which are stored on disk [default: \
+         128MiB or 1/16 of the available memory, whichever is less]"),
     flag("segment-bytes", Value("SIZE"), "Size of a log segment, at least 64KiB [default: 64MiB]"),
 ];
 
 #[rustfmt::skip]
 const CLIENTS: &[ServerFlag] = &[
-    flag("max-request-bytes", Value("SIZE"), "Size limit for a write, at most 10MiB [default: 1.5MiB]"),
-    flag("max-txn-ops", Value("COUNT"), "Limit for each list of a transaction, at most 65536 [default: 128]"),
+    flag("max-request-bytes", Value("SIZE"), "Maximum size of a write request, up to 10MiB [default: 1.5MiB]"),
+    flag("max-txn-ops", Value("COUNT"),
+        "Maximum number of comparisons, or of operations per branch, in a transaction, up to \
+         65536 [default: 128]"),
     flag("watch-progress-notify-interval", Value("TIME"),
-        "Time between progress notifications of watches, at least 100ms; 0 means the default [default: 10m]"),
+        "Interval between watch progress notifications, at least 100ms; 0 selects the default \
+         [default: 10m]"),
     flag("grpc-keepalive-min-time", Value("TIME"),
-        "Minimum time between the pings of a client; a client that pings more often is disconnected; 0 means 5m [default: 5s]"),
-    flag("grpc-keepalive-interval", Value("TIME"), "Time between pings to a client; 0 disables them [default: 2h]"),
-    flag("grpc-keepalive-timeout", Value("TIME"), "Time to wait for the response to a ping; 0 disables pings [default: 20s]"),
+        "Minimum interval between client pings; clients that ping more often are disconnected. \
+         0 selects 5m [default: 5s]"),
+    flag("grpc-keepalive-interval", Value("TIME"),
+        "Interval between server-to-client pings; 0 disables pings [default: 2h]"),
+    flag("grpc-keepalive-timeout", Value("TIME"), "Time to wait for a ping response; 0 disables pings [default: 20s]"),
 ];
 
 #[rustfmt::skip]
 const LOGGING: &[ServerFlag] = &[
     flag("log-level", Value("LEVEL"), "Log level: debug, info, warn, error, panic or fatal [default: info]"),
     flag("log-format", Value("FORMAT"),
-        "`json` or `console` [default: console on a terminal, otherwise json; as `etcd`, json]"),
-    flag("log-outputs", Value("OUTPUT,…"), "Where to log: stderr, stdout or files, which may be rotated [default: stderr]"),
-    flag("enable-log-rotation", Switch, "Rotate the files of --log-outputs"),
+        "Log format: `json` or `console` [default: console on a terminal, otherwise json; \
+         always json when invoked as `etcd`]"),
+    flag("log-outputs", Value("OUTPUT,…"),
+        "Log destinations: stderr, stdout or file paths; files can be rotated [default: stderr]"),
+    flag("enable-log-rotation", Switch, "Rotate the log files given in --log-outputs"),
     flag("log-rotation-config-json", Value("JSON"),
-        "`maxsize` of a file in MiB [default: 100]; `maxbackups` and `maxage` in days limit the old files"),
+        "Log rotation settings: `maxsize` is the file size in MiB (default 100), `maxbackups` \
+         is the number of rotated files to keep, and `maxage` is their maximum age in days"),
     flag("warning-unary-request-duration", Value("TIME"),
-        "Log a read or write that takes longer, with where its time went [default: 300ms]"),
-    flag("warning-apply-duration", Value("TIME"), "Log a turn of the event loop that takes longer [default: 100ms]"),
+        "Log reads and writes that take longer than this, with a timing breakdown [default: 300ms]"),
+    flag("warning-apply-duration", Value("TIME"),
+        "Log event loop iterations that take longer than this [default: 100ms]"),
 ];
 
 #[rustfmt::skip]
 const TLS: &[ServerFlag] = &[
     flag("certs-dir", Value("DIR"),
-        "Directory with ca.crt, crl.pem, NAME.crt and NAME.key, as `trimaran certs` writes them. It enables TLS and requires \
-         certificates of both clients and peers, in place of the flags below"),
-    flag("cert-file", Value("FILE"), "Server certificate for clients, in PEM; all TLS files are reloaded when they change"),
-    flag("key-file", Value("FILE"), "Private key of --cert-file"),
-    flag("trusted-ca-file", Value("FILE"), "CA certificates that verify clients; if set, clients must present a certificate"),
-    flag("client-cert-auth", Switch, "Authenticate clients by the common name of their certificate"),
+        "Directory containing ca.crt, crl.pem, NAME.crt and NAME.key, as created by `trimaran \
+         certs`. Enables mutual TLS for both clients and peers, as a shorthand for the flags \
+         below"),
+    flag("cert-file", Value("FILE"),
+        "Server certificate for client connections, in PEM format; all TLS files are reloaded \
+         when they change"),
+    flag("key-file", Value("FILE"), "Private key for --cert-file"),
+    flag("trusted-ca-file", Value("FILE"),
+        "CA certificates used to verify clients; if set, clients must present a certificate"),
+    flag("client-cert-auth", Switch, "Authenticate clients by the common name in their certificate"),
     flag("trusted-proxy", Value("NAME,…"),
-        "Proxies that may name their callers: by the common name of the proxy's certificate, or by its IP address if it may \
-         name only their addresses"),
+        "Proxies that are trusted to forward the identity of their clients, given by \
+         certificate common name. A proxy given by IP address is only trusted to forward client \
+         addresses"),
     flag("client-crl-file", Value("FILE"),
-        "Revocation list for client certificates; connections with a revoked one are closed"),
-    flag("auto-tls", Switch, "Generate a self-signed server certificate for clients"),
-    flag("self-signed-cert-validity", Value("YEARS"), "Validity of the generated certificates [default: 1]"),
-    flag("peer-cert-file", Value("FILE"), "Certificate for other nodes; must be valid for the host of the peer URL"),
-    flag("peer-key-file", Value("FILE"), "Private key of --peer-cert-file"),
-    flag("peer-client-cert-file", Value("FILE"), "Certificate for dialling other nodes [default: --peer-cert-file]"),
-    flag("peer-client-key-file", Value("FILE"), "Private key of --peer-client-cert-file"),
-    flag("peer-trusted-ca-file", Value("FILE"), "CA certificates that verify other nodes"),
+        "Certificate revocation list (CRL) for clients; open connections are closed when their \
+         certificate is revoked"),
+    flag("auto-tls", Switch, "Generate a self-signed certificate for client connections"),
+    flag("self-signed-cert-validity", Value("YEARS"),
+        "Validity period of generated certificates, in years [default: 1]"),
+    flag("peer-cert-file", Value("FILE"),
+        "Certificate for peer connections; must be valid for the host in the peer URL"),
+    flag("peer-key-file", Value("FILE"), "Private key for --peer-cert-file"),
+    flag("peer-client-cert-file", Value("FILE"),
+        "Client certificate for outgoing peer connections [default: --peer-cert-file]"),
+    flag("peer-client-key-file", Value("FILE"), "Private key for --peer-client-cert-file"),
+    flag("peer-trusted-ca-file", Value("FILE"), "CA certificates used to verify peers"),
     flag("peer-client-cert-auth", Switch, "Accepted for compatibility; peer TLS always requires certificates"),
     flag("peer-cert-allowed-cn", Value("NAME,…"),
-        "Common names allowed in peer certificates [default: any, if valid for the member's host]"),
-    flag("peer-cert-allowed-hostname", Value("HOST,…"), "Hosts allowed in peer certificates [default: the member's host]"),
-    flag("peer-crl-file", Value("FILE"), "Revocation list for peer certificates"),
+        "Common names allowed in peer certificates [default: any, as long as the certificate is \
+         valid for the member's host]"),
+    flag("peer-cert-allowed-hostname", Value("HOST,…"),
+        "Hostnames allowed in peer certificates [default: the member's host]"),
+    flag("peer-crl-file", Value("FILE"), "Certificate revocation list (CRL) for peers"),
     flag("peer-auto-tls", Switch,
-        "Generate a self-signed peer certificate; it authenticates nobody, so beyond loopback it needs --insecure"),
+        "Generate a self-signed peer certificate; peers are not authenticated, so a \
+         non-loopback address requires --insecure"),
     flag("tls-min-version", Value("VERSION"), "Minimum TLS version: TLS1.2 or TLS1.3 [default: TLS1.2]"),
     flag("tls-max-version", Value("VERSION"), "Maximum TLS version: TLS1.2 or TLS1.3 [default: TLS1.3]"),
-    flag("cipher-suites", Value("NAME,…"), "Allowed TLS 1.2 cipher suites [default: all secure ones]"),
+    flag("cipher-suites", Value("NAME,…"), "Allowed TLS 1.2 cipher suites [default: all secure suites]"),
 ];
 
 #[rustfmt::skip]
 const USERS: &[ServerFlag] = &[
     flag("root-password-file", Value("FILE"),
-        "File with the password of `root`. In a cluster that never had users or roles, creates this user and enables \
-         authentication. In any other, the node refuses to start unless authentication is enabled. Required to join a \
-         cluster with authentication"),
+        "File containing the password for the `root` user. If the cluster has never had users \
+         or roles, this creates the user and enables authentication. Otherwise, the member \
+         refuses to start unless authentication is enabled. Required to join a cluster that has \
+         authentication enabled"),
     flag("open", Switch,
-        "Do not close the cluster for this node's ZooKeeper or Consul settings. Without users, every client may then \
-         administer it and bypass their ACLs"),
+        "Allow unauthenticated administration even if the ZooKeeper API or Consul ACLs are \
+         enabled. Unless the cluster has users, any client can then administer it and bypass \
+         ZooKeeper and Consul ACLs"),
     flag("auth-token", Value("KIND"),
         "Token type: `simple` or `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]"),
-    flag("auth-token-ttl", Value("SECONDS"), "Lifetime of a simple token after its last use [default: 300]"),
-    flag("bcrypt-cost", Value("NUMBER"), "bcrypt cost of password hashes, 4 to 31 [default: 10]"),
+    flag("auth-token-ttl", Value("SECONDS"),
+        "Time after its last use until a simple token expires, in seconds [default: 300]"),
+    flag("bcrypt-cost", Value("NUMBER"), "bcrypt cost for hashing passwords, from 4 to 31 [default: 10]"),
     flag("audit-log", Value("FILE"),
-        "Log logins, administration and denied requests as JSON lines to this file; `-` means stderr"),
-    flag("audit-also", Value("KIND,…"), "Also audit `reads`, `writes` or both"),
+        "Write an audit log of logins, administrative actions and denied requests to this file \
+         as JSON lines; use `-` for stderr"),
+    flag("audit-also", Value("KIND,…"), "Additional request types to audit: `reads`, `writes` or both"),
     flag("audit-prefix", Value("PREFIX"), "Limit --audit-also to keys with this prefix"),
 ];
 
 #[rustfmt::skip]
 const ZOOKEEPER: &[ServerFlag] = &[
     flag("listen-zookeeper-urls", Value("URL,…"),
-        "URLs to listen on for ZooKeeper's clients: tcp://HOST:PORT, or tls://HOST:PORT with the certificate of the client \
-         port. Reads are local, as in ZooKeeper [default: none]"),
-    flag("listen-zookeeper-linearizable-urls", Value("URL,…"), "The same, with linearizable reads [default: none]"),
+        "URLs to listen on for ZooKeeper clients: tcp://HOST:PORT, or tls://HOST:PORT to use \
+         the client port's certificate. As in ZooKeeper, reads are served locally [default: \
+         none]"),
+    flag("listen-zookeeper-linearizable-urls", Value("URL,…"),
+        "Like --listen-zookeeper-urls, but reads are linearizable [default: none]"),
     flag("zookeeper-config", Value("FILE"),
-        "A zoo.cfg; with the myid in its dataDir, it supplies the settings that are not given otherwise"),
+        "Path to a zoo.cfg. This file and the myid file in its dataDir supply any settings that \
+         are not set elsewhere"),
     flag("zookeeper-min-session-timeout", Value("MS"),
-        "Shortest session timeout that a client gets, at least 200 [default: 4000]"),
-    flag("zookeeper-max-session-timeout", Value("MS"), "Longest session timeout that a client gets [default: 40000]"),
+        "Minimum session timeout granted to clients, in milliseconds, at least 200 [default: 4000]"),
+    flag("zookeeper-max-session-timeout", Value("MS"),
+        "Maximum session timeout granted to clients, in milliseconds [default: 40000]"),
     flag("zookeeper-max-buffer-bytes", Value("SIZE"),
-        "Largest request of a client, as jute.maxbuffer; at most 10MiB [default: 1048575]"),
-    flag("zookeeper-reconfig", Switch, "Let clients that may write /zookeeper/config change the members with `reconfig`"),
-    flag("zookeeper-skip-acl", Switch, "Let every client pass every ACL, as skipACL=yes"),
+        "Maximum size of a client request, up to 10MiB; equivalent to jute.maxbuffer [default: \
+         1048575]"),
+    flag("zookeeper-reconfig", Switch,
+        "Allow clients with write access to /zookeeper/config to change the membership with \
+         `reconfig`"),
+    flag("zookeeper-skip-acl", Switch, "Disable ACL checks for all clients; equivalent to skipACL=yes"),
     flag("zookeeper-super-digest", Value("USER:HASH"),
-        "Digest identity that passes every ACL; HASH is the SHA-1 of USER:PASSWORD in base64"),
+        "Digest identity of a superuser who bypasses all ACLs; HASH is the base64-encoded SHA-1 \
+         of USER:PASSWORD"),
     flag("zookeeper-sasl-users", Value("FILE"),
-        "JAAS file whose section Server lists the SASL users as user_NAME=\"PASSWORD\""),
+        "JAAS file whose Server section lists the SASL users as user_NAME=\"PASSWORD\""),
     flag("zookeeper-require-auth", Value("SCHEME,…"),
-        "Serve only clients that have logged in with one of these: sasl, x509, digest (any password passes), ip (all pass)"),
+        "Require clients to authenticate with one of these schemes: sasl, x509, digest (accepts \
+         any password) or ip (accepts any client)"),
     flag("zookeeper-words", Value("WORD,…"),
-        "Four-letter words to answer, or `*` [default: conf,envi,isro,mntr,ruok,srvr,stat,wchs]"),
+        "Four-letter words to enable, or `*` for all [default: \
+         conf,envi,isro,mntr,ruok,srvr,stat,wchs]"),
 ];
 
 #[rustfmt::skip]
 const CONSUL: &[ServerFlag] = &[
     flag("listen-consul-urls", Value("URL,…"),
-        "URLs to listen on for Consul's clients: http, or https with the certificate of the client port. The client ports \
-         then serve /v1/ too [default: none]"),
+        "URLs to listen on for Consul clients: http, or https to use the client port's \
+         certificate. If set, the client ports also serve /v1/ [default: none]"),
     flag("listen-dns-urls", Value("URL,…"),
-        "URLs at which to answer DNS queries for services, over UDP and TCP: dns://IP:PORT [default: none]"),
-    flag("consul-datacenter", Value("NAME"), "Name of the datacenter [default: dc1]"),
-    flag("consul-domain", Value("DOMAIN"), "DNS domain of services and nodes [default: consul]"),
+        "URLs to listen on for DNS service lookups (UDP and TCP), in the form dns://IP:PORT \
+         [default: none]"),
+    flag("consul-datacenter", Value("NAME"), "Datacenter name [default: dc1]"),
+    flag("consul-domain", Value("DOMAIN"), "DNS domain for service and node lookups [default: consul]"),
     flag("consul-session-ttl-min", Value("TIME"),
-        "Shortest TTL of a session, 100ms to 24h; a session ends after twice its TTL [default: 10s]"),
-    flag("consul-max-value-bytes", Value("SIZE"), "Size limit for a value, at most 8MiB [default: 512KiB]"),
+        "Minimum session TTL, from 100ms to 24h; a session expires after twice its TTL \
+         [default: 10s]"),
+    flag("consul-max-value-bytes", Value("SIZE"), "Maximum size of a value, up to 8MiB [default: 512KiB]"),
     flag("consul-acl-default-policy", Value("POLICY"),
-        "Default policy of the ACLs: allow or deny. deny also requires their bootstrap, and replaces a stored allow [default: \
-         the stored one; a bootstrap stores deny]"),
+        "Default ACL policy: allow or deny. Setting deny also requires ACLs to be bootstrapped, \
+         and overrides a stored policy of allow [default: the stored policy, which an ACL \
+         bootstrap sets to deny]"),
     flag("consul-config-dir", Value("PATH,…"),
-        "Directories or files with the services and checks of this node's agent; SIGHUP reads them again [default: none]"),
+        "Files or directories that define services and checks for this member's agent; reloaded \
+         on SIGHUP [default: none]"),
     flag("dns-token-file", Value("FILE"),
-        "File with the token whose rights DNS queries have [default: the default token, or else the anonymous one]"),
+        "File containing the ACL token used to authorize DNS queries [default: the default \
+         token if set, otherwise the anonymous token]"),
 ];

@@ -1,10 +1,11 @@
-//! Parses etcd's listen and advertise URLs.
+//! Parses etcd-style listen and advertise URLs.
 
 use config::{Address, KeyspaceId, Listen};
 use diagnosis::address::address_of;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`: one or more, separated by commas.
+/// Parses a comma-separated list of URLs of the form `http://host:port`, `https://host:port`,
+/// `unix://path` or `unixs://path`.
 pub(crate) fn parse(flag: &str, text: &str) -> Result<Vec<String>, String> {
     text.split(',').map(|url| check(flag, url.trim())).collect()
 }
@@ -15,7 +16,7 @@ fn check(flag: &str, url: &str) -> Result<String, String> {
         _ if tls::unix::path_of(url).is_some() => Ok(url.to_owned()),
         Some(("http" | "https", rest)) if host_and_port(rest).is_some() => Ok(url.to_owned()),
         Some(("http" | "https", _)) => {
-            Err(bad("has no host and port; expected SCHEME://HOST:PORT"))
+            Err(bad("is missing a host or port; expected SCHEME://HOST:PORT"))
         }
         _ => Err(bad("is not a URL; expected SCHEME://HOST:PORT")),
     }
@@ -45,8 +46,8 @@ pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
         "localhost" => Ipv4Addr::LOCALHOST.into(),
         other => other.parse().map_err(|_| {
             format!(
-                "--{flag}: {url:?} names a host; a listen URL needs an IP address, for example \
-                 http://0.0.0.0:{port} for all interfaces"
+                "--{flag}: {url:?} contains a hostname; a listen URL requires an IP address, \
+                 for example http://0.0.0.0:{port} for all interfaces"
             )
         })?,
     };
@@ -75,8 +76,8 @@ mod tests {
         for (text, part) in [
             ("ftp://127.0.0.1:1", "is not a URL"),
             ("127.0.0.1:1", "is not a URL"),
-            ("http://127.0.0.1", "no host and port"),
-            ("http://example.org:1", "names a host"),
+            ("http://127.0.0.1", "missing a host or port"),
+            ("http://example.org:1", "contains a hostname"),
         ] {
             let output = all(text).err().unwrap_or_default();
             assert!(output.contains(part), "{text}: {output}");

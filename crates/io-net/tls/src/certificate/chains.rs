@@ -1,7 +1,9 @@
-//! Has the library verify a chain, with Go's rules for extended key usages and for trusted CAs.
+//! Verifies certificate chains with webpki, applying Go's rules for extended key usages and trusted
+//! CAs.
 //!
-//! The verifiers of rustls do not know `anyExtendedKeyUsage` and ignore the usages, dates and constraints of a trusted CA. They call the same
-//! function of webpki as this file, but offer none of its hooks.
+//! The built-in rustls verifiers do not support `anyExtendedKeyUsage`, and they ignore the usages,
+//! validity period and constraints of a trusted CA. They call the same webpki function as this
+//! module, but do not expose its hooks.
 
 use crate::certificate::{Certificate, algorithms};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
@@ -46,7 +48,8 @@ impl Side {
 }
 
 impl ExtendedKeyUsageValidator for Side {
-    /// The library refuses an empty extension, so no usages mean that there is none.
+    /// Checks the extended key usages. webpki rejects an empty extension, so an empty list means
+    /// that the extension is absent.
     fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), Error> {
         let usages = usages.map(|usage| Ok(usage?.to_decoded_oid()));
         let usages: Vec<Vec<usize>> = usages.collect::<Result<_, Error>>()?;
@@ -60,18 +63,19 @@ impl ExtendedKeyUsageValidator for Side {
     }
 }
 
-/// The trusted certificates, in the library's form.
+/// The trusted certificates, converted to webpki trust anchors.
 #[derive(Debug)]
 pub(crate) struct Roots {
     anchors: Vec<TrustAnchor<'static>>,
-    /// What each anchor was made from.
+    /// The certificate that each anchor was created from.
     certificates: Vec<CertificateDer<'static>>,
-    /// Their names, which a server sends to clients.
+    /// The subjects of the anchors, which a server sends to clients as a hint.
     pub(crate) subjects: Vec<DistinguishedName>,
 }
 
 impl Roots {
-    /// Leaves out malformed certificates, which a system's store may have.
+    /// Creates the trust anchors. Malformed certificates are skipped, because the system trust
+    /// store may contain some.
     pub(crate) fn new(trusted: &[CertificateDer<'static>]) -> Self {
         let mut store = RootCertStore::empty();
         let mut certificates = trusted.to_vec();
@@ -83,8 +87,11 @@ impl Roots {
         self.anchors.is_empty()
     }
 
-    /// Whether a chain for a client leads to a root, even to one that may not sign it any more. A search that
-    /// exceeds the library's limits counts too: the caller chooses the chain, and `false` admits it as a peer.
+    /// Returns true if a client certificate chains to one of the roots, even if that root is no
+    /// longer allowed to sign it.
+    ///
+    /// Also returns true if path building exceeds webpki's limits. The remote side chooses the
+    /// chain, and returning `false` would allow it to connect as a peer.
     pub(crate) fn has_signed(
         &self,
         own: &CertificateDer<'_>,
@@ -103,7 +110,8 @@ impl Roots {
         )
     }
 
-    /// Checks that a chain leads from `own` over `others` to a root, and that all of it is valid for this side.
+    /// Verifies that `own` chains to a root through the intermediates in `others`, and that the
+    /// whole chain is valid for `side`.
     pub(crate) fn verify(
         &self,
         side: Side,
@@ -116,7 +124,8 @@ impl Roots {
             let roots = self.anchors.iter().zip(&self.certificates);
             let used = roots.filter(|(anchor, _)| *anchor == path.anchor());
             let intermediates = path.intermediate_certificates().count();
-            // A CA that was renewed with its key has several certificates.
+            // A CA that was renewed with the same key has several certificates, and any of them may
+            // be valid.
             let verdicts = used.map(|(_, der)| check_authority(der, side, intermediates, now));
             verdicts.reduce(Result::or).unwrap_or(Err(Error::UnknownIssuer))
         };
@@ -128,8 +137,11 @@ impl Roots {
     }
 }
 
-/// Checks that a trusted certificate may sign a chain with so many intermediate CAs (RFC 5280, 4.2.1.3 and 4.2.1.9). The library
-/// takes only its name and its key, so the holder of a trusted client certificate could sign one for any other user.
+/// Checks that a trusted certificate may sign a chain with the given number of intermediate CAs
+/// (RFC 5280, 4.2.1.3 and 4.2.1.9).
+///
+/// webpki only looks at the name and key of a trust anchor. Without this check, the holder of a
+/// directly trusted client certificate could issue a certificate for any other user.
 fn check_authority(
     der: &[u8],
     side: Side,
@@ -140,7 +152,7 @@ fn check_authority(
     let read = Certificate::read(der).ok_or(Error::BadDer)?;
     let constraints = parsed.basic_constraints().map_err(|_| Error::BadDer)?;
     check_key_usage(der)?;
-    // Version 1 has no extensions.
+    // X.509 version 1 has no extensions, so a root cannot be marked as a CA.
     let is_old_root = parsed.version() == X509Version::V1 && parsed.subject() == parsed.issuer();
     let intermediates_max = constraints.and_then(|it| it.value.path_len_constraint);
     if !read.is_authority && !is_old_root {
@@ -152,7 +164,8 @@ fn check_authority(
     check_validity(&read, side, time)
 }
 
-/// Checks that the key of a CA may sign certificates (RFC 5280, 6.1.4 (n)). The library ignores key usages.
+/// Checks that a CA's key may sign certificates (RFC 5280, 6.1.4 (n)). webpki does not check key
+/// usages.
 fn check_key_usage(der: &[u8]) -> Result<(), Error> {
     let (_, parsed) = X509Certificate::from_der(der).map_err(|_| Error::BadDer)?;
     match parsed.key_usage().map_err(|_| Error::BadDer)? {
@@ -161,7 +174,7 @@ fn check_key_usage(der: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// Checks the dates and the usages of a certificate in the trusted file.
+/// Checks the validity period and extended key usages of a certificate in the trusted CA file.
 fn check_validity(certificate: &Certificate, side: Side, time: UnixTime) -> Result<(), Error> {
     let [not_before, not_after] = [certificate.not_before, certificate.not_after].map(|seconds| {
         UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
@@ -177,7 +190,8 @@ fn check_validity(certificate: &Certificate, side: Side, time: UnixTime) -> Resu
     }
 }
 
-/// Checks a certificate that is itself in the trusted file.
+/// Checks a certificate that is directly trusted, meaning that it appears in the trusted CA file
+/// itself.
 pub(crate) fn check_trusted(
     certificate: &CertificateDer<'_>,
     time: UnixTime,
@@ -187,7 +201,8 @@ pub(crate) fn check_trusted(
     check_validity(&read, side, time).map_err(convert)
 }
 
-/// The variant decides which alert the other side gets.
+/// Converts a webpki error to a rustls error. The variant determines which TLS alert is sent to the
+/// remote side.
 fn convert(error: Error) -> CertificateError {
     match error {
         Error::CertExpired { time, not_after } => {

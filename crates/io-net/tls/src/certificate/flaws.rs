@@ -1,5 +1,5 @@
-//! Finds the property for which the library has refused a certificate, where its error does not name it. Nothing here
-//! decides whether a certificate is accepted.
+//! Diagnoses why a certificate was rejected when the library error is not specific enough. The
+//! diagnosis does not affect whether a certificate is accepted.
 
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error, OtherError};
@@ -8,38 +8,41 @@ use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-/// The most certificates that may come with one. The other side needs no credentials to have them verified.
+/// The maximum number of intermediate certificates in a chain. An unauthenticated client can make
+/// us verify a chain, so its size must be limited.
 const INTERMEDIATES_MAX: usize = 4;
-/// The most bytes of all certificates that one side shows.
+/// The maximum combined size of the certificates in a chain, in bytes.
 const CHAIN_BYTES_MAX: usize = 32_000;
 const RSA_BITS_MIN: usize = 2048;
-/// An error repeats no more of a name that the other side has chosen.
+/// The maximum length of a remotely supplied name in an error message.
 const NAME_CHARS_MAX: usize = 200;
 
-/// A property of a certificate or of one of its CAs. The text continues "its certificate".
+/// A problem with a certificate or one of its CAs. Each message completes a sentence that starts
+/// with "the certificate".
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Flaw {
     #[error(
-        "comes with {others} others and has {bytes} bytes with them, and the limits are {INTERMEDIATES_MAX} others and \
-         {CHAIN_BYTES_MAX} bytes; remove from its file the root and the CAs of other chains"
+        "chain is too large, with {others} additional certificates and {bytes} bytes in total \
+         (the limits are {INTERMEDIATES_MAX} and {CHAIN_BYTES_MAX}); remove the root CA and any \
+         unrelated CAs from the certificate file"
     )]
     LargeChain { others: usize, bytes: usize },
     #[error(
-        "depends on an RSA key of {bits} bits, that of {subject}, and {RSA_BITS_MIN} are needed; issue that \
-         certificate anew with `openssl req -newkey rsa:3072`"
+        "chain contains a {bits}-bit RSA key in {subject}, but at least {RSA_BITS_MIN} bits are \
+         required; reissue that certificate with `openssl req -newkey rsa:3072`"
     )]
     ShortKey { subject: String, bits: usize },
     #[error(
-        "depends on the critical extension {name} of {subject}, which is not supported; issue that certificate anew \
-         without `critical` in this extension"
+        "chain contains the unsupported critical extension {name} in {subject}; reissue that \
+         certificate without marking the extension as `critical`"
     )]
     CriticalExtension { subject: String, name: String },
     #[error(
-        "depends on a name constraint of {subject} for {kind}, and only those for DNS names and IP addresses are \
-         supported; issue that CA's certificate anew without it"
+        "chain contains a name constraint for {kind} in {subject}, but only DNS name and IP \
+         address constraints are supported; reissue that CA certificate without the constraint"
     )]
     NameConstraint { subject: String, kind: &'static str },
-    #[error("is not for {0}, the name that every server must have")]
+    #[error("is not valid for {0}, which is required for all servers")]
     NoAlias(String),
 }
 
@@ -49,7 +52,8 @@ impl From<Flaw> for Error {
     }
 }
 
-/// Replaces an error with the flaw that explains it, if one of the presented certificates or their issuers has one.
+/// Replaces a generic error with a more specific [`Flaw`], if one is found in the presented
+/// certificates or their issuers.
 pub(crate) fn refine(
     error: Error,
     presented: &[CertificateDer<'_>],
@@ -77,7 +81,8 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     X509Certificate::from_der(der).ok().map(|(_, parsed)| parsed)
 }
 
-/// Quoted and escaped, because the other side of a connection has chosen it.
+/// Returns the subject for use in an error message. It is quoted and escaped, because the remote
+/// side controls it.
 fn subject(certificate: &X509Certificate<'_>) -> String {
     let name: String = certificate.subject().to_string().chars().take(NAME_CHARS_MAX).collect();
     format!("{:?}", name.replace(';', ","))
@@ -115,13 +120,13 @@ fn name_constraint(certificate: &X509Certificate<'_>) -> Option<Flaw> {
         GeneralName::DNSName(_) | GeneralName::IPAddress(_) => None,
         GeneralName::DirectoryName(_) => Some("directory names"),
         GeneralName::URI(_) => Some("URIs"),
-        GeneralName::RFC822Name(_) => Some("e-mail addresses"),
+        GeneralName::RFC822Name(_) => Some("email addresses"),
         _ => Some("other names"),
     })?;
     Some(Flaw::NameConstraint { subject: subject(certificate), kind })
 }
 
-/// Refuses a chain that may be costly to verify.
+/// Rejects a chain that is large enough to be expensive to verify.
 pub(crate) fn check_size(
     own: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],

@@ -1,6 +1,7 @@
 //! Extracts the subject, hosts and validity period from an X.509 certificate.
 //!
-//! The other files of this folder format its subject, and decide whether to trust it. They use no other folder.
+//! The submodules format subjects and verify certificates. They do not depend on any other module
+//! in this crate.
 
 pub(crate) mod chains;
 pub(crate) mod flaws;
@@ -20,32 +21,34 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// The relevant fields of an X.509 certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// The subject's common name, which serves as the user name.
+    /// The subject's common name, which is used as the username.
     pub common_name: Option<String>,
-    /// The whole subject, as Java writes it (RFC 2253).
+    /// The full subject, formatted as in Java (RFC 2253).
     pub subject: String,
-    /// The subject as release 0.1 wrote it, unless that could be the `subject` of another certificate.
+    /// The subject as formatted by release 0.1, or `None` if that string could be mistaken for the
+    /// `subject` of another certificate.
     pub subject_v1: Option<String>,
     /// The subject alternative names: DNS names and IP addresses.
     pub hosts: Vec<String>,
-    /// Whether it is a CA certificate.
+    /// Whether this is a CA certificate.
     pub is_authority: bool,
-    /// Whether its extended key usage permits server authentication.
+    /// Whether the extended key usage permits server authentication.
     pub is_for_servers: bool,
-    /// Whether its extended key usage permits client authentication.
+    /// Whether the extended key usage permits client authentication.
     pub is_for_clients: bool,
-    /// In seconds since 1970.
+    /// The start of the validity period, in seconds since the Unix epoch.
     pub not_before: i64,
-    /// In seconds since 1970.
+    /// The end of the validity period, in seconds since the Unix epoch.
     pub not_after: i64,
 }
 
 impl Certificate {
-    /// Parses a DER certificate; `None` if it is malformed.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        // Go, and therefore etcd and many CAs, take the last of several.
+        // If there are several common names, use the last one. This matches Go, and therefore etcd
+        // and many CAs.
         let common_name = parsed.subject().iter_common_name().last();
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
         let names = parsed.subject_alternative_name().ok().flatten();
@@ -72,7 +75,8 @@ impl Certificate {
         all.filter_map(|der| Self::read(&der)).collect()
     }
 
-    /// Whole days until it expires; negative if it has.
+    /// Returns the number of whole days until the certificate expires. The result is negative if it
+    /// has already expired.
     #[must_use]
     pub fn days_left(&self) -> i64 {
         let now = OffsetDateTime::now_utc().unix_timestamp();
@@ -80,7 +84,7 @@ impl Certificate {
     }
 }
 
-/// The signature algorithms that are accepted.
+/// Returns the accepted signature algorithms.
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms
 }
@@ -97,23 +101,23 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Whether a certificate is valid for this DNS name or IP address.
+/// Returns true if a certificate is valid for the given DNS name or IP address.
 pub(crate) fn covers(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let Ok(parsed) = ParsedCertificate::try_from(certificate) else { return false };
     server_name(host).is_some_and(|name| rustls::client::verify_server_name(&parsed, &name).is_ok())
 }
 
-/// Converts a host without port to a TLS server name, removing IPv6 brackets.
+/// Converts a host without a port to a TLS server name, removing any IPv6 brackets.
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(bare.to_owned()).ok()
 }
 
-/// `2026-12-23`.
+/// Formats a Unix timestamp as a date, such as `2026-12-23`.
 pub(crate) fn date(seconds: u64) -> String {
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
     OffsetDateTime::from_unix_timestamp(seconds)
-        .map_or_else(|_| "a day out of range".into(), |time| time.date().to_string())
+        .map_or_else(|_| "an out-of-range date".into(), |time| time.date().to_string())
 }
 
 #[cfg(test)]

@@ -1,28 +1,29 @@
 //! Reads certificate revocation lists (CRLs).
 //!
-//! The library's own check consults only the first list of each issuer, so the entries of all lists are collected
-//! here. Their signatures and dates are not checked: the operator has supplied the file, and an entry can only refuse.
+//! The revocation check in rustls consults only the first CRL from each issuer, so this module
+//! merges the entries of all CRLs instead. CRL signatures and dates are not checked, because the
+//! operator supplies the file and an entry can only deny access.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::collections::{BTreeMap, BTreeSet};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-/// The tag of an ASN.1 SEQUENCE, with which DER begins.
+/// The ASN.1 SEQUENCE tag, which is the first byte of a DER-encoded CRL.
 const SEQUENCE: u8 = 0x30;
 
-const UNREADABLE: &str = "it holds no complete revocation list in PEM or DER; `trimaran certs revoke` \
-                          and `openssl ca -gencrl` write one";
+const UNREADABLE: &str = "the file does not contain a complete revocation list in PEM or DER format; create one with \
+     `trimaran certs revoke` or `openssl ca -gencrl`";
 
-const INDIRECT: &str = "a list in it revokes certificates of another issuer, which is not supported; \
-                        use the list that each CA signs itself";
+const INDIRECT: &str = "the file contains an indirect CRL, which revokes certificates from another issuer and is \
+     not supported; use a CRL signed by each issuing CA";
 
-/// The serial numbers of revoked certificates, by the name of their issuer.
+/// The serial numbers of revoked certificates, keyed by issuer name.
 #[derive(Debug, Default)]
 pub(crate) struct RevocationLists(BTreeMap<String, BTreeSet<Vec<u8>>>);
 
 impl RevocationLists {
-    /// Reads all lists of a file. One that cannot be read fails the whole file.
+    /// Parses all CRLs in a file. Fails if any of them is malformed.
     pub(crate) fn read(text: &[u8]) -> Result<Self, &'static str> {
         let mut all = Self::default();
         if text.first() == Some(&SEQUENCE) {
@@ -33,7 +34,8 @@ impl RevocationLists {
                 all.add(&list.map_err(|_| UNREADABLE)?)?;
                 count += 1;
             }
-            // The reader skips a list whose first line is damaged.
+            // The PEM parser silently skips a CRL whose first line is damaged, so count the
+            // markers.
             if String::from_utf8_lossy(text).matches("X509 CRL-").count() != 2 * count {
                 return Err(UNREADABLE);
             }
@@ -46,7 +48,8 @@ impl RevocationLists {
             let (rest, list) = CertificateRevocationList::from_der(der).map_err(|_| UNREADABLE)?;
             let serials = self.0.entry(list.issuer().to_string()).or_default();
             for entry in list.iter_revoked_certificates() {
-                // The only critical extension of an entry names another issuer (RFC 5280, 5.3.3).
+                // The only critical entry extension is the one that specifies a different issuer
+                // (RFC 5280, 5.3.3).
                 if entry.iter_extensions().any(|extension| extension.critical) {
                     return Err(INDIRECT);
                 }
@@ -57,7 +60,8 @@ impl RevocationLists {
         Ok(())
     }
 
-    /// Whether a list names this certificate. A malformed one may be named, and so counts as revoked.
+    /// Returns true if a CRL lists this certificate. A malformed certificate cannot be checked, so
+    /// it is treated as revoked.
     pub(crate) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         if self.0.is_empty() {
             return false;
@@ -67,10 +71,10 @@ impl RevocationLists {
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
     }
 
-    /// Whether a list could revoke a certificate that these CAs would accept.
+    /// Returns true if any CRL could revoke a certificate that `authorities` would accept.
     ///
-    /// Its issuer must be one of the CAs, the issuer of one, or an intermediate CA under them. The only intermediates that are
-    /// known in advance are those of this side's `own_chain`.
+    /// The CRL's issuer must be one of the CAs, the issuer of one of them, or an intermediate CA
+    /// under them. The only intermediates known in advance are the ones in this side's `own_chain`.
     pub(crate) fn applies_to(
         &self,
         authorities: &[CertificateDer<'_>],
@@ -84,18 +88,18 @@ impl RevocationLists {
         self.0.keys().any(|issuer| known.contains(issuer))
     }
 
-    /// Whether both are of the same issuers.
+    /// Returns true if both sets of CRLs have the same issuers.
     pub(crate) fn has_issuers_of(&self, other: &Self) -> bool {
         self.0.keys().eq(other.0.keys())
     }
 
-    /// The serial numbers of all issuers.
+    /// Returns the revoked serial numbers from all issuers.
     pub(crate) fn serials(self) -> Vec<Vec<u8>> {
         self.0.into_values().flatten().collect()
     }
 }
 
-/// The subjects and issuers of the certificates.
+/// Returns the subject and issuer names of the certificates.
 fn names_in(certificates: &[CertificateDer<'_>]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for certificate in certificates {

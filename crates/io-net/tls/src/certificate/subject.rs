@@ -1,9 +1,10 @@
-//! Formats a subject as Java's `X500Principal.getName()` does (RFC 2253). ZooKeeper's ACLs hold that text.
+//! Formats a certificate subject the same way as Java's `X500Principal.getName()` (RFC 2253).
+//! ZooKeeper ACLs store subjects in this format.
 
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// The types that have a keyword (RFC 2253, 2.3).
+/// The attribute types that have a keyword (RFC 2253, 2.3).
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -16,7 +17,8 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// Formats a name, with its last part first. `None` if `attribute` cannot format a part.
+/// Formats a distinguished name, with its components in reverse order. Returns `None` if
+/// `attribute` cannot format a component.
 pub(super) fn format(
     name: &X509Name<'_>,
     attribute: fn(&AttributeTypeAndValue<'_>) -> Option<String>,
@@ -29,7 +31,8 @@ pub(super) fn format(
     Some(parts.join(","))
 }
 
-/// A value is in hexadecimal unless it is text and its type has a keyword (RFC 2253, 2.4).
+/// Formats an attribute. The value is hex-encoded, unless it is a string and the attribute type has
+/// a keyword (RFC 2253, 2.4).
 pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let id = attribute.attr_type().to_id_string();
     let keyword = KEYWORDS.iter().find(|it| it.0 == id).map(|it| it.1);
@@ -41,7 +44,8 @@ pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String>
     Some(format!("{}=#{digits}", keyword.unwrap_or(&id)))
 }
 
-/// `None` also for malformed text. Java replaces such bytes, which gives different subjects the same identity.
+/// Decodes a string value. Returns `None` if the value is not a string or is malformed. Java
+/// replaces malformed bytes instead, which can map different subjects to the same identity.
 fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         Tag::Utf8String => String::from_utf8(value.data.to_vec()).ok(),
@@ -59,7 +63,8 @@ fn text(value: &Any<'_>) -> Option<String> {
     }
 }
 
-/// Escapes special characters, so that no value can pass for several attributes. Java escapes more than the RFC asks for.
+/// Escapes special characters, so that a single value cannot be mistaken for several attributes.
+/// Like Java, this escapes more characters than the RFC requires.
 fn escape(text: &str) -> String {
     let blanks = [' ', '\r'];
     let start = text.len() - text.trim_start_matches(blanks).len();

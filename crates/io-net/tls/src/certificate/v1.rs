@@ -1,10 +1,12 @@
-//! Formats a subject as release 0.1 did. The ACLs that it stored hold that text, and its nodes know no other.
+//! Formats a certificate subject the way release 0.1 did. ACLs stored by that release use this
+//! format, and its nodes do not understand any other.
 
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::x509::AttributeTypeAndValue;
 
-/// `None` if the result could be the present text of another subject: a string that imitates the hexadecimal form.
+/// Formats an attribute. Returns `None` for a string value that looks like the hex-encoded form,
+/// because the result could collide with another subject in the current format.
 pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let kind = oid2abbrev(attribute.attr_type(), oid_registry());
     let kind = kind.map_or_else(|_| attribute.attr_type().to_id_string(), String::from);

@@ -1,8 +1,9 @@
-//! Verifies the certificates of servers and clients.
+//! Verifies server and client certificates.
 //!
-//! The library verifies chains and the signature of the handshake. [`Verifier`] adds revocation, and accepts a
-//! certificate that is itself in the trusted file, as Go does: `openssl req -x509` marks its certificates as those of
-//! a CA, which the library never accepts at the end of a chain.
+//! rustls and webpki verify certificate chains and handshake signatures. [`Verifier`] adds
+//! revocation checks. Like Go, it also accepts a certificate that is itself in the trusted CA file.
+//! This is needed because `openssl req -x509` creates CA certificates, which webpki never accepts
+//! as end-entity certificates.
 
 use crate::certificate::algorithms;
 use crate::certificate::chains::{Roots, Side, check_trusted};
@@ -18,18 +19,20 @@ use std::slice;
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// What the files say about the certificates of the other side.
+/// The trusted CAs and revocation lists used to verify the remote side's certificate.
 #[derive(Debug)]
 pub(crate) struct Trust {
     /// The trusted certificates.
     pub(crate) authorities: Vec<CertificateDer<'static>>,
     pub(crate) roots: Roots,
-    /// The last list that could be loaded.
+    /// The most recent CRLs that were loaded successfully.
     revocations: RevocationLists,
-    /// The trusted certificates that are revoked, or signed by one of these. Each is a root for the library, so the
-    /// other side need not show it.
+    /// The trusted certificates that are revoked, or are signed by another revoked trusted
+    /// certificate. They are tracked separately because webpki treats every trusted certificate as
+    /// a root, so the remote side can omit them from its chain.
     revoked_authorities: Vec<CertificateDer<'static>>,
-    /// The present list cannot be loaded, so any certificate may be revoked.
+    /// True if the current CRL file cannot be loaded, in which case any certificate might be
+    /// revoked.
     pub(crate) is_list_unusable: bool,
 }
 
@@ -54,13 +57,14 @@ impl Trust {
         trust
     }
 
-    /// Whether the list names the certificate, or a revoked CA of the trusted file has signed it.
+    /// Returns true if the certificate is listed in a CRL, or is signed by a trusted CA that has
+    /// been revoked.
     pub(crate) fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
         self.revocations.contains(certificate)
             || self.revoked_authorities.iter().any(|issuer| is_signed_by(certificate, issuer))
     }
 
-    /// Checks that the certificate is trusted for this side, as itself or through a chain.
+    /// Checks that the certificate is trusted for `side`, either directly or through a chain.
     fn check_chain(
         &self,
         side: Side,
@@ -77,13 +81,14 @@ impl Trust {
         outcome.map_err(|why| refine(why.into(), &presented(), &self.authorities))
     }
 
-    /// Whether a trusted CA has issued this chain for a client, whatever the revocation list says.
+    /// Returns true if a trusted CA issued this chain for client authentication. Revocation is not
+    /// checked.
     pub(crate) fn has_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
         self.has(own) || self.roots.has_signed(own, others)
     }
 
-    /// Checks that the certificate is not revoked, nor an intermediate one that came with it.
+    /// Checks that neither the certificate nor any of its intermediates has been revoked.
     fn check_revocation(
         &self,
         own: &CertificateDer<'_>,
@@ -92,7 +97,7 @@ impl Trust {
         if others.iter().chain([own]).any(|it| self.is_revoked(it)) {
             return Err(CertificateError::Revoked);
         }
-        // No other failure sends this error's alert, so the other side can name the cause.
+        // No other failure sends the same TLS alert, so the remote side can identify the cause.
         if self.is_list_unusable {
             return Err(CertificateError::ApplicationVerificationFailure);
         }
@@ -104,7 +109,8 @@ impl Trust {
     }
 }
 
-/// The name of the issuer is not enough: a CA that replaces a revoked one may have the same.
+/// Returns true if `issuer` signed `certificate`. Comparing names is not enough, because a
+/// replacement for a revoked CA may have the same name.
 fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
     let [Ok((_, signed)), Ok((_, issuer))] =
         [certificate.as_ref(), issuer.as_ref()].map(X509Certificate::from_der)
@@ -120,17 +126,18 @@ fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -
             .any(|it| it.verify_signature(key, signed.tbs_certificate.as_ref(), signature).is_ok())
 }
 
-/// The library's verification of chains, with the rules of this module.
+/// A rustls certificate verifier that applies the rules in this module.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
-    /// A name that stands for every server.
+    /// A name that is accepted in any server's certificate, regardless of the dialed host.
     pub(crate) server_alias: Option<String>,
-    /// Whether a server needs that name.
+    /// Whether server certificates are required to have `server_alias`.
     pub(crate) requires_alias: bool,
 }
 
-/// The methods by which [`Verifier`] checks that the other side has the key of its certificate.
+/// Generates the [`Verifier`] methods that check that the remote side holds the private key for its
+/// certificate.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -200,10 +207,11 @@ impl ClientCertVerifier for Verifier {
     verify_signatures!();
 }
 
-/// Accepts any server certificate, for clients whose user has disabled verification.
+/// A verifier that accepts any server certificate, for clients that have disabled verification.
 ///
-/// It does not check the signature of the handshake either. That would stop no attacker, who can show a certificate for
-/// its own key, and the library would refuse version 1, unknown critical extensions and short keys while it checks.
+/// It does not check the handshake signature either. That check would not stop an attacker, who can
+/// present a certificate for their own key, and it would make rustls reject X.509 version 1,
+/// unknown critical extensions and short keys.
 #[derive(Debug)]
 pub(crate) struct Unverified;
 

@@ -19,21 +19,22 @@ pub struct Files {
     pub authorities: Option<PathBuf>,
     /// The certificate revocation lists.
     pub revoked: Option<PathBuf>,
-    /// The passwords of those that are stores.
+    /// The passwords for any files that are PKCS #12 stores.
     pub passwords: Passwords,
 }
 
-/// A certificate and its key.
+/// The paths of a certificate and its private key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyPair {
     /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// The private key.
     pub key: PathBuf,
 }
 
-/// The contents of the files. They are compared to detect changes, because modification times are unreliable when a
-/// whole directory is swapped. Never print this: it contains a private key.
+/// The raw contents of the TLS files. Changes are detected by comparing contents, because
+/// modification times are unreliable when a whole directory is swapped. Never print this value,
+/// since it contains a private key.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct FileContents {
     own: Option<(Vec<u8>, Vec<u8>)>,
@@ -50,7 +51,7 @@ pub(crate) struct OwnKey<'a> {
     pub(crate) key: PrivateKeyDer<'static>,
 }
 
-/// The files that are reloaded together.
+/// A group of files that are reloaded together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FilePart {
     Own,
@@ -59,10 +60,10 @@ pub(crate) enum FilePart {
 }
 
 impl FilePart {
-    /// In the order of reloading.
+    /// All parts, in the order in which they are reloaded.
     pub(crate) const ALL: [Self; 3] = [Self::Own, Self::Revocations, Self::Authorities];
 
-    /// Its name in logs and metrics.
+    /// Returns the name used in logs and metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Own => "certificate",
@@ -78,7 +79,7 @@ impl Files {
         FilePart::ALL.into_iter().try_fold(FileContents::default(), read)
     }
 
-    /// `contents`, with one part read again.
+    /// Re-reads one part from disk, and returns `contents` with that part updated.
     pub(crate) fn read_part(
         &self,
         part: FilePart,
@@ -101,7 +102,7 @@ impl Files {
         Ok(contents)
     }
 
-    /// The certificate chain and key that this side presents.
+    /// Parses the certificate chain and private key that this side presents.
     pub(crate) fn own(&self, contents: &FileContents) -> Result<Option<OwnKey<'_>>, Error> {
         let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
             return Ok(None);
@@ -118,18 +119,19 @@ impl Files {
         let why = match String::from_utf8_lossy(key).contains("ENCRYPTED") {
             true => "the key is encrypted; decrypt it with `openssl pkey -in FILE -out NEW`",
             false => {
-                "it holds no private key in PEM; convert DER with `openssl pkey -inform DER`, and PKCS #12 with \
-                 `openssl pkcs12 -nocerts -nodes`"
+                "the file does not contain a PEM private key; convert a DER key with `openssl \
+                 pkey -inform DER`, or a PKCS #12 store with `openssl pkcs12 -nocerts -nodes`"
             }
         };
         let labelled =
             PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::content(&files.key, why))?;
-        // As in Go, the content decides between PKCS #1, SEC 1 and PKCS #8: scripts often write the wrong label.
+        // As in Go, detect PKCS #1, SEC 1 or PKCS #8 from the contents, because scripts often write
+        // the wrong PEM label.
         let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
         Ok(Some(OwnKey { files, chain, key }))
     }
 
-    /// The trusted certificates, if a file names them.
+    /// Parses the trusted CA certificates. Returns `None` if no CA file is configured.
     pub(crate) fn authorities(
         &self,
         contents: &FileContents,
@@ -145,13 +147,14 @@ impl Files {
             None => certificates(path, text)?,
         };
         if all.iter().any(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
-            let why = "a certificate in it is malformed; `openssl storeutl -text FILE` shows which";
+            let why = "the file contains a malformed certificate; run `openssl storeutl -text FILE` \
+                 to find it";
             return Err(Error::content(path, why));
         }
         Ok(Some(all))
     }
 
-    /// The entries of all revocation lists.
+    /// Parses the revocation lists.
     pub(crate) fn revoked(&self, contents: &FileContents) -> Result<RevocationLists, Error> {
         let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
             return Ok(RevocationLists::default());
@@ -160,20 +163,20 @@ impl Files {
     }
 }
 
-/// All certificates in a file.
+/// Parses all certificates in a PEM file.
 fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     match CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>() {
         Ok(all) if !all.is_empty() => Ok(all),
         _ => Err(Error::content(
             path,
-            "it holds no certificate in PEM; convert it with `openssl x509 -in FILE`, or PKCS #12 with \
-             `openssl pkcs12 -nokeys`",
+            "the file does not contain a PEM certificate; convert it with `openssl x509 -in \
+             FILE`, or with `openssl pkcs12 -nokeys` if it is a PKCS #12 store",
         )),
     }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = fs::read(path).map_err(|why| Error::Read { path: path.into(), why })?;
-    // A byte order mark, as Windows writes it, would hide the first block of the file.
+    // Strip the byte order mark that Windows tools write. It would hide the first PEM block.
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
 }

@@ -1,4 +1,4 @@
-//! Turns files and flags into the configurations of rustls. May use `certificate` and `error`.
+//! Builds rustls configurations from files and flags. May use `certificate` and `error`.
 
 pub(crate) mod files;
 pub(crate) mod options;

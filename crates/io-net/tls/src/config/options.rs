@@ -13,29 +13,30 @@ use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
 use tracing::warn;
 
-/// The ALPN protocols, by preference. A proxy offers both, and only HTTP/2 carries gRPC as well as pages.
+/// The ALPN protocols, in order of preference. HTTP/2 comes first because proxies offer both, and
+/// only HTTP/2 can carry gRPC as well as plain HTTP requests.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Loading a certificate that expires sooner than this logs a warning.
+/// A warning is logged when loading a certificate that expires in fewer than this many days.
 const DAYS_LEFT_MIN: i64 = 14;
 
-const UNSUPPORTED_KEY: &str = "this kind of key is not supported; there are RSA with 2048 bits or more, \
-    ECDSA with P-256, P-384 or P-521, and Ed25519, but no keys for RSA-PSS only. Issue the certificate anew for a key \
-    from `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256`";
+const UNSUPPORTED_KEY: &str = "unsupported key type; use RSA with at least 2048 bits (but not a PSS-only key), ECDSA with \
+     P-256, P-384 or P-521, or Ed25519. For example, create a key with `openssl genpkey \
+     -algorithm EC -pkeyopt ec_paramgen_curve:P-256` and reissue the certificate";
 
 /// The TLS configuration of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// Certificates and keys.
+    /// The certificate and key files.
     pub files: Files,
-    /// Versions and cipher suites.
+    /// The allowed TLS versions and cipher suites.
     pub rules: Rules,
-    /// What the certificates are for.
+    /// The role of this endpoint in its connections.
     pub role: Role,
 }
 
 impl Default for Options {
-    /// A client that trusts the system's CAs.
+    /// Returns the options for a client that uses the system trust store.
     fn default() -> Self {
         let files = Files::default();
         let rules = Rules::default();
@@ -43,19 +44,20 @@ impl Default for Options {
     }
 }
 
-/// Determines which certificates are presented and verified.
+/// The role of a TLS endpoint, which determines the certificates that it presents and verifies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Accepts clients and presents its certificate.
+    /// Accepts client connections and presents a server certificate.
     Server {
         /// Whether clients must present a certificate.
         client_certificates: bool,
     },
-    /// Accepts and dials, with mutual TLS.
+    /// Accepts and dials connections with mutual TLS.
     Peer,
-    /// Accepts and dials, and verifies no certificate. That hides the traffic only from those who cannot intercept it.
+    /// Accepts and dials connections without verifying certificates. This only protects against
+    /// passive eavesdropping.
     UnverifiedPeer,
-    /// Dials, and presents a certificate if it has one.
+    /// Dials connections, and presents a client certificate if one is configured.
     Client {
         /// Whether to verify the server's certificate.
         verify: bool,
@@ -70,17 +72,19 @@ pub(crate) struct Loaded {
     pub(crate) trust: Arc<Trust>,
     /// The chain that this side presents.
     pub(crate) own_chain: Vec<Certificate>,
-    /// Whether open connections end while the revocation list is unusable. Those between nodes stay, or one bad file
-    /// on all nodes would stop replication.
+    /// Whether to close open connections while the CRL cannot be loaded. Peer connections are kept
+    /// open, because one bad file deployed to all nodes would otherwise stop replication.
     pub(crate) closes_unchecked: bool,
-    /// Whether it dials with [`Unverified`].
+    /// Whether outgoing connections use the [`Unverified`] verifier.
     pub(crate) is_unverified: bool,
-    /// Whether a revocation list comes from a CA that this side trusts, directly or as an intermediate.
+    /// Whether any CRL was issued by a CA that this side trusts, either directly or as an
+    /// intermediate.
     pub(crate) knows_list_issuer: bool,
 }
 
 impl Options {
-    /// `is_list_unusable`: the revocation list in `contents` is not the present one, which cannot be loaded.
+    /// Builds the rustls configurations from the file contents. `is_list_unusable` is true if the
+    /// current CRL file cannot be loaded, so that `contents` holds an older version.
     pub(crate) fn load(
         &self,
         contents: &FileContents,
@@ -102,7 +106,7 @@ impl Options {
                 Some(WebPkiClientVerifier::no_client_auth())
             }
             Role::Server { .. } | Role::Peer => {
-                let why = "certificates of clients need a file of trusted authorities";
+                let why = "verifying client certificates requires a trusted CA file";
                 Some(self.verifier(&trust, why)? as Arc<dyn ClientCertVerifier>)
             }
             Role::Client { .. } => None,
@@ -114,7 +118,7 @@ impl Options {
             _ if is_unverified => Some(Arc::new(Unverified) as Arc<dyn ServerCertVerifier>),
             _ => {
                 let why =
-                    "this machine has no trusted authorities; name a file of them with --cacert";
+                    "no trusted CAs were found on this machine; specify a CA file with --cacert";
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
             }
         };
@@ -136,7 +140,7 @@ impl Options {
         own: Option<&OwnKey<'_>>,
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Arc<ServerConfig>, Error> {
-        let missing = "to accept connections with TLS, a certificate and its key are needed";
+        let missing = "a certificate and private key are required to accept TLS connections";
         let own = own.ok_or_else(|| Error::Options(missing.into()))?;
         let mut config = ServerConfig::builder_with_provider(self.rules.provider())
             .with_protocol_versions(&self.rules.versions())
@@ -145,7 +149,8 @@ impl Options {
             .with_single_cert(own.chain.clone(), own.key.clone_key())
             .map_err(|why| key_pair_error(why, own))?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        // A resumed session would skip the check of its certificate, which may no longer be valid.
+        // Disable session resumption. A resumed session would skip verifying a certificate that may
+        // no longer be valid.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
@@ -174,7 +179,7 @@ impl Options {
         Ok(Arc::new(config))
     }
 
-    /// Fails with `why` if no CA is trusted.
+    /// Creates a verifier. Returns `why` as the error if there are no trusted CAs.
     fn verifier(&self, trust: &Arc<Trust>, why: &str) -> Result<Arc<Verifier>, Error> {
         let Rules { server_alias, requires_alias, .. } = self.rules.clone();
         if trust.roots.is_empty() {
@@ -189,8 +194,8 @@ fn key_pair_error(why: rustls::Error, own: &OwnKey<'_>) -> Error {
     match refine(why, &own.chain, &[]) {
         rustls::Error::InconsistentKeys(_) => {
             let why = format!(
-                "it is not the key of {}; the key's own certificate must come first in that file, and \
-                 an ECDSA key must name its curve",
+                "the private key does not match {}; the matching certificate must be the first \
+                 in that file, and an ECDSA key must use a named curve",
                 files.certificate.display()
             );
             Error::content(&files.key, why)
@@ -209,9 +214,9 @@ fn warn_of_chain(own: &OwnKey<'_>) {
     if let Some(days) = Certificate::read(first).map(|it| it.days_left())
         && days < DAYS_LEFT_MIN
     {
-        warn!(%file, days, "a certificate expires soon or has expired: replace the file");
+        warn!(%file, days, "a certificate has expired or will expire soon; replace the file");
     }
     if let Err(why) = check_size(first, others) {
-        warn!(%file, %why, "nodes, agents and commands will refuse this certificate");
+        warn!(%file, %why, "this certificate will be rejected by members, agents and the command-line client");
     }
 }

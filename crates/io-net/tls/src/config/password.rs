@@ -1,24 +1,25 @@
-//! Holds the passwords of key stores and trust stores.
+//! Holds the passwords for key stores and trust stores.
 
 use crate::error::Error;
 use std::path::PathBuf;
 use std::{fmt, fs};
 
-/// The passwords of the files that may be PKCS #12 stores. Without a password or the feature `pkcs12`, a file must be PEM.
+/// The passwords for files that may be PKCS #12 stores. A file must be in PEM format if it has no
+/// password or if the `pkcs12` feature is disabled.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Passwords {
-    /// That of the certificate's file, which then holds the key too.
+    /// The password for the key store, which contains both the certificate and the private key.
     pub own: Option<Password>,
-    /// That of the trusted certificates.
+    /// The password for the trust store.
     pub authorities: Option<Password>,
 }
 
-/// The password of a store.
+/// The password for a key store or trust store.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     /// The password itself, which may be empty.
     Text(String),
-    /// A file that holds it, and is reloaded with the store.
+    /// A file containing the password. It is reloaded along with the store.
     File(PathBuf),
 }
 

@@ -1,20 +1,22 @@
-//! Parses the allowed TLS versions and cipher suites, using the names of etcd's flags.
+//! Parses the allowed TLS versions and cipher suites, using the same names as the etcd flags.
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// Versions, cipher suites and the name of servers. The default is TLS 1.2 and 1.3 with every suite.
+/// The allowed TLS versions, cipher suites and server names. The default allows TLS 1.2 and 1.3
+/// with all cipher suites.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Rules {
     without_12: bool,
     without_13: bool,
-    /// The allowed TLS 1.2 suites; empty allows all.
+    /// The allowed TLS 1.2 cipher suites. An empty list allows all of them.
     suites: Vec<String>,
-    /// A certificate for this name is accepted from a server at any address.
+    /// A name that is accepted in any server's certificate, regardless of the server's address.
     pub server_alias: Option<String>,
-    /// Whether a server needs that name, because other hosts have certificates for their addresses too.
+    /// Whether server certificates are required to have `server_alias`. This is needed when hosts
+    /// that are not servers also have valid certificates for their addresses.
     pub requires_alias: bool,
 }
 
@@ -24,20 +26,18 @@ impl Rules {
         let without_12 = version("tls-min-version", min)? == Some(3);
         let without_13 = version("tls-max-version", max)? == Some(2);
         if without_12 && without_13 {
-            return Err("--tls-min-version is above --tls-max-version".into());
+            return Err("--tls-min-version cannot be higher than --tls-max-version".into());
         }
         let names = suites.split(',').map(str::trim).filter(|name| !name.is_empty());
-        // Leaving out a suite that is not implemented only narrows the choice.
+        // It is safe to skip unimplemented suites, since that only narrows the selection.
         let suites: Vec<String> = names.clone().filter_map(|name| suite(name).ok()).collect();
         if suites.is_empty() {
             names.map(suite).try_for_each(|unknown| unknown.map(drop))?;
         }
         if without_12 && !suites.is_empty() {
-            return Err(
-                "--cipher-suites has no meaning in TLS 1.3, whose suites are all good; leave \
-                        it out, or --tls-min-version"
-                    .into(),
-            );
+            return Err("--cipher-suites has no effect with TLS 1.3, whose cipher suites are not \
+                 configurable; remove --cipher-suites, or lower --tls-min-version"
+                .into());
         }
         Ok(Self { without_12, without_13, suites, server_alias: None, requires_alias: false })
     }
@@ -47,7 +47,7 @@ impl Rules {
         all.into_iter().filter(|(_, without)| !without).map(|(version, _)| version).collect()
     }
 
-    /// The crypto provider, restricted to the allowed suites.
+    /// Returns the crypto provider, restricted to the allowed cipher suites.
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {
@@ -66,12 +66,14 @@ fn version(flag: &str, text: &str) -> Result<Option<u8>, String> {
         "TLS1.2" => Ok(Some(2)),
         "TLS1.3" => Ok(Some(3)),
         other => Err(format!(
-            "--{flag} is {other:?}; write TLS1.2 or TLS1.3, older versions are not secure"
+            "invalid value {other:?} for --{flag}; expected TLS1.2 or TLS1.3 (older versions \
+             are not secure)"
         )),
     }
 }
 
-/// The name of a suite of TLS 1.2. Go leaves out the hash of two of them.
+/// Returns the canonical name of a TLS 1.2 cipher suite. Go omits the hash suffix from two of the
+/// names, so that spelling is accepted too.
 fn suite(name: &str) -> Result<String, String> {
     let known: Vec<String> = aws_lc_rs::ALL_CIPHER_SUITES
         .iter()
@@ -81,7 +83,10 @@ fn suite(name: &str) -> Result<String, String> {
     let found =
         known.iter().find(|known| *known == name || known.strip_suffix("_SHA256") == Some(name));
     found.cloned().ok_or_else(|| {
-        format!("--cipher-suites: {name:?} is not spoken here; there are {}", known.join(", "))
+        format!(
+            "--cipher-suites: {name:?} is not supported; the supported suites are {}",
+            known.join(", ")
+        )
     })
 }
 
@@ -103,16 +108,21 @@ mod tests {
         let provider = Rules::parse("", "", go).unwrap().provider();
         let of_12 = provider.cipher_suites.iter().filter(|suite| suite.version() == &TLS12);
         assert_eq!(of_12.count(), 2);
-        assert!(provider.cipher_suites.len() > 2, "those of TLS 1.3 stay");
+        assert!(provider.cipher_suites.len() > 2, "the TLS 1.3 suites are kept");
     }
 
     #[test]
     fn insecure_or_contradictory_versions_and_suites_are_rejected() {
         for (min, max, suites, part) in [
             ("TLS1.0", "", "", "older versions are not secure"),
-            ("TLS1.3", "TLS1.2", "", "above"),
-            ("", "", "TLS_RSA_WITH_RC4_128_SHA", "is not spoken here; there are TLS_ECDHE"),
-            ("TLS1.3", "", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "no meaning in TLS 1.3"),
+            ("TLS1.3", "TLS1.2", "", "cannot be higher than"),
+            (
+                "",
+                "",
+                "TLS_RSA_WITH_RC4_128_SHA",
+                "is not supported; the supported suites are TLS_ECDHE",
+            ),
+            ("TLS1.3", "", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "no effect with TLS 1.3"),
         ] {
             let why = Rules::parse(min, max, suites).unwrap_err();
             assert!(why.contains(part), "{why}");

@@ -1,4 +1,4 @@
-//! Decrypts Java's key stores and trust stores, in memory.
+//! Decrypts Java key stores and trust stores in memory.
 
 use crate::error::Error;
 use p12_keystore::error::Error as StoreError;
@@ -14,7 +14,9 @@ pub(crate) struct Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    /// `None` for PEM. The content decides, because `keytool` writes PKCS #12 also into a file that is named `.jks`.
+    /// Wraps the contents of a store, or returns `None` if the file is PEM or has no password. The
+    /// format is detected from the contents, because `keytool` writes PKCS #12 even to files named
+    /// `.jks`.
     pub(crate) fn of(path: &'a Path, bytes: &'a [u8], password: Option<&'a str>) -> Option<Self> {
         if bytes.is_empty() || String::from_utf8_lossy(bytes).contains("-----BEGIN ") {
             return None;
@@ -22,7 +24,8 @@ impl<'a> Store<'a> {
         Some(Self { path, bytes, password: password? })
     }
 
-    /// The only private key, with its certificates.
+    /// Returns the store's private key and its certificate chain. Fails unless there is exactly one
+    /// key.
     pub(crate) fn key(&self) -> Result<PrivateKeyChain, Error> {
         let store = KeyStore::from_pkcs12(self.bytes, self.password, Pkcs12ImportPolicy::Strict)
             .map_err(|why| self.explain(&why))?;
@@ -34,17 +37,19 @@ impl<'a> Store<'a> {
         }
         let why = match keys[..] {
             [only] => return Ok(only.clone()),
-            [] => "it holds no private key with a certificate; name a key store, not a trust store"
+            [] => "the store contains no private key with a certificate; specify a key store \
+                 instead of a trust store"
                 .into(),
             _ => format!(
-                "it holds several private keys; replace it with the result of `{} -srcalias NAME`",
+                "the store contains more than one private key; extract one with `{} -srcalias NAME`",
                 self.conversion()
             ),
         };
         Err(Error::content(self.path, why))
     }
 
-    /// The certificates that are marked as trusted. OpenSSL marks none, so a store without marks and keys trusts all.
+    /// Returns the certificates that are marked as trusted. OpenSSL does not mark certificates, so
+    /// if the store has no marks and no keys, all of its certificates are trusted.
     pub(crate) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
         let mut store = Pkcs12Archive::from_pkcs12(self.bytes, self.password)
             .map_err(|why| self.explain(&why))?;
@@ -52,7 +57,8 @@ impl<'a> Store<'a> {
             store.certs.retain(|it| it.trusted);
         }
         if store.certs.is_empty() {
-            let why = "it holds no trusted certificate; add the CA with `keytool -importcert`";
+            let why = "the store contains no trusted certificates; add the CA with `keytool \
+                 -importcert`";
             return Err(Error::content(self.path, why));
         }
         Ok(store.certs.iter().map(|it| it.cert.as_der().to_vec().into()).collect())
@@ -61,19 +67,16 @@ impl<'a> Store<'a> {
     fn explain(&self, why: &StoreError) -> Error {
         let problem = match self.bytes {
             _ if matches!(why, StoreError::MacError(_)) => {
-                let why =
-                    "its password is wrong or missing; check the store's password or passwordPath";
+                let why = "the store password is wrong or missing; check its password or passwordPath \
+                     setting";
                 return Error::content(self.path, why);
             }
-            [0xfe, 0xed, 0xfe, 0xed, ..] => "the format JKS is not supported".into(),
-            [0xce, 0xce, 0xce, 0xce, ..] => "the format JCEKS is not supported".into(),
-            _ => format!("it is not PEM, and cannot be read as PKCS #12 ({why})"),
+            [0xfe, 0xed, 0xfe, 0xed, ..] => "the JKS format is not supported".into(),
+            [0xce, 0xce, 0xce, 0xce, ..] => "the JCEKS format is not supported".into(),
+            _ => format!("the file is neither PEM nor a readable PKCS #12 store ({why})"),
         };
         let conversion = self.conversion();
-        Error::content(
-            self.path,
-            format!("{problem}; replace it with the result of `{conversion}`"),
-        )
+        Error::content(self.path, format!("{problem}; convert it with `{conversion}`"))
     }
 
     fn conversion(&self) -> String {

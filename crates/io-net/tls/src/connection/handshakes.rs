@@ -1,10 +1,11 @@
-//! Computes handshakes on threads of their own, whose time the remote addresses share equally.
+//! Runs TLS handshakes on dedicated threads, sharing CPU time fairly between remote addresses.
 //!
-//! The other side chooses what its chain costs to verify, and needs no credentials for that. The library verifies it
-//! inside a poll of the handshake, so each poll is a *step* that runs here. Between its steps a handshake holds no thread.
+//! An unauthenticated client can present a certificate chain that is expensive to verify. rustls
+//! verifies the chain while the handshake future is being polled, so each poll runs on this pool as
+//! a separate *step*. A handshake does not occupy a thread between steps.
 //!
-//! Semaphores around `spawn_blocking` would be shorter, but a thread would then be idle after each step until the busy
-//! runtime has polled the next caller.
+//! Wrapping `spawn_blocking` in semaphores would be simpler, but a thread would then sit idle after
+//! each step until the busy runtime polled the next waiter.
 
 use crate::config::options::Role;
 use parking_lot::{Condvar, Mutex};
@@ -21,10 +22,12 @@ use tokio::sync::{Notify, oneshot};
 
 type HandshakeStep = Box<dyn FnOnce() + Send>;
 
-/// An IPv4 address, or a /64 of IPv6, in which one machine can usually choose any address. `None` for a Unix socket.
+/// The unit of fair sharing: an IPv4 address or an IPv6 /64 prefix, since a single machine can
+/// usually use any address in its /64. `None` represents a Unix socket.
 type RemoteAddress = Option<IpAddr>;
 
-/// A pool of threads. Each unfinished handshake has at most one step in it, so the listeners' limits bound its queue.
+/// A thread pool for handshakes. Each pending handshake has at most one queued step, so the
+/// listeners' connection limits also bound the queue.
 #[derive(Default)]
 pub(super) struct Handshakes {
     threads_max: usize,
@@ -35,17 +38,21 @@ pub(super) struct Handshakes {
 
 #[derive(Default)]
 struct StepQueue {
-    /// By the number of the handshake. The oldest goes first, so that under overload some finish before their timeout.
+    /// The queued steps for each address, keyed by handshake number. The oldest handshake runs
+    /// first, so that some handshakes still finish before their timeout under overload.
     steps: BTreeMap<RemoteAddress, BTreeMap<u64, HandshakeStep>>,
-    /// The keys of `steps` that no thread is serving. One address therefore never has two threads.
+    /// The addresses in `steps` that no thread is currently serving. This ensures that an address
+    /// never uses more than one thread.
     turns: BTreeSet<AddressTurn>,
-    /// The greatest `used` that was served. A new address begins there, so it saves up no time while it is idle.
+    /// The highest `used` value that has been served. A new address starts at this value, so it
+    /// cannot accumulate credit while idle.
     used: Duration,
     threads: usize,
 }
 
-/// The address that has used the least time goes next (start-time fair queueing). In a round robin, every cheap step would
-/// wait for a costly one of each other address.
+/// An address's position in the queue. The address that has used the least time goes next
+/// (start-time fair queueing). With round-robin scheduling, every cheap step could have to wait for
+/// an expensive step from each other address.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct AddressTurn {
     used: Duration,
@@ -60,7 +67,7 @@ impl StepQueue {
         self.steps.entry(address).or_default().insert(number, step);
     }
 
-    /// The turn must come back through [`Self::charge`].
+    /// Removes the next step to run. The caller must hand the turn back with [`Self::charge`].
     fn pop(&mut self) -> Option<(AddressTurn, HandshakeStep)> {
         loop {
             let turn = self.turns.pop_first()?;
@@ -74,13 +81,15 @@ impl StepQueue {
     }
 
     fn charge(&mut self, turn: AddressTurn, took: Duration) {
-        // With several threads, a busy address can fall behind although it had all that it could use.
+        // With several threads, a busy address can fall behind `self.used` even though it ran
+        // continuously. Do not let it build up credit that way.
         self.turns.insert(AddressTurn { used: self.used.max(turn.used + took), ..turn });
     }
 }
 
 impl Handshakes {
-    /// The process's pool for this role. With a single pool, callers at the client port could keep nodes from connecting.
+    /// Returns the process-wide pool for a role. The pools are separate so that load on the client
+    /// port cannot prevent peers from connecting.
     pub(super) fn of(role: Role) -> &'static Self {
         static POOLS: LazyLock<[Handshakes; 3]> = LazyLock::new(|| {
             let threads_max = thread::available_parallelism().map_or(1, |it| it.get().div_ceil(2));
@@ -94,12 +103,13 @@ impl Handshakes {
         }
     }
 
-    /// How many handshakes wait for a thread.
+    /// Returns the number of handshakes waiting for a thread.
     pub(super) fn waiting(&self) -> usize {
         self.queue.lock().steps.values().map(BTreeMap::len).sum()
     }
 
-    /// Runs a handshake with `remote` to its end. Fails if it panics, or if no thread can be started.
+    /// Runs a handshake with `remote` to completion. Fails if the handshake panics or if no thread
+    /// can be started.
     pub(super) async fn run<T: Send + 'static>(
         &'static self,
         remote: Option<IpAddr>,
@@ -144,7 +154,7 @@ impl Handshakes {
     }
 }
 
-/// The place of one handshake in the queue. Dropping it removes the waiting step, which closes the socket.
+/// A handshake's entry in the queue. Dropping it removes any queued step, which closes the socket.
 struct QueuedHandshake {
     pool: &'static Handshakes,
     address: RemoteAddress,
@@ -178,7 +188,7 @@ impl Drop for QueuedHandshake {
     }
 }
 
-/// Is notified when the socket lets a handshake go on.
+/// A waker that is notified when the socket is ready for the handshake to continue.
 #[derive(Default)]
 struct SocketWaker(Notify);
 
@@ -197,7 +207,7 @@ pub(super) mod tests {
         Box::leak(Box::new(Handshakes { threads_max, ..Handshakes::default() }))
     }
 
-    /// Queues `work`, which stays queued while the result lives.
+    /// Queues `work`. It stays queued until the returned value is dropped.
     fn start(
         pool: &'static Handshakes,
         address: &str,
@@ -208,7 +218,7 @@ pub(super) mod tests {
         run
     }
 
-    /// Stands for a costly chain: occupies a thread until the result is dropped.
+    /// Simulates an expensive chain by occupying a thread until the returned value is dropped.
     pub(crate) fn occupy(pool: &'static Handshakes, address: &str) -> mpsc::Sender<()> {
         let (release, released) = mpsc::channel();
         let (begin, begun) = mpsc::channel();
@@ -221,7 +231,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn addresses_share_the_time_and_a_new_one_has_saved_none() {
+    fn addresses_share_time_fairly_and_new_ones_have_no_credit() {
         let [cheap, costly] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
         let mut queue = StepQueue::default();
         let mut costs = Vec::new();
@@ -251,7 +261,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_or_panicking_handshake_takes_no_thread_away() {
+    async fn a_stalled_or_panicking_handshake_does_not_consume_a_thread() {
         let pool = pool(1);
         tokio::select! {
             biased;

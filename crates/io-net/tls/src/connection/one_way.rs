@@ -1,5 +1,6 @@
-//! Splits a connection on which only the dialling side sends. Any thread can write to the sending half without
-//! blocking, while a task waits on the receiving half for the connection to close.
+//! Splits a connection on which only the dialing side sends data. Any thread can write to the
+//! sending half without blocking, while a task waits on the receiving half for the connection to
+//! close.
 
 use crate::connection::stream::Stream;
 use crate::error::explained;
@@ -28,7 +29,7 @@ pub struct Receiving {
 }
 
 impl Stream {
-    /// Splits a connection whose peer sends no more data.
+    /// Splits the connection into halves. The remote side must not send any more data.
     #[must_use]
     pub fn one_way(self) -> (Receiving, Sending) {
         let (socket, session) = match self {
@@ -54,7 +55,8 @@ impl Stream {
 }
 
 impl Sending {
-    /// Writes as much as possible without blocking. With TLS some of it may stay buffered: see [`Self::try_flush`].
+    /// Writes as much as possible without blocking. With TLS, some of the data may remain buffered
+    /// until [`Self::try_flush`] is called.
     pub fn try_write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.socket.try_write_vectored(parts) };
         let mut session = session.lock();
@@ -76,7 +78,7 @@ impl Sending {
         self.socket.writable().await
     }
 
-    /// The socket, for its options.
+    /// Returns the underlying socket, for setting socket options.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         self.socket.as_ref()
@@ -129,7 +131,7 @@ impl Receiving {
     }
 }
 
-/// Lets rustls read and write without blocking.
+/// An adapter that lets rustls read from and write to a socket without blocking.
 struct NonBlocking<'a>(&'a TcpStream);
 
 impl Write for NonBlocking<'_> {

@@ -1,4 +1,4 @@
-//! Refuses plaintext clients on a port with TLS, with an error in the protocol that they speak.
+//! Rejects plaintext clients on a TLS port, sending an error in the client's own protocol.
 
 use crate::error::TlsFailure;
 use std::io;
@@ -12,18 +12,21 @@ const HANDSHAKE: u8 = 0x16;
 /// The record type of a TLS alert.
 const ALERT: u8 = 0x15;
 
-/// The response for HTTP/1 clients. It uses Go's wording, which people search for.
+/// The response for HTTP/1 clients. It uses the same wording as Go, so that users can search for
+/// it.
 const HTTP1: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\n\
                        Client sent an HTTP request to an HTTPS server.\n";
 
-/// For clients of HTTP/2: empty settings, then GOAWAY with the code `INADEQUATE_SECURITY`.
+/// The response for HTTP/2 clients: an empty SETTINGS frame, followed by GOAWAY with the code
+/// `INADEQUATE_SECURITY`.
 const HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
                        \0\0\x25\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0cthis port needs TLS: https://";
 
-/// The first frame of [`HTTP2`], which every server of HTTP/2 may send.
+/// The size of the SETTINGS frame at the start of [`HTTP2`]. Any HTTP/2 server may send the same
+/// frame.
 const SETTINGS_BYTES: usize = 9;
 
-/// How long a rejected connection stays open for the other side to close it.
+/// How long to wait for the remote side to close a rejected connection.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 
 /// Peeks at the first bytes. If they are not TLS, sends an error and closes the connection.
@@ -37,11 +40,11 @@ pub(crate) async fn check(socket: &mut TcpStream) -> io::Result<()> {
         _ => socket.write_all(HTTP1).await?,
     }
     close_gracefully(socket).await;
-    Err(io::Error::other(TlsFailure("it speaks without TLS where TLS is needed".into())))
+    Err(io::Error::other(TlsFailure("received a plaintext request on a TLS port".into())))
 }
 
-/// Closes a rejected connection so that the other side can read the reason. Closing a socket with unread bytes
-/// resets the connection, and the other side then sees only that its write has failed.
+/// Closes a rejected connection in a way that lets the remote side read the error. Closing a socket
+/// with unread data resets the connection, and the remote side would then only see a failed write.
 pub(crate) async fn close_gracefully(socket: &mut TcpStream) {
     let drain = async {
         socket.shutdown().await?;
@@ -50,7 +53,8 @@ pub(crate) async fn close_gracefully(socket: &mut TcpStream) {
     let _ = tokio::time::timeout(DRAIN_MAX, drain).await;
 }
 
-/// Whether `answer` is a TLS port's rejection of a plaintext client: the GOAWAY above, or a TLS alert.
+/// Returns true if `answer` is how a TLS port rejects a plaintext client: either this module's
+/// GOAWAY frame or a TLS alert.
 #[must_use]
 pub fn needs_tls(answer: &[u8]) -> bool {
     answer.starts_with(&[ALERT, 3]) || HTTP2.starts_with(answer) && answer.len() > SETTINGS_BYTES

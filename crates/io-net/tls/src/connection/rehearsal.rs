@@ -1,4 +1,5 @@
-//! Performs a handshake in memory, to find out from the files alone whether two sides would accept each other.
+//! Performs a TLS handshake in memory, to check whether two configurations would accept each other
+//! without using the network.
 
 use crate::certificate::server_name;
 use crate::connection::security::Security;
@@ -6,35 +7,37 @@ use crate::connection::stream::Peer;
 use crate::error::explain;
 use rustls::{ClientConnection, Connection, ServerConnection};
 
-/// A handshake of TLS 1.2, or one that is retried with another key share, has two round trips. One more is spare.
+/// The maximum number of round trips. A TLS 1.2 handshake, or a retry with another key share, takes
+/// two, and the third is a safety margin.
 const ROUND_TRIPS: usize = 3;
 
-/// The certificates that the two sides have accepted.
+/// The certificates that were accepted in a successful handshake.
 #[derive(Debug)]
 pub struct Rehearsed {
-    /// That of the side that accepts.
+    /// The server's certificate.
     pub server: Option<Peer>,
-    /// That of the side that dials, if it was asked for one.
+    /// The client's certificate, if the server requested one.
     pub client: Option<Peer>,
 }
 
-/// Which side would end the handshake, and why.
+/// The side that would be rejected in a handshake, and the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// The side that dials refuses the other.
+    /// The client rejects the server.
     Server(String),
-    /// The side that accepts refuses the other.
+    /// The server rejects the client.
     Client(String),
 }
 
-/// Lets `dials` connect to `accepts` as if that were at `host`. Opens no socket.
+/// Performs a handshake between the client `dials` and the server `accepts`, as if the server were
+/// at `host`. Does not open a socket.
 pub fn rehearse(dials: &Security, accepts: &Security, host: &str) -> Result<Rehearsed, Refused> {
     let name = server_name(host)
-        .ok_or_else(|| Refused::Server("its host is no name and no address".into()))?;
+        .ok_or_else(|| Refused::Server("the host is not a valid DNS name or IP address".into()))?;
     let client = dials.loaded.borrow().dials.clone();
     let server = accepts.loaded.borrow().accepts.clone();
     let (Some(client), Some(server)) = (client, server) else {
-        return Err(Refused::Server("it has no certificate to accept with".into()));
+        return Err(Refused::Server("no server certificate is configured".into()));
     };
     let client = ClientConnection::new(client, name);
     let mut client = Connection::from(client.map_err(|why| Refused::Client(explain(&why)))?);
@@ -48,12 +51,12 @@ pub fn rehearse(dials: &Security, accepts: &Security, host: &str) -> Result<Rehe
         Peer::of(connection, verifier.loaded.subscribe())
     };
     match client.is_handshaking() || server.is_handshaking() {
-        true => Err(Refused::Server("the handshake does not end".into())),
+        true => Err(Refused::Server("the handshake did not complete".into())),
         false => Ok(Rehearsed { server: peer(&client, dials), client: peer(&server, accepts) }),
     }
 }
 
-/// Passes all that one side has to send to the other, and returns the error of that one.
+/// Delivers all pending TLS records from `from` to `to`. Returns an error if `to` rejects them.
 fn transfer(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
     let mut bytes = Vec::new();
     while from.wants_write() {

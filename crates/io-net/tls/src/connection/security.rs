@@ -24,12 +24,13 @@ use tracing::{error, info, warn};
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After so many reloads in a row without a usable revocation list, no certificate is accepted. A file that is only
-/// being copied is complete before that.
+/// The number of consecutive failures to reload the CRL after which all certificates are rejected.
+/// This allows enough time for a file that is still being copied.
 const LIST_FAILURES_MAX: u32 = 3;
 
-const UNKNOWN_ISSUER: &str = "this revocation list has no effect, because no trusted CA issued it\n  \
-    try: use the list of a trusted CA; if an intermediate CA issued this one, add that CA's certificate to the trusted file";
+const UNKNOWN_ISSUER: &str = "this revocation list has no effect, because it was not issued by a trusted CA\n  \
+     try: use a revocation list from a trusted CA; if this one was issued by an intermediate \
+     CA, add that CA's certificate to the trusted CA file";
 
 /// The active TLS configuration.
 #[derive(Debug)]
@@ -37,15 +38,16 @@ pub struct Security {
     options: Options,
     read: Mutex<ReloadState>,
     pub(super) loaded: watch::Sender<Arc<Loaded>>,
-    /// Whether [`Self::keep_fresh`] runs. A dial then reads no file, because a hung disk would block its thread.
+    /// True if [`Self::keep_fresh`] is running. In that case, dialing does not re-read the files,
+    /// because a hung disk would block the caller's thread.
     kept_fresh: AtomicBool,
 }
 
-/// The last usable file contents, and the errors of the last reload.
+/// The last valid file contents, and the errors from the most recent reload.
 struct ReloadState {
     contents: FileContents,
     errors: Vec<(FilePart, String)>,
-    /// Reloads in a row that found no usable revocation list.
+    /// The number of consecutive reloads that failed to load the CRL.
     list_failures: u32,
 }
 
@@ -62,21 +64,25 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let Some(config) = &loaded.accepts else {
-        return Err(fault("there is no certificate to accept with"));
+        return Err(fault(
+            "cannot accept a TLS connection because no server certificate is configured",
+        ));
     };
     let remote = remote_address(&socket)?;
     let accepted = TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible();
     match Handshakes::of(security.options.role).run(remote, accepted).await? {
         Ok(stream) => Ok(Stream::secure(TlsStream::Server(stream), receiver)),
         Err((why, mut socket)) => {
-            // Under TLS 1.3 the client sends its first request before it learns that it is rejected.
+            // With TLS 1.3, the client sends its first request before it learns that it was
+            // rejected.
             plaintext::close_gracefully(&mut socket).await;
             Err(explained(why))
         }
     }
 }
 
-/// `None` for a Unix socket. Fails for a TCP socket that was reset, which must not get the share of those.
+/// Returns the remote IP address, or `None` for a Unix socket. Fails for a TCP socket that has been
+/// reset, so that it is not scheduled as if it were a Unix socket.
 fn remote_address(socket: &TcpStream) -> io::Result<Option<IpAddr>> {
     is_tcp(socket).then(|| socket.peer_addr().map(|it| it.ip())).transpose()
 }
@@ -85,24 +91,24 @@ fn fault(text: &str) -> io::Error {
     io::Error::other(TlsFailure(text.into()))
 }
 
-/// Dials a URL that [`Target::new`] takes; `https://` and `unixs://` with TLS.
+/// Dials any URL that [`Target::new`] accepts. `https://` and `unixs://` URLs use TLS.
 pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
     dial_target(security, &Target::new(url)).await
 }
 
-/// Like [`dial`], for a URL that is dialled more than once. The caller must enforce a timeout.
+/// Like [`dial`], but for a URL that is dialed repeatedly. The caller must enforce a timeout.
 pub async fn dial_target(security: Option<&Security>, target: &Target) -> io::Result<Stream> {
     let socket = target.connect().await?;
     if !target.is_secure() {
         return Ok(Stream::Plain(socket));
     }
-    let security =
-        security.ok_or_else(|| fault("it needs TLS, and there are no certificates for it"))?;
+    let security = security
+        .ok_or_else(|| fault("the URL requires TLS, but no certificates are configured"))?;
     secure(security, socket, target.host(), None).await
 }
 
-/// Begins TLS on a connection to `host`. `protocol` is offered in place of the usual ALPN protocols; an empty one offers
-/// none. The caller must enforce a timeout.
+/// Starts TLS on an open connection to `host`. If `protocol` is set, it is offered instead of the
+/// default ALPN protocols, and an empty string disables ALPN. The caller must enforce a timeout.
 pub async fn secure(
     security: &Security,
     socket: TcpStream,
@@ -114,9 +120,10 @@ pub async fn secure(
     }
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
-    let name = server_name(host).ok_or_else(|| fault("its host is no name and no address"))?;
+    let name =
+        server_name(host).ok_or_else(|| fault("the host is not a valid DNS name or IP address"))?;
     let Some(config) = &loaded.dials else {
-        return Err(fault("there are no authorities to check its certificate with"));
+        return Err(fault("no CA is configured to verify the server's certificate"));
     };
     let own = |name: &str| Vec::from_iter((!name.is_empty()).then(|| name.into()));
     let protocols = protocol.map_or_else(|| config.alpn_protocols.clone(), own);
@@ -124,15 +131,19 @@ pub async fn secure(
     let dialled = TlsConnector::from(Arc::clone(config)).with_alpn(protocols).connect(name, socket);
     let dialled = Handshakes::of(security.options.role).run(remote, dialled).await?;
     let stream = dialled.map_err(|why| match why.kind() {
-        io::ErrorKind::UnexpectedEof => fault("it hung up on TLS: is it listened on with http://?"),
+        io::ErrorKind::UnexpectedEof => fault(
+            "the server closed the connection during the TLS handshake; check whether it \
+             listens on http:// instead of https://",
+        ),
         _ => explained(why),
     })?;
     Ok(Stream::secure(TlsStream::Client(stream), receiver))
 }
 
-/// Fails if a revocation list could revoke nothing, because it comes from a CA that is unknown to every context that loads it.
+/// Returns an error if a CRL file has no effect, because none of the contexts that load it trusts
+/// its issuer.
 ///
-/// The contexts are judged together because one file may serve ports with different CAs.
+/// The contexts are checked together, because one file may be shared by ports with different CAs.
 pub fn check_revocation_lists<'a>(
     contexts: impl IntoIterator<Item = &'a Arc<Security>>,
 ) -> Result<(), Error> {
@@ -157,7 +168,7 @@ impl Security {
         Ok(Arc::new(Self { options, read, loaded, kept_fresh: AtomicBool::new(false) }))
     }
 
-    /// The authorities that are trusted, if a file names them.
+    /// Returns the certificates in the trusted CA file, or an empty list if no file is configured.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
         if self.options.files.authorities.is_none() {
@@ -167,27 +178,30 @@ impl Security {
         trust.authorities.iter().filter_map(|it| Certificate::read(it)).collect()
     }
 
-    /// Whether one of those authorities has issued the certificate of the other side of a connection. The authorities of
-    /// `verifier`, which has accepted it, count as intermediates: the other side need not have sent those.
+    /// Returns true if one of this context's trusted CAs issued the peer's certificate. `verifier`
+    /// is the context that accepted the connection. Its CAs are used as intermediates, because the
+    /// peer may have omitted them from its chain.
     #[must_use]
     pub fn has_issued(&self, peer: &Peer, verifier: &Self) -> bool {
         let chain = [&peer.chain[..], &verifier.loaded.borrow().trust.authorities].concat();
         self.loaded.borrow().trust.has_issued(&chain)
     }
 
-    /// Whether this side has a certificate that no server could present.
+    /// Returns true if this side's certificate chain does not permit server authentication.
     #[must_use]
     pub fn is_for_clients_only(&self) -> bool {
         self.loaded.borrow().own_chain.iter().any(|it| !it.is_for_servers)
     }
 
-    /// The earliest expiry in this side's certificate chain, in seconds since 1970.
+    /// Returns the earliest expiry time in this side's certificate chain, in seconds since the Unix
+    /// epoch.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
         self.loaded.borrow().own_chain.iter().map(|it| it.not_after).min()
     }
 
-    /// When the first of the trusted CAs expires, in seconds since 1970. Of one that was renewed, the last certificate counts.
+    /// Returns the earliest expiry time among the trusted CAs, in seconds since the Unix epoch. For
+    /// a CA that has been renewed, only its latest certificate counts.
     #[must_use]
     pub fn authority_expires(&self) -> Option<i64> {
         let mut ends = BTreeMap::<String, i64>::new();
@@ -197,26 +211,27 @@ impl Security {
         ends.into_values().min()
     }
 
-    /// Whether every certificate is refused, because the revocation list cannot be loaded.
+    /// Returns true if all certificates are being rejected because the CRL cannot be loaded.
     #[must_use]
     pub fn refuses_all(&self) -> bool {
         self.read.lock().list_failures >= LIST_FAILURES_MAX
     }
 
-    /// For the files `certificate`, `crl` and `ca`: whether their last reload failed.
+    /// Returns whether the last reload failed, for each of `certificate`, `crl` and `ca`.
     #[must_use]
     pub fn reload_failures(&self) -> [(&'static str, bool); 3] {
         let state = self.read.lock();
         FilePart::ALL.map(|part| (part.name(), state.errors.iter().any(|(it, _)| *it == part)))
     }
 
-    /// How many handshakes of this process, in the same [`Role`], wait for a thread.
+    /// Returns the number of handshakes in this process that have the same [`Role`] and are waiting
+    /// for a thread.
     #[must_use]
     pub fn handshakes_waiting(&self) -> usize {
         Handshakes::of(self.options.role).waiting()
     }
 
-    /// Reads the files again whenever they change.
+    /// Polls the files forever, and reloads them whenever they change.
     pub async fn keep_fresh(self: Arc<Self>) {
         self.kept_fresh.store(true, Ordering::Relaxed);
         loop {
@@ -226,8 +241,8 @@ impl Security {
         }
     }
 
-    /// Loads `contents`, in which `part` has changed. The list of an unrelated CA must not replace a working one, because that
-    /// would undo every revocation.
+    /// Loads `contents` after `part` has changed. A CRL from an unrelated CA is not allowed to
+    /// replace a working CRL, because that would undo every revocation.
     fn load_changed(&self, part: FilePart, contents: &FileContents) -> Result<Loaded, Error> {
         let loaded = self.options.load(contents, false)?;
         let was_known = self.loaded.borrow().knows_list_issuer;
@@ -242,14 +257,15 @@ impl Security {
         Ok(loaded)
     }
 
-    /// Whether the list fits the CA file on disk, which is reloaded after it and may have been replaced at the same time.
+    /// Returns true if the CRL matches the CA file currently on disk. The CA file is reloaded after
+    /// the CRL, and both may have been replaced at the same time.
     fn matches_new_authorities(&self, contents: &FileContents) -> bool {
         let both = self.options.files.read_part(FilePart::Authorities, contents.clone());
         both.and_then(|it| self.options.load(&it, false)).is_ok_and(|it| it.knows_list_issuer)
     }
 
-    /// Reloads each part by itself. An unusable one keeps its previous contents, so it does not hold back a
-    /// revocation. No lock is held while a file is read.
+    /// Reloads each part independently. A part that fails to load keeps its previous contents, so
+    /// it cannot delay a revocation. No lock is held while reading files.
     fn refresh(&self) {
         let (before, failures_before) = {
             let state = self.read.lock();
@@ -271,23 +287,24 @@ impl Security {
             errors.push((part, why.to_string()));
             if part == FilePart::Revocations {
                 list_failures = failures_before.saturating_add(1);
-                // A new CA without its list would accept revoked certificates.
+                // Skip the CA file. Loading a new CA without its CRL would accept revoked
+                // certificates.
                 break;
             }
         }
         let is_unusable = list_failures >= LIST_FAILURES_MAX;
         let has_flipped = is_unusable != (failures_before >= LIST_FAILURES_MAX);
         if has_flipped || is_unusable && loaded.is_some() {
-            // These contents have been loaded before.
+            // These contents have been loaded successfully before.
             loaded = self.options.load(&contents, is_unusable).ok();
         }
         let mut state = self.read.lock();
         if state.contents != before {
-            // A concurrent reload was faster.
+            // A concurrent reload finished first.
             return;
         }
         for (part, why) in errors.iter().filter(|error| !state.errors.contains(error)) {
-            warn!(file = part.name(), %why, "cannot load a changed TLS file; keeping the previous one");
+            warn!(file = part.name(), %why, "failed to reload a TLS file; keeping the previous version");
         }
         *state = ReloadState { contents, errors, list_failures };
         let Some(loaded) = loaded else { return };
@@ -296,10 +313,11 @@ impl Security {
         if is_unusable {
             error!(
                 of,
-                "the revocation list cannot be loaded: all certificates are refused until it is replaced"
+                "failed to load the revocation list; rejecting all certificates until it is \
+                 replaced"
             );
         } else {
-            info!(of, "reloaded the changed certificates");
+            info!(of, "reloaded TLS certificates");
         }
     }
 }
@@ -320,7 +338,8 @@ mod tests {
         remote_address(&socket).unwrap_err();
     }
 
-    /// Chains were verified on the threads that also carry the peers.
+    /// Regression test: certificate chains used to be verified on the same threads that handle peer
+    /// traffic.
     #[tokio::test]
     async fn both_sides_of_a_handshake_wait_for_the_threads_of_their_role() {
         let issued = rcgen::generate_simple_self_signed([]).unwrap();

@@ -1,4 +1,4 @@
-//! Provides one stream type for plaintext and TLS connections.
+//! Provides a single stream type for plaintext and TLS connections.
 
 use crate::certificate::{self, Certificate};
 use crate::config::options::Loaded;
@@ -14,12 +14,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsStream;
 
-/// A connection.
+/// A plaintext or TLS connection.
 #[derive(Debug)]
 pub enum Stream {
-    /// Without TLS.
+    /// A plaintext connection.
     Plain(TcpStream),
-    /// With TLS, and the peer's identity if its certificate was verified.
+    /// A TLS connection, with the peer's identity if its certificate was verified.
     Secure(Box<TlsStream<TcpStream>>, Option<Peer>),
 }
 
@@ -40,7 +40,7 @@ impl Stream {
         Self::Secure(Box::new(stream), peer)
     }
 
-    /// The socket, for its options and addresses.
+    /// Returns the underlying socket, for access to its options and addresses.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         match self {
@@ -49,7 +49,7 @@ impl Stream {
         }
     }
 
-    /// The peer's identity, if its certificate was verified.
+    /// Returns the peer's identity, if its certificate was verified.
     #[must_use]
     pub const fn peer(&self) -> Option<&Peer> {
         match self {
@@ -58,7 +58,7 @@ impl Stream {
         }
     }
 
-    /// Whether it is encrypted.
+    /// Returns true if the connection uses TLS.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
         matches!(self, Self::Secure(..))
@@ -73,7 +73,8 @@ impl Stream {
 }
 
 impl Peer {
-    /// `None` without verification: the other side can then show anybody's certificate, even without its key.
+    /// Returns the identity of the remote side. Returns `None` if verification is disabled, because
+    /// the remote side could then present any certificate without holding its key.
     pub(crate) fn of(
         connection: &CommonState,
         loaded: watch::Receiver<Arc<Loaded>>,
@@ -84,25 +85,26 @@ impl Peer {
         Some(Self { chain: connection.peer_certificates()?.to_vec(), loaded })
     }
 
-    /// The peer's parsed certificate.
+    /// Parses the peer's certificate.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {
         Certificate::read(self.chain.first()?)
     }
 
-    /// Whether its certificate is for this host, a name or an address.
+    /// Returns true if the peer's certificate is valid for the given DNS name or IP address.
     #[must_use]
     pub fn covers(&self, host: &str) -> bool {
         self.chain.first().is_some_and(|own| certificate::covers(own, host))
     }
 
-    /// Whether it may act as a server: no certificate of its chain is restricted to other purposes.
+    /// Returns true if every certificate in the peer's chain permits server authentication.
     #[must_use]
     pub fn is_for_servers(&self) -> bool {
         self.chain.iter().all(|it| Certificate::read(it).is_some_and(|it| it.is_for_servers))
     }
 
-    /// Waits until a reloaded CRL revokes the peer's certificate or, for a client, cannot be loaded.
+    /// Waits until a reloaded CRL revokes the peer's certificate. For client connections, also
+    /// returns if the CRL can no longer be loaded.
     pub async fn revoked(mut self) {
         while self.loaded.changed().await.is_ok() {
             let Loaded { trust, closes_unchecked, .. } = &**self.loaded.borrow_and_update();

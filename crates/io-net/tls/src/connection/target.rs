@@ -1,7 +1,8 @@
-//! Resolves the host of a URL and connects to one of its addresses.
+//! Resolves the host in a URL and connects to one of its addresses.
 //!
-//! A lookup outlives the dial that started it, because the system's resolver waits five seconds for each silent name
-//! server, which is longer than any dial. Its answer serves later dials until a newer one arrives.
+//! The system resolver waits five seconds for each unresponsive name server, which is longer than
+//! any dial timeout. A lookup therefore keeps running after the dial that started it has given up,
+//! and later dials use its result until a newer one arrives.
 
 use super::unix;
 use std::io;
@@ -15,22 +16,24 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-/// The least time between the end of a lookup and the start of the next one.
+/// The minimum time between the end of one lookup and the start of the next.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a dial waits for a new answer if it has an older one.
+/// How long a dial waits for a fresh lookup result if it already has a cached one.
 const REFRESH_WAIT: Duration = Duration::from_millis(50);
 
-/// A lookup that takes longer has waited for a silent name server.
+/// The duration after which a lookup is considered slow. A slow lookup suggests an unresponsive
+/// name server.
 const LOOKUP_SLOW: Duration = Duration::from_secs(2);
 
-/// The time after which the next address is tried beside the earlier ones (RFC 8305, section 5).
+/// The delay before trying the next address in parallel with earlier attempts (RFC 8305, section
+/// 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// The addresses of one name that are used.
+/// The maximum number of addresses used for one name.
 const ADDRESSES_MAX: usize = 32;
 
-/// Why a host name has no address.
+/// An error resolving a hostname.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the DNS lookup of {host} {why}")]
 pub struct DnsFailure {
@@ -38,35 +41,39 @@ pub struct DnsFailure {
     why: String,
 }
 
-/// A URL to dial, with what is known about its addresses. Keep it for as long as the URL is dialled.
+/// A URL to dial, along with its cached addresses. Reuse the same `Target` for repeated dials to
+/// benefit from the cache.
 #[derive(Debug)]
 pub struct Target {
     url: String,
     lookups: Arc<watch::Sender<Lookups>>,
-    /// Counts dials. Each begins with another address, because one that accepts may still be the wrong machine.
+    /// The number of dials so far. Each dial starts with a different address, because an address
+    /// that accepts connections may still belong to the wrong machine.
     dials: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
 struct Lookups {
-    /// The last good answer.
+    /// The result of the last successful lookup.
     addresses: Vec<SocketAddr>,
-    /// When the running lookup began. There is at most one, so a hanging resolver costs one thread.
+    /// The start time of the lookup in progress, if any. Only one runs at a time, so a hung
+    /// resolver ties up only one thread.
     running: Option<Instant>,
-    /// When the last lookup ended.
+    /// The time at which the last lookup finished.
     ended: Option<Instant>,
-    /// Why the last lookup failed.
+    /// The error from the last lookup, if it failed.
     failure: Option<String>,
 }
 
 impl Target {
-    /// For `http://host:port`, `https://host:port`, `host:port`, `unix://path` or `unixs://path`.
+    /// Creates a target for `http://host:port`, `https://host:port`, `host:port`, `unix://path` or
+    /// `unixs://path`.
     #[must_use]
     pub fn new(url: &str) -> Self {
         Self { url: url.to_owned(), lookups: Arc::default(), dials: AtomicUsize::new(0) }
     }
 
-    /// The URL as it was given.
+    /// Returns the original URL.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
@@ -77,13 +84,13 @@ impl Target {
         rest.split_once('/').map_or(rest, |(address, _)| address)
     }
 
-    /// Whether it is dialled with TLS.
+    /// Returns true if the URL uses TLS.
     #[must_use]
     pub fn is_secure(&self) -> bool {
         self.url.starts_with("https://") || self.url.starts_with("unixs://")
     }
 
-    /// The host, without the port. That of a Unix socket is `localhost`.
+    /// Returns the host without the port, or `localhost` for a Unix socket.
     #[must_use]
     pub fn host(&self) -> &str {
         if unix::path_of(&self.url).is_some() {
@@ -93,7 +100,7 @@ impl Target {
         address.rsplit_once(':').map_or(address, |(host, _)| host)
     }
 
-    /// Waits until an address is known, but no longer than `time_limit`.
+    /// Waits up to `time_limit` for the host to resolve to at least one address.
     pub async fn resolve(&self, time_limit: Duration) -> Result<(), DnsFailure> {
         if unix::path_of(&self.url).is_some() || self.address().parse::<SocketAddr>().is_ok() {
             return Ok(());
@@ -102,7 +109,8 @@ impl Target {
         self.last_answer().map(drop)
     }
 
-    /// Why the known addresses may be out of date: the last lookup has failed, or the running one hangs.
+    /// Returns an error if the cached addresses may be stale, because the last lookup failed or the
+    /// current one is hanging.
     #[must_use]
     pub fn dns_failure(&self) -> Option<DnsFailure> {
         let lookups = self.lookups.borrow();
@@ -110,7 +118,8 @@ impl Target {
         (hangs || lookups.failure.is_some()).then(|| self.failure(&lookups))
     }
 
-    /// Connects to the first address that answers. The caller must enforce a timeout.
+    /// Connects to the first address that accepts the connection. The caller must enforce a
+    /// timeout.
     pub(crate) async fn connect(&self) -> io::Result<TcpStream> {
         if let Some(path) = unix::path_of(&self.url) {
             return unix::connect(path.as_ref()).await;
@@ -122,7 +131,7 @@ impl Target {
         socket.set_nodelay(true).map(|()| socket)
     }
 
-    /// The addresses of its host. The caller must enforce a timeout.
+    /// Resolves the host to its addresses. The caller must enforce a timeout.
     pub async fn addresses(&self) -> Result<Vec<SocketAddr>, DnsFailure> {
         if let Ok(address) = self.address().parse() {
             return Ok(vec![address]);
@@ -150,12 +159,13 @@ impl Target {
     fn failure(&self, lookups: &Lookups) -> DnsFailure {
         let why = match &lookups.failure {
             Some(why) => format!("failed ({why})"),
-            None => "has had no answer yet; a name server in /etc/resolv.conf may be silent".into(),
+            None => "has not completed yet; a name server in /etc/resolv.conf may be unresponsive"
+                .into(),
         };
         DnsFailure { host: self.host().to_owned(), why }
     }
 
-    /// Starts a lookup, unless one runs or has just ended.
+    /// Starts a lookup, unless one is in progress or finished recently.
     fn maybe_look_up(&self) {
         let began = Instant::now();
         let is_due = self.lookups.send_if_modified(|it| {
@@ -173,11 +183,11 @@ impl Target {
             let answer = address.to_socket_addrs().map(interleave);
             if answer.is_ok() && began.elapsed() > LOOKUP_SLOW {
                 let seconds = began.elapsed().as_secs();
-                warn!(address, seconds, "a DNS lookup was slow: a name server may be silent");
+                warn!(address, seconds, "slow DNS lookup; a name server may be unresponsive");
             }
             lookups.send_modify(|it| it.finish(answer));
         };
-        // A thread of its own: a runtime would wait for a blocking task when the program ends.
+        // Use a dedicated thread, because the runtime would wait for a blocking task on shutdown.
         if let Err(why) = std::thread::Builder::new().name("dns".into()).spawn(look_up) {
             self.lookups.send_modify(|it| it.finish(Err(why)));
         }
@@ -189,7 +199,9 @@ impl Lookups {
         self.running = None;
         self.ended = Some(Instant::now());
         match answer {
-            Ok(addresses) if addresses.is_empty() => self.failure = Some("no address".into()),
+            Ok(addresses) if addresses.is_empty() => {
+                self.failure = Some("no addresses found".into())
+            }
             Ok(addresses) => (self.addresses, self.failure) = (addresses, None),
             Err(why) => {
                 let why = why.to_string();
@@ -200,7 +212,8 @@ impl Lookups {
     }
 }
 
-/// Lets IPv6 and IPv4 alternate, beginning with the resolver's first choice (RFC 8305, section 4).
+/// Interleaves IPv6 and IPv4 addresses, starting with the resolver's first choice (RFC 8305,
+/// section 4).
 fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let mut v4 = 0..;
     let mut v6 = 0..;
@@ -210,7 +223,8 @@ fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     ranked.into_iter().map(|(_, address)| address).take(ADDRESSES_MAX).collect()
 }
 
-/// Starts the next attempt after a delay, or as soon as one fails, and returns the first connection.
+/// Races connection attempts to `addresses`, and returns the first that succeeds. Each attempt
+/// starts after a delay, or as soon as an earlier one fails.
 async fn race(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut waiting = addresses.iter().copied();
     let mut attempts = JoinSet::new();
@@ -223,7 +237,8 @@ async fn race(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
             ended = attempts.join_next() => match ended {
                 None => return Err(failure),
                 Some(Ok(Ok(socket))) => return Ok(socket),
-                // A refusal says more than a missing route for the other address family.
+                // "Connection refused" is more informative than a missing route for the other
+                // address family, so keep that error.
                 Some(Ok(Err(why))) if failure.kind() != io::ErrorKind::ConnectionRefused => failure = why,
                 Some(_) => {}
             },
@@ -254,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_good_answer_is_used_while_lookups_fail_or_hang() {
+    async fn cached_addresses_are_used_while_lookups_fail_or_hang() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = Target::new("http://peer.invalid:1");
         target.lookups.send_modify(|it| {

@@ -1,5 +1,5 @@
-//! Lets a Unix socket stand where a TCP socket does. Both are descriptors of byte streams, and differ only in their
-//! addresses and options, so no other code needs a second type.
+//! Allows a Unix socket to be used in place of a TCP socket. Both are byte-stream file descriptors
+//! that differ only in their addresses and options, so the rest of the code can use a single type.
 
 use std::fs::{File, read_link};
 use std::io;
@@ -7,10 +7,11 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// The longest path in the address of a socket (unix(7)).
+/// The maximum length of a path in a Unix socket address (see unix(7)).
 const PATH_BYTES_MAX: usize = 107;
 
-/// A path that fits in the address of a socket. A longer one is reached through a descriptor of its folder, until this is dropped.
+/// A path that is short enough for a Unix socket address. A longer path is accessed through a file
+/// descriptor for its parent directory, which stays open until this value is dropped.
 #[derive(Debug)]
 pub struct ShortPath {
     path: PathBuf,
@@ -25,7 +26,7 @@ impl ShortPath {
             return Ok(Self { path: path.into(), _folder: None });
         };
         let folder = File::open(path.with_file_name("."))?;
-        // With the number in place of `self`, other processes can follow the path too.
+        // Use the process ID instead of `self`, so that other processes can also follow the path.
         let process = Path::new("/proc").join(read_link("/proc/self")?);
         let path = process.join(format!("fd/{}", folder.as_raw_fd())).join(name);
         Ok(Self { path, _folder: Some(folder) })
@@ -38,12 +39,13 @@ impl AsRef<Path> for ShortPath {
     }
 }
 
-/// Connects to the socket at a path of any length.
+/// Connects to a Unix socket. The path may be of any length.
 pub async fn connect(path: &Path) -> io::Result<TcpStream> {
     as_socket(UnixStream::connect(&ShortPath::new(path)?).await?)
 }
 
-/// The path in `unix://PATH` or `unixs://PATH`. As in etcd, `unix://localhost:2379` is a file in the current directory.
+/// Returns the path in `unix://PATH` or `unixs://PATH`. As in etcd, `unix://localhost:2379` refers
+/// to a file in the current directory.
 #[must_use]
 pub fn path_of(url: &str) -> Option<&str> {
     url.strip_prefix("unix://")
@@ -51,12 +53,13 @@ pub fn path_of(url: &str) -> Option<&str> {
         .filter(|path| !path.is_empty())
 }
 
-/// Converts a connection. Its TCP options cannot be set: see [`is_tcp`].
+/// Converts a Unix stream to a `TcpStream`. TCP options cannot be set on the result, so check
+/// [`is_tcp`] first.
 pub fn as_socket(stream: UnixStream) -> io::Result<TcpStream> {
     TcpStream::from_std(OwnedFd::from(stream.into_std()?).into())
 }
 
-/// Whether a socket has an IP address and TCP options.
+/// Returns true if the socket is a real TCP socket, with an IP address and TCP options.
 #[must_use]
 pub fn is_tcp(socket: &TcpStream) -> bool {
     socket.local_addr().is_ok()

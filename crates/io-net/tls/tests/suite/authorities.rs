@@ -1,4 +1,4 @@
-//! Which CAs may sign what, compared with `openssl verify`.
+//! Tests which certificates a CA may sign, comparing the results with `openssl verify`.
 
 #![allow(
     clippy::unwrap_used,
@@ -62,7 +62,7 @@ fn openssl_accepts(dir: &Path, purpose: &str) -> bool {
 
 #[test]
 #[ignore = "needs openssl"]
-fn generated_chains_get_the_verdict_of_openssl() {
+fn generated_chains_are_verified_like_openssl() {
     let mut differences = Vec::new();
     for intermediates in [0, 1, 2, 4] {
         let leaf = intermediates + 1;
@@ -71,7 +71,7 @@ fn generated_chains_get_the_verdict_of_openssl() {
                 let mut chain = chain(intermediates);
                 change(&mut chain[level]);
                 let dir = issue("chain-generated", &chain);
-                // The exceptions are rows of the table in `docs/guides/tls.md`.
+                // These exceptions are documented in the table in `docs/guides/tls.md`.
                 let expected = match name {
                     "anyExtendedKeyUsage" => [true; 2],
                     "cRLSign" if level == leaf => [true; 2],
@@ -89,7 +89,7 @@ fn generated_chains_get_the_verdict_of_openssl() {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
-/// The library ignores key usages, and only those of the root were checked.
+/// Regression test: webpki ignores key usages, and we used to check them only for the root.
 #[test]
 fn an_intermediate_ca_without_key_cert_sign_cannot_sign() {
     for level in [1, 2] {

@@ -1,4 +1,5 @@
-//! Generated chains, each shown by a server and by a client. All are cheap to verify.
+//! Tests generated certificate chains, presented by both a server and a client. All of them are
+//! cheap to verify.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,7 +14,8 @@ use tls::{Files, KeyPair, Options, Refused, Role, Security, rehearse};
 
 pub(crate) const HOST: &str = "node.example.org";
 
-/// A root, its intermediate CAs, and last a certificate for [`HOST`].
+/// Builds a chain that consists of a root, its intermediate CAs and a leaf certificate for
+/// [`HOST`].
 pub(crate) fn chain(intermediates: usize) -> Vec<CertificateParams> {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -25,7 +27,7 @@ pub(crate) fn chain(intermediates: usize) -> Vec<CertificateParams> {
     all
 }
 
-/// Writes the root to `ca.crt` and the others to `own.crt`, and returns their directory.
+/// Writes the root to `ca.crt` and the rest of the chain to `own.crt`, and returns their directory.
 pub(crate) fn issue(name: &str, chain: &[CertificateParams]) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     fs::create_dir_all(&dir).unwrap();
@@ -42,7 +44,7 @@ pub(crate) fn issue(name: &str, chain: &[CertificateParams]) -> PathBuf {
     dir
 }
 
-/// Whether the chain is accepted from a server, and from a client.
+/// Returns the result of verifying the chain as a server certificate and as a client certificate.
 pub(crate) fn verdicts(dir: &Path) -> [Result<(), String>; 2] {
     let own = Some(KeyPair { certificate: dir.join("own.crt"), key: dir.join("own.key") });
     let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
@@ -67,17 +69,17 @@ pub(crate) fn assert_refused(dir: &Path, part: &str) {
 }
 
 #[test]
-fn more_than_four_intermediates_are_refused_before_they_are_verified() {
+fn more_than_four_intermediates_are_rejected_before_verification() {
     let longest = issue("chain-longest", &chain(4));
     assert_eq!(verdicts(&longest), [Ok(()), Ok(())]);
     let longer = issue("chain-longer", &chain(5));
-    assert_refused(&longer, "comes with 5 others");
+    assert_refused(&longer, "5 additional certificates");
     fs::copy(longest.join("ca.crt"), longer.join("ca.crt")).unwrap();
-    assert_refused(&longer, "comes with 5 others");
+    assert_refused(&longer, "5 additional certificates");
 }
 
 #[test]
-fn a_chain_of_more_than_32_kb_is_refused() {
+fn a_chain_larger_than_32_kb_is_rejected() {
     let padded = |bytes| {
         let mut chain = chain(1);
         for params in &mut chain {

@@ -1,4 +1,5 @@
-//! Both sides of a connection, with good certificates and with every kind of bad ones.
+//! Tests both sides of a TLS connection, with valid certificates and with every kind of invalid
+//! certificate.
 
 #![allow(
     clippy::unwrap_used,
@@ -25,10 +26,10 @@ use tokio::time::timeout;
 const YEAR: Days = Days { from: 0, until: 365 };
 const LOCAL: &str = "127.0.0.1";
 
-/// Longer than any machine needs.
+/// A timeout that is generous enough for any machine.
 const LONG: Duration = Duration::from_secs(60);
 
-/// An authority and the directory of its files.
+/// A test CA and the directory that holds its files.
 struct Home {
     dir: PathBuf,
     authority: Authority,
@@ -49,7 +50,7 @@ impl Home {
         fs::write(self.dir.join(format!("{name}.key")), &issued.key).unwrap();
     }
 
-    /// A node with such a certificate; it accepts and dials.
+    /// Issues a node certificate, and returns options for accepting and dialing with it.
     fn node(&self, name: &str, host: &str, days: Days) -> Options {
         let hosts = [host.to_owned()];
         self.write(name, &self.authority.issue(name, Purpose::Node(&hosts), days).unwrap());
@@ -68,7 +69,7 @@ fn security(options: &Options) -> Arc<Security> {
     Security::new(options.clone()).unwrap()
 }
 
-/// What a side makes of a connection, once both have said a word.
+/// The result for one side of a connection, after both sides have exchanged a message.
 type Outcome = Result<Stream, String>;
 
 async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Outcome) {
@@ -93,7 +94,8 @@ async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Out
     (near.map_err(text), far.map_err(text))
 }
 
-/// HAProxy offers both, got HTTP/1.1, and could not make a gRPC call.
+/// Regression test: HAProxy offers both protocols. It used to get HTTP/1.1, and so could not make
+/// gRPC calls.
 #[tokio::test]
 async fn a_client_that_offers_both_versions_of_http_gets_http2() {
     use rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -153,10 +155,18 @@ async fn bad_certificate_is_explained_on_both_sides() {
     let strict = Files { revoked: Some(home.dir.join("crl.pem")), ..good.files.clone() };
     let strict = security(&Options { files: strict, ..good.clone() });
     for (bad, here, there) in [
-        (&expired, "its certificate expired on 2", "ours has expired or is not valid yet"),
-        (&early, "its certificate is valid from 2", "ours has expired or is not valid yet"),
-        (&foreign, "is not signed by an authority that is trusted", "does not trust the authority"),
-        (&revoked, "its certificate is revoked", "ours is revoked"),
+        (
+            &expired,
+            "or one of its CAs expired on 2",
+            "our certificate has expired or is not valid yet",
+        ),
+        (
+            &early,
+            "the certificate is not valid until 2",
+            "our certificate has expired or is not valid yet",
+        ),
+        (&foreign, "is not signed by a trusted CA", "does not trust the CA"),
+        (&revoked, "the certificate has been revoked", "our certificate has been revoked"),
     ] {
         let bad = security(bad);
         let (near, far) = meet(&bad, &strict, LOCAL).await;
@@ -170,8 +180,8 @@ async fn bad_certificate_is_explained_on_both_sides() {
     }
     let elsewhere = home.node("elsewhere", "10.0.0.1", YEAR);
     let (near, far) = meet(&strict, &security(&elsewhere), LOCAL).await;
-    assert_eq!(near.unwrap_err(), "its certificate is for 10.0.0.1, not for 127.0.0.1");
-    assert!(far.unwrap_err().contains("does not accept ours"));
+    assert_eq!(near.unwrap_err(), "the certificate is valid for 10.0.0.1, not 127.0.0.1");
+    assert!(far.unwrap_err().contains("did not accept our certificate"));
 }
 
 #[tokio::test]
@@ -184,8 +194,8 @@ async fn client_without_a_certificate_is_rejected_only_if_one_is_required() {
         ..node.clone()
     };
     let (near, far) = meet(&security(&client), &security(&node), LOCAL).await;
-    assert!(near.unwrap_err().contains("wants a certificate"));
-    assert_eq!(far.unwrap_err(), "it shows no certificate");
+    assert!(near.unwrap_err().contains("requires a client certificate"));
+    assert_eq!(far.unwrap_err(), "the client did not present a certificate");
     let open = Options { role: Role::Server { client_certificates: false }, ..node };
     let (near, far) = meet(&security(&client), &security(&open), LOCAL).await;
     assert!(near.is_ok() && far.unwrap().peer().is_none());
@@ -210,7 +220,7 @@ async fn plaintext_request_on_a_tls_port_gets_an_error_in_its_protocol() {
         let server = async { accept(Some(&node), listener.accept().await.unwrap().0).await };
         let (heard, server) = tokio::join!(client, server);
         assert!(heard.contains(answer), "{heard}");
-        assert!(server.unwrap_err().to_string().contains("without TLS where TLS is needed"));
+        assert!(server.unwrap_err().to_string().contains("plaintext request on a TLS port"));
     }
 }
 
@@ -233,16 +243,16 @@ async fn reload_applies_new_files_and_closes_only_revoked_connections() {
     let good = meet(&security(&good), &server, LOCAL).await.1.unwrap();
     let bad = meet(&security(&bad), &server, LOCAL).await.1.unwrap();
     assert!(meet(&security(&other), &server, LOCAL).await.1.is_err());
-    // A half-written key pair holds back no revocation.
+    // A partially written key pair must not delay a revocation.
     fs::write(home.dir.join("server.key"), "half").unwrap();
     fs::write(home.dir.join("crl.pem"), revoke("bad", Some(&list))).unwrap();
     let good = good.peer().unwrap().clone().revoked();
     tokio::select! {
-        () = good => panic!("nobody has revoked this one"),
+        () = good => panic!("this certificate was not revoked"),
         cut = timeout(LONG, bad.peer().unwrap().clone().revoked()) => cut.unwrap(),
     }
     let met = meet(&security(&other), &server, LOCAL).await;
-    assert!(met.0.is_err(), "the new list has what the old one had");
+    assert!(met.0.is_err(), "the new CRL keeps the entries from the old one");
     let renewed = home.authority.issue("renewed", Purpose::Node(&[LOCAL.into()]), YEAR).unwrap();
     home.write("server", &renewed);
     let client = security(&home.options("good", Role::Peer));
@@ -268,13 +278,13 @@ fn certificate_and_key_file_errors_state_the_cause() {
     let missing = fault(with(KeyPair { key: home.dir.join("none.key"), ..own.clone() }));
     assert!(matches!(missing, Error::Read { .. }) && missing.to_string().contains("none.key"));
     let swapped = fault(with(KeyPair { key: home.dir.join("other.key"), ..own.clone() }));
-    assert!(swapped.to_string().contains("it is not the key of"), "{swapped}");
+    assert!(swapped.to_string().contains("the private key does not match"), "{swapped}");
     let key = own.key.clone();
     let reversed = fault(with(KeyPair { certificate: key.clone(), key }));
-    assert!(reversed.to_string().contains("holds no certificate"), "{reversed}");
+    assert!(reversed.to_string().contains("does not contain a PEM certificate"), "{reversed}");
 }
 
-/// Frames of every size, more than the system takes at once.
+/// Sends frames of many sizes, with more data in total than the socket buffer can hold.
 #[tokio::test]
 async fn nonblocking_writes_deliver_all_bytes_under_backpressure() {
     let home = Home::new("one-way");
@@ -311,8 +321,8 @@ async fn nonblocking_writes_deliver_all_bytes_under_backpressure() {
     assert_eq!(receiving.end().await.kind(), std::io::ErrorKind::UnexpectedEof);
 }
 
-/// The server closed the socket at once, so the client's first request failed with a broken pipe and the alert
-/// was never read.
+/// Regression test: the server used to close the socket immediately, so the client's first request
+/// failed with a broken pipe and the alert was never read.
 #[tokio::test]
 async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
     let home = Home::new("reason");
@@ -334,7 +344,7 @@ async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
     assert!(TlsFailure::of(&why).unwrap().to_string().contains("expired"), "{why}");
 }
 
-/// A certificate in the trusted file needs no chain, and everything else is still checked.
+/// A directly trusted certificate does not need a chain, but all other checks still apply.
 #[tokio::test]
 async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocation() {
     let home = Home::new("itself");
@@ -352,7 +362,8 @@ async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocatio
     let files = Files { revoked: Some(home.dir.join("crl.pem")), ..good.files.clone() };
     let good = security(&Options { files, ..good });
     assert!(meet(&good, &good, LOCAL).await.0.is_ok());
-    for (bad, part) in [(&expired, "expired on"), (&early, "valid from"), (&revoked, "is revoked")]
+    for (bad, part) in
+        [(&expired, "expired on"), (&early, "not valid until"), (&revoked, "has been revoked")]
     {
         let bad = security(bad);
         assert!(meet(&good, &bad, LOCAL).await.0.unwrap_err().contains(part), "{part}");
@@ -362,8 +373,8 @@ async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocatio
     assert!(why.contains("extended key usage"), "{why}");
 }
 
-/// For an expired certificate or a removed CA the check failed before it looked at the list,
-/// and the connection stayed open.
+/// Regression test: if the certificate had expired or its CA had been removed, verification failed
+/// before the CRL was checked, and the connection stayed open.
 #[tokio::test]
 async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
     let home = Home::new("gone");
@@ -382,7 +393,8 @@ async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
     timeout(LONG, open.peer().unwrap().clone().revoked()).await.unwrap();
 }
 
-/// An intermediate CA that `parent` has signed, and a node that shows only its own certificate from that CA.
+/// Creates an intermediate CA signed by `parent`, and a node that presents a certificate from that
+/// CA without the rest of the chain.
 fn intermediate(home: &Home, parent: &Issued, name: &str, subject: &str) -> (Issued, Options) {
     let parent_key = rcgen::KeyPair::from_pem(&parent.key).unwrap();
     let issuer = rcgen::Issuer::from_ca_cert_pem(&parent.certificate, parent_key).unwrap();
@@ -397,9 +409,10 @@ fn intermediate(home: &Home, parent: &Issued, name: &str, subject: &str) -> (Iss
     (issued, home.options(name, Role::Peer))
 }
 
-/// Every trusted certificate is a root, so a client only had to leave the revoked CA out of its chain.
+/// Regression test: every trusted certificate is a root, so a client could bypass revocation by
+/// omitting the revoked CA from its chain.
 #[tokio::test]
-async fn revoking_a_trusted_intermediate_ca_stops_all_that_it_has_signed() {
+async fn revoking_a_trusted_intermediate_ca_revokes_all_of_its_certificates() {
     let home = Home::new("intermediate");
     let root = Authority::create("root", YEAR).unwrap();
     let (revoked, direct) = intermediate(&home, &root, "direct", "issuing");
@@ -414,16 +427,20 @@ async fn revoking_a_trusted_intermediate_ca_stops_all_that_it_has_signed() {
     let good = security(&good);
     let open = meet(&security(&direct), &good, LOCAL).await.1.unwrap();
     fs::write(&list, root.revoke(&revoked.certificate, None).unwrap()).unwrap();
-    // Dialling reloads the files.
+    // Dialing reloads the files.
     for bad in [security(&direct), security(&indirect)] {
-        assert!(meet(&good, &bad, LOCAL).await.0.unwrap_err().contains("is revoked"));
-        assert!(meet(&bad, &good, LOCAL).await.1.unwrap_err().contains("is revoked"));
+        assert!(meet(&good, &bad, LOCAL).await.0.unwrap_err().contains("has been revoked"));
+        assert!(meet(&bad, &good, LOCAL).await.1.unwrap_err().contains("has been revoked"));
     }
     timeout(LONG, open.peer().unwrap().clone().revoked()).await.unwrap();
-    assert!(meet(&good, &good, LOCAL).await.1.is_ok(), "its CA has the same name and another key");
+    assert!(
+        meet(&good, &good, LOCAL).await.1.is_ok(),
+        "this CA has the same name but a different key"
+    );
 }
 
-/// RFC 5280, 4.2.1.12. The peer port relies on this to tell a node's certificate from a client's.
+/// See RFC 5280, 4.2.1.12. The peer port relies on this rule to distinguish node certificates from
+/// client certificates.
 #[tokio::test]
 async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
     let home = Home::new("no-usage");
@@ -435,7 +452,7 @@ async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
     assert!(meet(&node, &node, LOCAL).await.1.unwrap().peer().unwrap().is_for_servers());
 }
 
-/// A trusted certificate is public, so showing it proves nothing.
+/// A trusted certificate is public, so presenting it without its key proves nothing.
 #[tokio::test]
 async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
     let home = Home::new("stolen");
@@ -457,7 +474,7 @@ async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
         let url = format!("https://{}", listener.local_addr().unwrap());
         let far = async { thief.accept(listener.accept().await.unwrap().0).await };
         let why = tokio::join!(dial(Some(&node), &url), far).0.unwrap_err().to_string();
-        assert!(why.contains("a signature that does not verify"), "{why}");
+        assert!(why.contains("an invalid signature"), "{why}");
     }
 }
 
@@ -480,7 +497,8 @@ async fn an_expired_authority_is_not_trusted() {
     assert_eq!(server.authority_expires(), Some(server.authorities()[0].not_after));
 }
 
-/// A health check with `TLSSkipVerify` was critical for what `openssl x509 -req` makes.
+/// Regression test: a health check with `TLSSkipVerify` used to fail for certificates created by
+/// `openssl x509 -req`.
 #[tokio::test]
 async fn a_client_without_verification_accepts_a_certificate_of_version_1() {
     let home = Home::new("version-1");
@@ -512,7 +530,7 @@ async fn a_client_without_verification_accepts_a_certificate_of_version_1() {
 }
 
 #[tokio::test]
-async fn an_unverified_certificate_is_no_identity() {
+async fn an_unverified_certificate_does_not_provide_an_identity() {
     let home = Home::new("unverified-identity");
     let _ = home.node("node", LOCAL, YEAR);
     let server = security(&home.options("node", Role::UnverifiedPeer));

@@ -1,4 +1,5 @@
-//! The integration tests of `tls`, in one program so that they are compiled and linked once.
+//! The integration tests for `tls`. They share one binary so that they are compiled and linked only
+//! once.
 
 mod authorities;
 mod chains;

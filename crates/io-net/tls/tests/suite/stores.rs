@@ -1,4 +1,4 @@
-//! Key stores and trust stores, as `keytool` and OpenSSL write them.
+//! Tests key stores and trust stores created by `keytool` and OpenSSL.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -40,19 +40,14 @@ fn stores_with_old_and_new_ciphers_serve_both_sides_of_a_handshake() {
 }
 
 #[test]
-fn an_unusable_store_is_refused_with_its_remedy() {
+fn an_unusable_store_is_rejected_with_a_hint() {
     for [keys, trusted, password, remedy] in [
-        [
-            "real.jks",
-            "ca.crt",
-            PASSWORD,
-            "JKS is not supported; replace it with the result of `keytool",
-        ],
+        ["real.jks", "ca.crt", PASSWORD, "JKS format is not supported; convert it with `keytool"],
         ["openssl-legacy.p12", "real.jks", PASSWORD, "-deststoretype PKCS12"],
         ["openssl-legacy.p12", "ca.crt", "guess", "password is wrong"],
         ["openssl-trust.p12", "ca.crt", PASSWORD, "no private key"],
         ["two-keys.p12", "ca.crt", PASSWORD, "-srcalias"],
-        // The chain of a key is not trusted.
+        // Certificates in a private key's chain are not trusted.
         ["openssl-legacy.p12", "openssl-legacy.p12", PASSWORD, "-importcert"],
     ] {
         let error = Security::new(options(keys, trusted, password)).unwrap_err().to_string();
@@ -60,7 +55,7 @@ fn an_unusable_store_is_refused_with_its_remedy() {
     }
 }
 
-/// A dial reloads the files before it finds that the host is invalid.
+/// Triggers a reload. Dialing reloads the files before it detects that the host is invalid.
 async fn reloads(security: &Security) -> bool {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -69,7 +64,7 @@ async fn reloads(security: &Security) -> bool {
 }
 
 #[tokio::test]
-async fn a_store_is_reloaded_once_its_password_file_fits() {
+async fn a_store_is_reloaded_once_its_password_file_matches() {
     let store = Path::new(env!("CARGO_TARGET_TMPDIR")).join("reloaded.p12");
     let password = store.with_extension("password");
     fs::copy(fixture("openssl-legacy.p12"), &store).unwrap();

@@ -1,4 +1,4 @@
-//! The text of a certificate's subject, which ZooKeeper's ACLs hold.
+//! Tests the formatting of certificate subjects, which are stored in ZooKeeper ACLs.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -59,7 +59,8 @@ fn name(parts: &[Vec<u8>]) -> Vec<u8> {
     der(SEQUENCE, &Vec::from_iter(parts.iter().flat_map(|it| der(SET, it))))
 }
 
-/// An unsigned certificate. rcgen cannot repeat a type, or put several attributes into one part.
+/// Builds an unsigned certificate by hand, because rcgen cannot repeat an attribute type or put
+/// several attributes in one RDN.
 fn certificate(name: &[u8]) -> Certificate {
     let sequence = |fields: &[&[u8]]| der(SEQUENCE, &fields.concat());
     let algorithm = sequence(&[&oid("1.3.101.112")]);
@@ -70,10 +71,11 @@ fn certificate(name: &[u8]) -> Certificate {
     Certificate::read(&sequence(&[&signed, &algorithm, &bits])).unwrap()
 }
 
-/// After an import, a client with an e-mail address or a `UID` in its subject got NoAuth on its own znodes.
+/// Regression test: after an import, a client with an email address or a `UID` in its subject got
+/// NoAuth on its own znodes.
 #[test]
 #[ignore = "needs java"]
-fn generated_subjects_have_the_text_that_java_gives_them() {
+fn generated_subjects_are_formatted_as_in_java() {
     let mut all = Vec::new();
     let usual = (3..=46).map(|last| format!("2.5.4.{last}"));
     for id in [EMAIL, UID, DC].map(String::from).into_iter().chain(usual) {
@@ -106,7 +108,7 @@ fn generated_subjects_have_the_text_that_java_gives_them() {
     }
 }
 
-/// Older releases of Java read all of these as UTF-8.
+/// Older Java releases decode all of these string types as UTF-8.
 #[test]
 fn old_string_types_are_decoded_and_malformed_text_stays_distinct() {
     for (part, text) in [
@@ -123,7 +125,7 @@ fn old_string_types_are_decoded_and_malformed_text_stays_distinct() {
 }
 
 #[test]
-fn the_text_of_release_0_1_is_kept_unless_it_imitates_another_subject() {
+fn the_release_0_1_format_is_kept_unless_it_collides_with_another_subject() {
     let read = |id, value| certificate(&name(&[attribute(id, UTF8, value)]));
     assert_eq!(read(EMAIL, "a@b").subject_v1.unwrap(), "Email=a@b");
     assert_eq!(read(UID, "7").subject_v1.unwrap(), "uid=7");

@@ -1,5 +1,6 @@
-//! Files that contain several backups: first that of the metadata group, which describes the others, and last a
-//! trailer with their count.
+//! Defines archives, which are files that contain several backups. The first backup is of the
+//! metadata group, and describes the others. The archive ends with a trailer that holds the number
+//! of backups.
 
 use super::error::BackupError;
 use super::head::HEAD_BYTES;
@@ -11,7 +12,7 @@ use base::{GroupId, KeyspaceId};
 use bytes::Bytes;
 use metadata::state::Metadata;
 
-/// The keyspace id under which the metadata group is backed up.
+/// The keyspace ID under which the metadata group is backed up.
 pub const DIRECTORY: KeyspaceId = KeyspaceId(0);
 
 const MAGIC: &[u8; 8] = b"TRIMSEND";
@@ -20,13 +21,13 @@ const MISSING_MAGIC: &[u8; 8] = b"TRIMLACK";
 /// A shard listed in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardOf {
-    /// The name of its keyspace.
+    /// The name of the shard's keyspace.
     pub keyspace: String,
-    /// Its zero-based number within the keyspace.
+    /// The shard's zero-based number within the keyspace.
     pub number: usize,
-    /// The group that replicates it.
+    /// The group that replicates the shard.
     pub group: GroupId,
-    /// The client URLs of its replicas, in order of preference.
+    /// The client URLs of the shard's replicas, in order of preference.
     pub holders: Vec<String>,
 }
 
@@ -34,12 +35,12 @@ pub struct ShardOf {
 /// whether the metadata [restricts access](metadata::state::AccessControl::is_restricted).
 pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     let metadata =
-        Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
+        Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "cluster metadata" })?;
     let reached = |node| metadata.members().get(node)?.client_urls.first().cloned();
     let mut all = Vec::new();
     for keyspace in metadata.keyspaces().all().filter(|it| !metadata.rebuilds().is_staging(it.id)) {
         for (number, shard) in keyspace.shards.iter().enumerate() {
-            // Until a move completes, the previous holders have the data.
+            // Until a move completes, the data is still on the previous replicas.
             let holders = shard.holders.iter().map(|holder| holder.node);
             let mut nodes = Vec::from([shard.leader]);
             for node in shard.nodes.iter().copied().chain(holders) {
@@ -55,26 +56,29 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     Ok((all, metadata.access().is_restricted()))
 }
 
-/// Encodes the trailer that follows `count` backups. It has the same length as a backup header.
+/// Encodes the trailer that follows `count` backups. The trailer has the same length as a backup
+/// header.
 #[must_use]
 pub fn end(count: u64) -> Bytes {
     marker(MAGIC, count)
 }
 
-/// Returns the number of backups if `bytes` are a trailer and not another header.
+/// Returns the number of backups if `bytes` is a trailer, or `None` if it is something else.
 pub fn read_end(bytes: &Bytes) -> Result<Option<u64>, BackupError> {
-    read_marker(MAGIC, bytes, "end")
+    read_marker(MAGIC, bytes, "trailer")
 }
 
-/// Encodes what stands in place of the backup of a shard that no member could provide. It counts as a backup.
+/// Encodes a placeholder for a shard that no member could provide. The placeholder counts as a
+/// backup in the trailer.
 #[must_use]
 pub fn missing(group: GroupId) -> Bytes {
     marker(MISSING_MAGIC, group.0)
 }
 
-/// Returns the group if `bytes` stand for a missing shard and are not another header.
+/// Returns the group ID if `bytes` is a placeholder for a missing shard, or `None` if it is
+/// something else.
 pub fn read_missing(bytes: &Bytes) -> Result<Option<GroupId>, BackupError> {
-    Ok(read_marker(MISSING_MAGIC, bytes, "record of a missing shard")?.map(GroupId))
+    Ok(read_marker(MISSING_MAGIC, bytes, "placeholder for a missing shard")?.map(GroupId))
 }
 
 fn marker(magic: &[u8; 8], number: u64) -> Bytes {

@@ -1,29 +1,32 @@
-//! Errors from reading a backup.
+//! Defines the errors from reading a backup.
 
 use base::codec::CodecError;
 
-/// Why the input is not a valid backup. Nothing that was read from it may be used.
+/// An error reading a backup. Any data that was already read from the backup must be discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BackupError {
     /// The file has the wrong magic number.
-    #[error("this is no snapshot of Trimaran or of etcd")]
+    #[error("not a Trimaran or etcd snapshot")]
     NotOurs,
-    /// An older or newer build wrote it.
-    #[error("another version of Trimaran wrote it ({what} {got}); use that version")]
+    /// The file was written by an incompatible version.
+    #[error(
+        "the file was written by a different version of Trimaran ({what} {got}); use that \
+         version to read it"
+    )]
     OtherVersion {
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
     /// The file is truncated.
-    #[error("it ends too early; make or copy it again")]
+    #[error("the file is truncated; create or copy it again")]
     Short,
     /// The file has trailing bytes.
-    #[error("it goes on behind its end; make or copy it again")]
+    #[error("the file has trailing data; create or copy it again")]
     Long,
-    /// The file is corrupt.
-    #[error("it is damaged: its {what} does not fit; use another copy")]
+    /// The file is damaged.
+    #[error("the file is damaged (invalid {what}); use another copy")]
     Damaged {
         /// The part that failed validation.
         what: &'static str,

@@ -1,4 +1,4 @@
-//! The header of a backup, which identifies its origin and log position.
+//! Defines the backup header, which records the backup's origin and log position.
 
 use super::error::BackupError;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use journal::reserved::{put_reserved, take_newer};
 
-/// Bytes of the head.
+/// The size of the header, in bytes.
 pub(super) const HEAD_BYTES: usize = 112;
 
 const MAGIC: &[u8; 8] = b"TRIMSNAP";
@@ -20,25 +20,27 @@ const CRC_AT: usize = 108;
 /// The header of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// The cluster that it was made in.
+    /// The ID of the cluster that the backup was taken from.
     pub cluster: ClusterId,
-    /// The keyspace.
+    /// The ID of the keyspace.
     pub keyspace: KeyspaceId,
-    /// Its data model; `None` for the metadata group.
+    /// The keyspace's data model, or `None` for the metadata group.
     pub service: Option<ServiceKind>,
-    /// The protocol that replicated it.
+    /// The consensus protocol that replicated the state.
     pub protocol: ProtocolKind,
     /// The log position of the state.
     pub place: Place,
-    /// The log time there.
+    /// The log time at that position.
     pub log_time: u64,
-    /// The newest revision.
+    /// The latest revision.
     pub revision: Revision,
-    /// How many keys exist.
+    /// The number of keys.
     pub keys: u64,
-    /// No quorum confirmed that the state is current: writes after its newest revision may have been acknowledged.
+    /// True if no quorum confirmed that the state was current. Writes after `revision` may have
+    /// been acknowledged.
     pub partial: bool,
-    /// The member that made it encrypts its files. It has a byte of its own, because release 0.1 refuses unknown flags.
+    /// True if the member that created the backup uses encryption at rest. This is encoded in a
+    /// separate byte, because release 0.1 rejects unknown flags.
     pub from_encrypted: bool,
 }
 
@@ -75,11 +77,11 @@ impl Head {
         let revision = Revision(reader.u64()?);
         let keys = reader.u64()?;
         let [flags, service, protocol, origin] = reader.u32()?.to_le_bytes();
-        // A key takes at least a byte.
+        // Each key takes at least one byte, which bounds the key count.
         if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()?
             || keys > base::limits::STATE_BYTES_MAX
         {
-            return Err(BackupError::Damaged { what: "head" });
+            return Err(BackupError::Damaged { what: "header" });
         }
         let unknown = |what, got: u8| BackupError::OtherVersion { what, got: got.into() };
         let partial = (flags <= 1).then_some(flags == 1).ok_or(unknown("flags", flags))?;

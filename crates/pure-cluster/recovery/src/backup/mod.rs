@@ -1,9 +1,10 @@
-//! The backup format: a keyspace's whole state at one log position as one file, from which a new cluster can be
-//! restored. See docs/internals/formats.md.
+//! Defines the backup format. A backup is a single file that contains the entire state of a
+//! keyspace at one log position, and can be used to restore a new cluster. See
+//! docs/internals/formats.md.
 //!
-//! The file is written and read sequentially, and neither side holds more than one chunk. Like an etcd snapshot, it
-//! is padded to a multiple of 512 bytes and ends with the SHA-256 of all preceding bytes, so that etcd's tools can
-//! save it too.
+//! The file is written and read sequentially, with at most one chunk in memory at a time. Like an
+//! etcd snapshot, it is padded to a multiple of 512 bytes and ends with the SHA-256 of all
+//! preceding bytes, so the etcd tools can also save it.
 
 mod archive;
 mod error;

@@ -1,4 +1,5 @@
-//! Decodes and verifies a backup as a stream. Every byte is covered by a check of its part and by the final SHA-256.
+//! Decodes and verifies a backup as a stream. Every byte is verified twice: by a check on the part
+//! that contains it, and by the final SHA-256.
 
 use super::error::BackupError;
 use super::head::{HEAD_BYTES, Head};
@@ -18,7 +19,7 @@ pub struct Reading {
     stage: ReadStage,
     sum: Sha256,
     read: u64,
-    /// The list of the chunks read so far.
+    /// The list of chunks read so far.
     contents: Option<Contents>,
 }
 
@@ -26,9 +27,9 @@ pub struct Reading {
 enum ReadStage {
     #[default]
     Head,
-    /// The length of the next chunk; zero after the last one.
+    /// The length of the next chunk, or zero after the last chunk.
     Length,
-    /// The id and payload of a chunk of this length.
+    /// The ID and payload of a chunk with this length.
     Chunk(u32),
     Totals,
     Padding(Totals),
@@ -44,7 +45,7 @@ pub enum Found {
     Head(Head),
     /// The next chunk, in canonical order.
     Chunk(Bytes),
-    /// The end. The file is valid if no byte follows.
+    /// The end of the backup. The file is valid if there is no trailing data.
     End(Totals),
 }
 
@@ -53,11 +54,11 @@ pub enum Found {
 pub struct Totals {
     /// The number of chunks.
     pub chunks: u64,
-    /// Their total size.
+    /// The total size of the chunks, in bytes.
     pub bytes: u64,
-    /// The id of the checkpoint that they form, equal on every replica.
+    /// The ID of the checkpoint that the chunks form. It is the same on every replica.
     pub id: ChunkId,
-    /// The SHA-256 of everything before itself.
+    /// The SHA-256 of all preceding bytes in the file.
     pub sum: [u8; SHA256_BYTES],
 }
 
@@ -68,7 +69,8 @@ impl Reading {
         Self::default()
     }
 
-    /// The number of bytes to pass next; zero if there is nothing more to read.
+    /// Returns the number of bytes to pass to [`Self::take`] next, or zero if there is nothing more
+    /// to read.
     #[must_use]
     pub const fn wants(&self) -> usize {
         match self.stage {
@@ -82,8 +84,8 @@ impl Reading {
         }
     }
 
-    /// Consumes the number of bytes given by [`Self::wants`]; fewer mean the end of the file. Errors are sticky.
-    /// Never panics.
+    /// Consumes the number of bytes given by [`Self::wants`]. Passing fewer bytes signals the end
+    /// of the file. After an error, every later call returns the same error. Never panics.
     pub fn take(&mut self, bytes: &Bytes) -> Result<Option<Found>, BackupError> {
         let taken = self.try_take(bytes);
         if let Err(why) = taken {
@@ -129,7 +131,7 @@ impl Reading {
             ReadStage::Chunk(bytes) => {
                 let id = chunk_id(&mut reader)?;
                 let plain = reader.rest();
-                check(content_id(&plain) == id, "chunk")?;
+                check(content_id(&plain) == id, "chunk checksum")?;
                 if let Some(contents) = &mut self.contents {
                     contents.chunks.push(Chunk { id, bytes });
                 }
@@ -149,11 +151,11 @@ impl Reading {
         })
     }
 
-    /// Bounds the length before the caller is asked to read that many bytes.
+    /// Validates a chunk length before the caller is asked to read that many bytes.
     fn check_length(&self, length: u32) -> Result<u32, BackupError> {
         let chunks = self.contents.as_ref().map_or(0, |contents| contents.chunks.len());
         check(length as usize <= CHUNK_BYTES_MAX, "chunk length")?;
-        check(chunks < CHUNKS_MAX, "count of chunks")?;
+        check(chunks < CHUNKS_MAX, "chunk count")?;
         Ok(length)
     }
 
@@ -165,7 +167,7 @@ impl Reading {
             let count = contents.chunks.len() as u64;
             (count, contents.bytes(), contents.id()) == (chunks, bytes, id)
         });
-        check(good, "list of chunks")?;
+        check(good, "chunk list")?;
         Ok(Totals { chunks, bytes, id, sum: [0; SHA256_BYTES] })
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that backups round-trip and that other input is rejected.
+//! Tests that backups round-trip and that invalid input is rejected.
 
 use super::*;
 use any_model::State;
@@ -64,7 +64,7 @@ fn read(file: &[u8]) -> Result<Vec<Found>, BackupError> {
     let mut found = Vec::new();
     let mut rest = file;
     while reading.wants() > 0 || !rest.is_empty() {
-        // All that is left is too much at the end only.
+        // Once the reader is done, pass it any remaining bytes so that it detects trailing data.
         let wants = if reading.wants() > 0 { reading.wants() } else { rest.len() };
         let (now, later) = rest.split_at(wants.min(rest.len()));
         found.extend(reading.take(&Bytes::copy_from_slice(now))?);
@@ -118,7 +118,7 @@ fn truncation_and_trailing_bytes_are_detected() {
     assert_eq!(read(&[&file[..], &[0]].concat()), Err(BackupError::Long));
 }
 
-/// A valid checksum lets an altered part reach the parser.
+/// Each chunk still has a valid checksum, so only the totals can reveal the change.
 #[test]
 fn missing_repeated_or_swapped_chunks_are_detected() {
     let file = written(snapshot(2));
@@ -130,7 +130,7 @@ fn missing_repeated_or_swapped_chunks_are_detected() {
     let one = &file[first];
     let two = &file[second];
     assert_eq!([head, one, two, end].concat(), file);
-    let damaged = Err(BackupError::Damaged { what: "list of chunks" });
+    let damaged = Err(BackupError::Damaged { what: "chunk list" });
     for chunks in [&[one][..], &[two], &[two, one], &[one, two, two], &[]] {
         assert_eq!(read(&[head, &chunks.concat(), end].concat()), damaged);
     }
@@ -154,7 +154,8 @@ fn an_oversized_chunk_length_is_rejected() {
     assert_eq!(read(&file), Err(BackupError::Damaged { what: "chunk length" }));
 }
 
-/// The new shard took a zxid for the detached sessions when it opened, which its replicas of release 0.1 did not.
+/// Regression test: when the new shard opened, it allocated a zxid for the detached sessions, but
+/// replicas running release 0.1 did not.
 #[test]
 fn a_shard_that_is_filled_from_a_sealed_one_opens_as_in_release_0_1() {
     let envelope = Envelope { keyspace: KEYSPACE, ..Envelope::default() };

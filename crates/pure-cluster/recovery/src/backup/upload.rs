@@ -1,4 +1,5 @@
-//! Turns a shard of a backup into the pages that fill the new shards of a keyspace in a running cluster.
+//! Converts a shard from a backup into pages that are used to fill the new shards of a keyspace in
+//! a running cluster.
 
 use any_model::State;
 use base::{Index, KeyspaceId, Revision};
@@ -9,10 +10,11 @@ use model::machine::entry::encode_rebuild;
 use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
 
-/// The most bytes of a page, unless one key is larger.
+/// The maximum size of a page in bytes, unless a single key is larger.
 const PAGE_BYTES: u64 = 256 << 10;
 
-/// The pages of one shard. The last writes of numbering clients are left out, because later ones are missing.
+/// An iterator over the pages of one shard. The deduplication records for idempotent writes are
+/// omitted, because the backup does not include any later writes from those clients.
 #[derive(Debug)]
 pub struct ShardUpload {
     state: State,
@@ -20,20 +22,21 @@ pub struct ShardUpload {
 }
 
 impl ShardUpload {
-    /// All keys and sessions of a state, whose large values must be in memory.
+    /// Creates an upload of all keys and sessions in `state`. Its large values must be in memory.
     #[must_use]
     pub fn new(mut state: State) -> Self {
-        // The backup may be of a sealed shard, and the cluster that gets it may have members of release 0.1.
+        // The backup may be of a sealed shard, and the target cluster may have members running
+        // release 0.1.
         if let State::ZooKeeper(machine) = &mut state {
             machine.data_mut().attach_sessions();
         }
         Self { state, next: Some(TransferCursor::DATA) }
     }
 
-    /// The keys as they were at `revision`.
+    /// Returns an upload of the keys as they were at `revision`.
     ///
     /// # Errors
-    /// The state does not have that revision, or is not one of etcd's.
+    /// Fails if the state does not include that revision, or does not use the etcd data model.
     pub fn as_of(self, revision: Revision) -> Result<Self, KvError> {
         let State::Etcd(machine) = &self.state else { return Err(KvError::FutureRevision) };
         let mut past =
@@ -45,7 +48,8 @@ impl ShardUpload {
         Ok(Self::new(past))
     }
 
-    /// Only what belongs in the shards with these `numbers`. The backup may be divided otherwise than `shards`.
+    /// Keeps only the items that belong to the shards with the given `numbers`. The backup may be
+    /// partitioned differently from `shards`.
     #[must_use]
     pub fn only(self, shards: &Shards, numbers: &[usize]) -> Self {
         let mut part = State::new(self.state.service(), KeyspaceId::DEFAULT);
@@ -56,13 +60,13 @@ impl ShardUpload {
         Self::new(part)
     }
 
-    /// What its ACLs protect.
+    /// Returns a summary of what the state's ACLs protect.
     #[must_use]
     pub fn protection(&self) -> model::AclCoverage {
         self.state.protection()
     }
 
-    /// The lowest cluster version at which every member can read it.
+    /// Returns the minimum cluster version at which every member can read this data.
     #[must_use]
     pub fn needed_version(&self) -> model::Version {
         match &self.state {
@@ -71,13 +75,13 @@ impl ShardUpload {
         }
     }
 
-    /// That of all its pages.
+    /// Returns the fingerprint of all pages.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         self.state.report().fingerprint
     }
 
-    /// [`model::contract::Transfer::lock_lifetime_ms`] of its sessions.
+    /// Returns the [`model::contract::Transfer::lock_lifetime_ms`] of the state's sessions.
     #[must_use]
     pub fn lock_lifetime_ms(&self) -> u64 {
         self.state.report().lock_lifetime_ms
@@ -98,7 +102,8 @@ fn fill(state: &mut State, page: TransferPage) {
 impl Iterator for ShardUpload {
     type Item = TransferPage;
 
-    /// If a value were missing, the pages would end early, and the cluster would find that their fingerprint differs.
+    /// Returns the next page. If a value is missing, iteration ends early, and the cluster detects
+    /// this as a fingerprint mismatch.
     fn next(&mut self) -> Option<TransferPage> {
         let page = self.state.export(&self.next.take()?, PAGE_BYTES).ok()?;
         self.next.clone_from(&page.next);

@@ -13,29 +13,33 @@ use journal::checkpoint::{Chunk, Contents};
 use model::value::ValueNeeds;
 use node::request::snapshot::Snapshot;
 
-/// Makes a file part by part, so that it never exists as a whole. The SHA-256 at its end is left to the caller.
+/// Encodes a file incrementally, so that the whole file is never held in memory. The caller is
+/// responsible for appending the final SHA-256.
 pub trait Encoder: Send {
-    /// Records in the file that its member encrypts its data. Call it at most once, before measuring.
+    /// Marks the file as coming from a member that uses encryption at rest. Call this at most once,
+    /// before measuring.
     fn mark_from_encrypted(&mut self);
 
-    /// Measures one more part. After the last, returns the size of the whole file including the final SHA-256.
+    /// Measures the next part. After the last part, returns the size of the whole file including
+    /// the final SHA-256.
     fn measure(&mut self) -> Option<u64>;
 
-    /// The large values of the next part. Once the missing ones are read, all must be held until it is made.
+    /// Returns the large values needed for the next part. The caller must load any that are
+    /// missing, and keep all of them in memory until the part has been encoded.
     fn needs(&mut self) -> ValueNeeds;
 
-    /// Returns the next part of the file, which may be empty, or `None` when only the final SHA-256 remains. Call it after
-    /// measuring.
+    /// Returns the next part of the file, which may be empty, or `None` when only the final SHA-256
+    /// remains. Call this only after measuring is complete.
     fn next_part(&mut self) -> Option<Bytes>;
 }
 
 /// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between calls.
 #[derive(Debug)]
 pub struct Writing {
-    /// A second copy of the snapshot, to measure it: the receiver needs the size in advance, and encoding each chunk
-    /// twice is cheaper than keeping all of them.
+    /// A second copy of the snapshot, used for measuring. The receiver needs the size in advance,
+    /// and encoding each chunk twice is cheaper than buffering all of them.
     ahead: Option<Snapshot>,
-    /// Bytes measured so far.
+    /// The number of bytes measured so far.
     ahead_bytes: u64,
     snapshot: Snapshot,
     head: Head,
@@ -48,13 +52,13 @@ pub struct Writing {
 enum WriteStage {
     Head,
     Chunks,
-    /// A chunk whose length and id have been emitted.
+    /// A chunk whose length and ID have already been emitted.
     Chunk(Bytes),
     End,
 }
 
 impl Writing {
-    /// The backup of this state of a keyspace, made in `cluster`.
+    /// Creates an encoder for a snapshot of `keyspace` that was taken in `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
         let place = snapshot.place;
@@ -128,7 +132,8 @@ impl Writing {
         out.into()
     }
 
-    /// Encodes the totals after a zero length, which marks the end because no chunk is empty.
+    /// Encodes the totals, preceded by a zero length. Chunks are never empty, so the zero marks the
+    /// end of the chunk list.
     fn end(&self) -> Bytes {
         let mut out = vec![0; 4];
         out.put_u64(self.contents.chunks.len() as u64);
@@ -140,8 +145,8 @@ impl Writing {
     }
 }
 
-/// Describes the backup as a checkpoint, without its chunks. It omits the membership, because a restored cluster has
-/// different members.
+/// Returns the checkpoint manifest for a backup, with an empty chunk list. It omits the membership,
+/// because a restored cluster has different members.
 pub(super) fn contents(head: &Head) -> Contents {
     let Place { ballot, index } = head.place;
     let group = GroupId(head.keyspace.0);

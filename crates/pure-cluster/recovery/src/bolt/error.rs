@@ -1,26 +1,28 @@
-//! Errors from reading etcd's files.
+//! Defines the errors from reading etcd data files.
 
 use alloc::string::String;
 
-/// Why a file of etcd cannot be used. Nothing that was read from it may be used.
+/// An error reading an etcd data file. Any data that was already read from the file must be
+/// discarded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BoltError {
     /// The file is truncated.
-    #[error("it ends too early; make or copy it again")]
+    #[error("the file is truncated; create or copy it again")]
     Short,
-    /// This part of the file is invalid.
-    #[error("it is damaged: {0} is invalid; use another copy")]
+    /// The named part of the file is invalid.
+    #[error("the file is damaged ({0} is invalid); use another copy")]
     Damaged(&'static str),
-    /// It is a bbolt database of another program.
-    #[error("it is a bbolt database, but not one of etcd")]
+    /// The file is a bbolt database that belongs to another application.
+    #[error("the file is a bbolt database, but was not created by etcd")]
     NotEtcd,
-    /// It holds something that exceeds a limit here.
+    /// The data exceeds one of Trimaran's limits.
     #[error("{0}")]
     TooLarge(String),
-    /// Its versions are no valid history.
+    /// The key versions do not form a valid history.
     #[error(
-        "{0}\n  try: another copy, or restore it without its history: --bump-revision 1000000000 \
-         --mark-compacted"
+        "{0}\n  \
+         try: use another copy, or restore without the history by adding --bump-revision \
+         1000000000 --mark-compacted"
     )]
     History(String),
 }

@@ -1,4 +1,5 @@
-//! Encodes one shard and the users as a snapshot that etcd's tools check and restore.
+//! Encodes one shard, along with the users and roles, as a snapshot that the etcd tools can verify
+//! and restore.
 
 use super::schema::{
     ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, FROM_ENCRYPTED, LEASES,
@@ -26,19 +27,22 @@ use node::request::snapshot::{Snapshot, Source};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 
-/// The size of the parts in which the file is made.
+/// The target size of each part of the file, in bytes.
 const PART_BYTES: usize = 256 << 10;
 
-/// The storage version of the file: the first that has this schema. etcd 3.6 refuses a later one, etcd 3.7 raises this one
-/// at its start, and etcd 3.5 does not read it.
+/// The storage version written to the file, which is the first version with this schema. etcd 3.6
+/// rejects any later version, etcd 3.7 upgrades this one at startup, and etcd 3.5 ignores the
+/// field.
 const SCHEMA_VERSION: &str = "3.6.0";
 
-/// After an error it goes on, once the missing values are in memory.
+/// An iterator over the elements of a bucket. An error lists values that are not in memory, and
+/// iteration can resume once they have been loaded.
 type Elements = Box<dyn Iterator<Item = Result<Element, ValueNeeds>> + Send>;
 
-/// A snapshot for etcd that is being made. Its first pages describe the last ones, so all pages are made twice.
+/// An incremental encoder for an etcd snapshot. The first pages of a bbolt file refer to the last
+/// pages, so all pages are encoded twice.
 pub struct EtcdExport {
-    /// The pass that only measures.
+    /// The first pass, which only measures the file.
     ahead: Pass,
     first_pages: Option<Bytes>,
     pass: Pass,
@@ -48,16 +52,16 @@ pub struct EtcdExport {
 struct Pass {
     buckets: VecDeque<(&'static str, Elements)>,
     pages: PageWriter,
-    /// The values that the next element waits for.
+    /// The values that must be loaded before the next element can be encoded.
     needs: ValueNeeds,
 }
 
 impl EtcdExport {
-    /// The snapshot of this state of `shard` with these users. A state that another node has sent is decoded first,
-    /// which takes long.
+    /// Creates an export of `shard` from `snapshot` and `users`. A snapshot that was received from
+    /// another node must be decoded first, which is slow.
     ///
     /// # Errors
-    /// The snapshot is not one of that shard.
+    /// Fails if the snapshot does not belong to that shard.
     pub fn of(
         mut snapshot: Snapshot,
         shard: KeyspaceId,
@@ -143,7 +147,8 @@ impl Pass {
     }
 }
 
-/// All buckets that etcd expects, in the order of their names. A restore replaces the members.
+/// Returns all buckets that etcd expects, sorted by name. The member buckets are empty, because a
+/// restore replaces them.
 fn buckets(
     data: &Data,
     by_revision: ByRevision,
@@ -181,7 +186,8 @@ fn versions(mut versions: ByRevision, newest: Revision) -> Elements {
     let mut place = 0;
     Box::new(from_fn(move || {
         let Some(next) = versions.next() else {
-            // etcdutl takes the last key for the revision. An empty value is how it marks one without changes.
+            // etcdutl derives the current revision from the last key. It marks a revision without
+            // changes by writing an empty value, so do the same.
             let is_empty = core::mem::replace(&mut last, newest) < newest;
             return is_empty.then(|| Ok((revision_key(newest, 0, false), Vec::new())));
         };
@@ -207,7 +213,8 @@ fn versions(mut versions: ByRevision, newest: Revision) -> Elements {
     }))
 }
 
-/// The keys compare as unsigned numbers, so negative ids come last.
+/// Returns the elements of the lease bucket. Keys are compared as unsigned numbers, so negative IDs
+/// come last.
 fn leases(data: &Data) -> Elements {
     let between = |mut from: Option<i64>, last: i64| {
         let leases = data.leases.clone();

@@ -1,4 +1,4 @@
-//! Reads etcd's database, and makes the keyspace `default` and the users from it.
+//! Reads an etcd database and converts it to the `default` keyspace, users and roles.
 
 use super::error::{BoltError, check};
 use super::read::{Database, ReadAt};
@@ -23,28 +23,29 @@ use prost::Message;
 use proto::etcdserverpb::{AlarmMember, AlarmType};
 use proto::mvccpb;
 
-/// Far above any real revision, and below those that mean something else.
+/// The highest accepted revision. It is far above any real revision, and below the values that have
+/// a special meaning.
 const REVISION_MAX: u64 = 1 << 60;
 
-/// Only so much of a storage version is kept.
+/// The maximum length of the storage version string. Longer strings are truncated.
 const STORAGE_VERSION_BYTES_MAX: usize = 64;
 
-/// The contents of etcd's database.
+/// The contents of an etcd database.
 #[derive(Debug, Default)]
 pub struct EtcdDatabase {
     /// The CRC-32C of all bucket names, keys and values, which `etcdutl snapshot status` prints.
     pub hash: u32,
-    /// The size of the database, without a trailing SHA-256 or unused space at the end.
+    /// The size of the database in bytes, excluding any trailing SHA-256 or unused space.
     pub bytes: u64,
-    /// The index of the last entry of etcd's log that it reflects.
+    /// The index of the last etcd log entry that was applied to the database.
     pub applied: u64,
-    /// Whether etcd had found that its members hold different data.
+    /// Whether etcd had raised a corruption alarm because its members' data differed.
     pub is_reported_corrupt: bool,
-    /// Whether it comes from a member of Trimaran that encrypts its data.
+    /// Whether the file was exported by a Trimaran member that uses encryption at rest.
     pub from_encrypted: bool,
-    /// The number of members of its cluster.
+    /// The number of members in the etcd cluster.
     pub members: usize,
-    /// The version of its schema, such as `3.6.0`. Empty before etcd 3.6.
+    /// The schema version, such as `3.6.0`. Empty for etcd versions before 3.6.
     pub storage_version: String,
     revision: Revision,
     compacted: Option<Revision>,
@@ -83,7 +84,7 @@ impl EtcdDatabase {
                 let StoredLease { id, ttl_s } = decode(value, "a lease")?;
                 let ttl_ms = u64::try_from(ttl_s).unwrap_or(0).clamp(1, LEASE_TTL_S_MAX) * 1_000;
                 let lease = SessionTime { id, ttl_ms, since: 0, fixed: false };
-                check(self.leases.restore(lease), "the id of a lease")?;
+                check(self.leases.restore(lease), "a lease ID")?;
             }
             MEMBERS => self.members += 1,
             USERS => self.users.push(decode(value, "a user")?),
@@ -93,7 +94,7 @@ impl EtcdDatabase {
                 self.is_reported_corrupt |= alarm == AlarmType::Corrupt as i32;
             }
             AUTH if key == AUTH_ENABLED => {
-                check(matches!(value[..], [0 | 1]), "the switch of authentication")?;
+                check(matches!(value[..], [0 | 1]), "the authEnabled flag")?;
                 self.is_auth_enabled = value[..] == [1];
             }
             META if key == APPLIED_INDEX => {
@@ -112,7 +113,7 @@ impl EtcdDatabase {
         Ok(())
     }
 
-    /// Decodes the key of a version. The newest revision is at least the one in it.
+    /// Decodes a revision key, and advances the latest known revision to include it.
     fn note_revision(&mut self, key: &[u8]) -> Result<(Revision, bool), BoltError> {
         let read = read_revision_key(key).filter(|(revision, _)| revision.0 <= REVISION_MAX);
         let (revision, deleted) = read.ok_or(BoltError::Damaged("a revision"))?;
@@ -122,18 +123,22 @@ impl EtcdDatabase {
 
     fn add_version(&mut self, key: &[u8], value: Bytes) -> Result<(), BoltError> {
         let (modified, deleted) = self.note_revision(key)?;
-        // `etcdutl snapshot restore --bump-revision` leaves this.
+        // `etcdutl snapshot restore --bump-revision` leaves an entry with an empty value.
         if value.is_empty() {
             return Ok(());
         }
         let mvccpb::KeyValue { key, create_revision, mod_revision, version, value, lease } =
-            decode(value, "a version")?;
-        check(deleted || mod_revision.cast_unsigned() == modified.0, "the revision of a version")?;
+            decode(value, "a key-value record")?;
+        check(
+            deleted || mod_revision.cast_unsigned() == modified.0,
+            "the revision of a key-value record",
+        )?;
         if key.len() + value.len() > REQUEST_BYTES_MAX {
             let name = key.get(..200).unwrap_or(&key).escape_ascii();
             return Err(BoltError::TooLarge(format!(
-                "the key \"{name}\" has more than {REQUEST_BYTES_MAX} bytes with its value at revision {}\n  \
-                 try: delete it in etcd, and compact",
+                "the key \"{name}\" and its value exceed {REQUEST_BYTES_MAX} bytes at revision \
+                 {}\n  \
+                 try: delete the key in etcd, then compact the history",
                 modified.0
             )));
         }
@@ -144,20 +149,21 @@ impl EtcdDatabase {
         Ok(())
     }
 
-    /// Takes its users and roles.
+    /// Removes the users and roles from the database, and returns them.
     pub fn take_users(&mut self) -> Result<Users, BoltError> {
         let users = core::mem::take(&mut self.users);
         let roles = core::mem::take(&mut self.roles);
         from_records(users, roles, self.is_auth_enabled)
     }
 
-    /// Whether authentication was enabled.
+    /// Returns true if authentication was enabled.
     #[must_use]
     pub const fn is_auth_enabled(&self) -> bool {
         self.is_auth_enabled
     }
 
-    /// Its keys and leases as the state of `default`, and the number of keys whose lease does not exist.
+    /// Converts the keys and leases into the state machine for the `default` keyspace. Also returns
+    /// the number of keys that are attached to a nonexistent lease.
     pub fn into_machine(self, with_history: bool) -> Result<(Machine, u64), BoltError> {
         let compacted = if with_history { self.compacted } else { Some(self.revision) };
         let (data, orphans) =
@@ -165,12 +171,13 @@ impl EtcdDatabase {
                 .map_err(|why| BoltError::History(why.to_string()))?;
         if data.bytes_held() > STATE_BYTES_MAX {
             return Err(BoltError::TooLarge(format!(
-                "its keys and history take {} bytes here, and a shard holds at most {STATE_BYTES_MAX}",
+                "the keys and their history require {} bytes, but a shard can hold at most \
+                 {STATE_BYTES_MAX} bytes",
                 data.bytes_held()
             )));
         }
         let mut machine = Machine::with(KeyspaceId::DEFAULT, data);
-        // A checkpoint at index zero does not count as one.
+        // Index zero means "no checkpoint", so start at index 1.
         machine.skip(Index(1));
         Ok((machine, orphans))
     }

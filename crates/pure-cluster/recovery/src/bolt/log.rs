@@ -1,7 +1,9 @@
-//! Finds the entries of etcd's write-ahead log that its database lacks. etcd syncs its database only ten times a second,
-//! so that of a member that was killed may lack acknowledged writes.
+//! Finds entries in the etcd write-ahead log that have not been applied to its database. etcd syncs
+//! the database only ten times per second, so the database of a member that was killed may be
+//! missing acknowledged writes.
 //!
-//! A file of the log is a sequence of frames: a length in 56 bits and the padding in the top byte, then a record.
+//! A log file is a sequence of frames. Each frame starts with a 64-bit word that holds the record
+//! length in the low 56 bits and the padding in the top byte, followed by the record.
 
 use super::error::BoltError;
 use alloc::vec::Vec;
@@ -9,11 +11,11 @@ use base::codec::Reader;
 use bytes::Bytes;
 use prost::Message;
 
-/// The kinds of records that matter here.
+/// The record type for a log entry. Only entry and snapshot records are relevant here.
 const ENTRY: i64 = 2;
 const SNAPSHOT: i64 = 5;
 
-/// The kind of an entry that is no membership change.
+/// The entry type for a normal command, as opposed to a membership change.
 const COMMAND: i32 = 0;
 
 #[derive(Clone, PartialEq, Message)]
@@ -40,7 +42,7 @@ struct SnapshotMark {
     index: u64,
 }
 
-/// The commands after an index, in the files that were read so far.
+/// Tracks the commands after the applied index in the log files that have been read so far.
 #[derive(Debug)]
 pub struct UnappliedEntries {
     applied: u64,
@@ -48,15 +50,15 @@ pub struct UnappliedEntries {
 }
 
 impl UnappliedEntries {
-    /// For a database that reflects the entries up to `applied`.
+    /// Creates a tracker for a database that includes all entries up to `applied`.
     #[must_use]
     pub const fn after(applied: u64) -> Self {
         Self { applied, indexes: Vec::new() }
     }
 
-    /// Reads the next file of the log.
+    /// Reads the next log file.
     pub fn add(&mut self, file: Bytes) -> Result<(), BoltError> {
-        self.read(Reader::new(file)).ok_or(BoltError::Damaged("a record of the log"))
+        self.read(Reader::new(file)).ok_or(BoltError::Damaged("a log record"))
     }
 
     fn read(&mut self, mut file: Reader) -> Option<()> {
@@ -68,7 +70,7 @@ impl UnappliedEntries {
             let index = match kind {
                 ENTRY => {
                     let LogEntry { kind, index, data } = LogEntry::decode(data).ok()?;
-                    // An entry replaces those at and after its index.
+                    // An entry overwrites any earlier entries at or after its index.
                     self.indexes.truncate(self.indexes.partition_point(|it| *it < index));
                     if kind == COMMAND && !data.is_empty() { index } else { 0 }
                 }
@@ -80,7 +82,7 @@ impl UnappliedEntries {
         Some(())
     }
 
-    /// How many there are.
+    /// Returns the number of unapplied entries.
     #[must_use]
     pub const fn count(&self) -> usize {
         self.indexes.len()

@@ -1,8 +1,9 @@
-//! etcd's storage: a bbolt database with one bucket each for versions, leases, users and roles
-//! (docs/decisions/0058-etcd-files.md).
+//! Reads and writes etcd's storage format: a bbolt database with separate buckets for key versions,
+//! leases, users and roles (docs/decisions/0058-etcd-files.md).
 //!
-//! `read` and `write` know bbolt's pages, `schema` and `users` know what etcd keeps in them, and `log` checks that the
-//! database of a stopped member has all that its log has.
+//! `read` and `write` handle bbolt pages, and `schema` and `users` define the records that etcd
+//! stores in them. `log` checks that a stopped member's database includes every entry in its
+//! write-ahead log.
 
 mod error;
 mod export;

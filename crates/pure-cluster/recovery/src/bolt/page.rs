@@ -12,30 +12,30 @@
 pub(super) const MAGIC: u32 = 0xed0c_daed;
 pub(super) const VERSION: u32 = 2;
 
-/// The size of a page's head, of an element, and of a bucket without its page.
+/// The size of a page header, in bytes. Elements and bucket headers have the same size.
 pub(super) const HEAD_BYTES: usize = 16;
 pub(super) const ELEMENT_BYTES: usize = 16;
 pub(super) const BUCKET_BYTES: usize = 16;
 
-/// The bytes of a meta page that its checksum covers.
+/// The number of bytes in a meta page that its checksum covers.
 pub(super) const META_BYTES: usize = 56;
 
-/// The kinds of pages.
+/// The page type of a branch. The other page types follow.
 pub(super) const BRANCH: u16 = 1;
 pub(super) const LEAF: u16 = 2;
 pub(super) const META: u16 = 4;
 pub(super) const FREE_LIST: u16 = 16;
 
-/// The flag of a leaf element whose value is a bucket.
+/// The flag that marks a leaf element whose value is a bucket.
 pub(super) const IS_BUCKET: u32 = 1;
 
-/// Whether a file with these first bytes is a bbolt database.
+/// Returns true if a file that starts with these bytes is a bbolt database.
 #[must_use]
 pub fn is_bolt(start: &[u8]) -> bool {
     start.get(HEAD_BYTES..).is_some_and(|meta| meta.starts_with(&MAGIC.to_le_bytes()))
 }
 
-/// FNV-1a with 64 bits.
+/// Computes the 64-bit FNV-1a hash of a meta page.
 pub(super) fn checksum(meta: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     meta.iter().fold(0xcbf2_9ce4_8422_2325, step)

@@ -1,5 +1,5 @@
-//! Reads the buckets of an untrusted bbolt database. No page is visited twice and no byte belongs to two elements, so
-//! time and memory are bounded by the size of the file.
+//! Reads the buckets of an untrusted bbolt database. The reader never visits a page twice and
+//! rejects overlapping elements, so time and memory are bounded by the size of the file.
 
 use super::error::{BoltError, check};
 use super::page::{
@@ -11,10 +11,12 @@ use alloc::vec::Vec;
 use base::codec::{CodecError, Reader};
 use bytes::Bytes;
 
-/// Reads so many bytes at an offset of a file; `None` if they cannot be read.
+/// A function that reads the given number of bytes at an offset in a file. It returns `None` if
+/// they cannot be read.
 pub type ReadAt<'a> = &'a mut dyn FnMut(u64, usize) -> Option<Bytes>;
 
-/// A sparse file can be of any size. etcd advises against databases of more than 8 GiB.
+/// The maximum database size. A limit is needed because a sparse file can be arbitrarily large.
+/// etcd recommends at most 8 GiB.
 const FILE_BYTES_MAX: u64 = 256 << 30;
 const NODE_BYTES_MAX: u64 = 1 << 30;
 
@@ -33,7 +35,7 @@ struct Meta {
     transaction: u64,
 }
 
-/// A node of a tree that is not read yet.
+/// A B+tree node that has not been read yet.
 pub(super) enum Subtree {
     Page(u64),
     Inline(Bytes),
@@ -46,7 +48,8 @@ impl From<CodecError> for BoltError {
 }
 
 impl<'a> Database<'a> {
-    /// Reads both meta pages and takes the newer. One that is damaged may have been the newer, so it is an error.
+    /// Opens a database, using the newer of its two meta pages. Fails if either one is damaged,
+    /// because it might have been the newer one.
     pub(super) fn open(read_at: ReadAt<'a>, file_bytes: u64) -> Result<Self, BoltError> {
         let first = Meta::read(read_at, 0)?;
         let second = Meta::read(read_at, first.page_bytes)?;
@@ -54,17 +57,17 @@ impl<'a> Database<'a> {
         if meta.pages > file_bytes / meta.page_bytes {
             return Err(BoltError::Short);
         }
-        check(meta.pages * meta.page_bytes <= FILE_BYTES_MAX, "its size")?;
+        check(meta.pages * meta.page_bytes <= FILE_BYTES_MAX, "the database size")?;
         let is_visited = vec![false; usize::try_from(meta.pages).map_err(|_| BoltError::Short)?];
         Ok(Self { read_at, meta, is_visited })
     }
 
-    /// The size of its pages together.
+    /// Returns the total size of all pages, in bytes.
     pub(super) const fn bytes(&self) -> u64 {
         self.meta.pages * self.meta.page_bytes
     }
 
-    /// The top-level buckets, in the order of their names.
+    /// Returns the top-level buckets, sorted by name.
     pub(super) fn buckets(&mut self) -> Result<Vec<(Bytes, Subtree)>, BoltError> {
         let mut buckets = Vec::new();
         self.each(Subtree::Page(self.meta.root), IS_BUCKET, &mut |name, value| {
@@ -80,7 +83,7 @@ impl<'a> Database<'a> {
         Ok(buckets)
     }
 
-    /// Visits the keys and values of a tree in order. All its elements must have these flags.
+    /// Visits the keys and values of a tree in order. Every element must have the given `flags`.
     pub(super) fn each(
         &mut self,
         root: Subtree,
@@ -99,7 +102,7 @@ impl<'a> Database<'a> {
             let kind = reader.u16()?;
             let count = reader.u16()?;
             let _ = reader.u32()?;
-            check(kind == LEAF || kind == BRANCH, "the kind of a page")?;
+            check(kind == LEAF || kind == BRANCH, "a page type")?;
             let siblings = waiting.len();
             let mut used = HEAD_BYTES + usize::from(count) * ELEMENT_BYTES;
             for at in (HEAD_BYTES..).step_by(ELEMENT_BYTES).take(count.into()) {
@@ -114,9 +117,9 @@ impl<'a> Database<'a> {
                 let start = at + reader.u32()? as usize;
                 let middle = start + reader.u32()? as usize;
                 let end = middle + reader.u32()? as usize;
-                check(used <= start && end <= node.len(), "the position of a key")?;
+                check(used <= start && end <= node.len(), "a key offset")?;
                 let key = node.slice(start..middle);
-                check(last.as_ref().is_none_or(|last| *last < key), "the order of keys")?;
+                check(last.as_ref().is_none_or(|last| *last < key), "the key order")?;
                 used = end;
                 last = Some(key.clone());
                 visit(key, node.slice(middle..end))?;
@@ -126,19 +129,19 @@ impl<'a> Database<'a> {
         Ok(())
     }
 
-    /// A page with those that continue it.
+    /// Reads a page along with its overflow pages.
     fn node(&mut self, id: u64) -> Result<Bytes, BoltError> {
         let Meta { page_bytes, pages, .. } = self.meta;
-        check((2..pages).contains(&id), "the number of a page")?;
+        check((2..pages).contains(&id), "a page number")?;
         let first = (self.read_at)(id * page_bytes, page_bytes as usize).ok_or(BoltError::Short)?;
         let mut head = Reader::new(first.clone());
         let own = head.u64()?;
         let _ = head.u32()?;
         let further = head.u32()? as usize;
-        check(further as u64 * page_bytes < NODE_BYTES_MAX, "the size of a page")?;
+        check(further as u64 * page_bytes < NODE_BYTES_MAX, "a page size")?;
         let visited = self.is_visited.get_mut(id as usize..=id as usize + further);
         let visited = visited.filter(|all| own == id && !all.contains(&true));
-        visited.ok_or(BoltError::Damaged("a reference to a page"))?.fill(true);
+        visited.ok_or(BoltError::Damaged("a page reference"))?.fill(true);
         if further == 0 {
             return Ok(first);
         }

@@ -1,36 +1,39 @@
-//! The buckets, keys and values of etcd's database, as versions 3.3 to 3.7 have them.
+//! Defines the buckets, keys and values in the database of etcd 3.3 to 3.7.
 
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use proto::authpb::{Permission, UserAddOptions};
 
-/// Versions, by [`revision_key`]. The values are `mvccpb.KeyValue`.
+/// The bucket that maps each [`revision_key`] to an `mvccpb.KeyValue`.
 pub(super) const VERSIONS: &str = "key";
-/// [`StoredLease`] by its id, [`StoredUser`] and [`StoredRole`] by name.
+/// The bucket that maps lease IDs to [`StoredLease`]. The next two buckets map names to
+/// [`StoredUser`] and [`StoredRole`].
 pub(super) const LEASES: &str = "lease";
 pub(super) const USERS: &str = "authUsers";
 pub(super) const ROLES: &str = "authRoles";
-/// The values are JSON.
+/// The bucket for cluster members. Its values are JSON.
 pub(super) const MEMBERS: &str = "members";
-/// The keys are `etcdserverpb.AlarmMember`.
+/// The bucket for alarms. Its keys are encoded `etcdserverpb.AlarmMember` messages.
 pub(super) const ALARMS: &str = "alarm";
 
-/// A bucket and its keys. Numbers are big-endian.
+/// The bucket for authentication state, followed by its keys. Numbers are big-endian.
 pub(super) const AUTH: &str = "auth";
 pub(super) const AUTH_ENABLED: &str = "authEnabled";
 pub(super) const AUTH_REVISION: &str = "authRevision";
 
-/// A bucket and its keys. A compaction counts from when it is scheduled.
+/// The bucket for metadata, followed by its keys. A compaction is treated as complete as soon as it
+/// is scheduled.
 pub(super) const META: &str = "meta";
 pub(super) const APPLIED_INDEX: &str = "consistent_index";
 pub(super) const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const STORAGE_VERSION: &str = "storageVersion";
 pub(super) const TERM: &str = "term";
-/// Our own key, which etcd ignores: the member that made the file encrypts its data. It sorts after all others.
+/// A Trimaran-specific key that marks a file exported by a member with encryption at rest. etcd
+/// ignores it. It sorts after all other keys in the bucket.
 pub(super) const FROM_ENCRYPTED: &str = "trimaranFromEncrypted";
 
-/// Follows the key of a version that is a deletion.
+/// The suffix that marks a revision key as a tombstone.
 const DELETION: u8 = b't';
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,7 +51,7 @@ pub(super) struct StoredUser {
     /// A bcrypt hash.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) password: Bytes,
-    /// Sorted.
+    /// The user's roles, in sorted order.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub(super) roles: Vec<Bytes>,
     #[prost(message, optional, tag = "4")]
@@ -59,18 +62,19 @@ pub(super) struct StoredUser {
 pub(super) struct StoredRole {
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) name: Bytes,
-    /// Sorted by key.
+    /// The role's permissions, sorted by key.
     #[prost(message, repeated, tag = "2")]
     pub(super) permissions: Vec<Permission>,
 }
 
-/// The revision, `_`, the place in the revision, and a mark if it is a deletion.
+/// Encodes a revision key: the revision, `_`, the sub-revision, and a tombstone marker for a
+/// deletion.
 pub(super) fn revision_key(revision: Revision, place: u64, is_deletion: bool) -> Vec<u8> {
     let mark: &[u8] = if is_deletion { &[DELETION] } else { &[] };
     [&revision.0.to_be_bytes()[..], b"_", &place.to_be_bytes(), mark].concat()
 }
 
-/// The revision in such a key, and whether it marks a deletion.
+/// Decodes a revision key. Returns the revision, and whether the key is a tombstone.
 pub(super) fn read_revision_key(key: &[u8]) -> Option<(Revision, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let is_deletion = match rest.strip_prefix(b"_")?.get(8..)? {

@@ -1,4 +1,5 @@
-//! Writes and reads databases. `cargo xtask interop etcd` holds both sides against etcd's own programs.
+//! Tests writing and reading databases. `cargo xtask interop etcd` also checks both directions
+//! against the real etcd tools.
 
 use super::page::{HEAD_BYTES, META_BYTES, checksum};
 use super::{BoltError, EtcdDatabase, EtcdExport, UnappliedEntries};
@@ -70,7 +71,7 @@ fn read(file: &[u8]) -> Result<(etcd::Machine, Users), BoltError> {
 fn export_and_import_preserve_history_leases_and_users() {
     let mut bumped = data(50, 10);
     bumped.raise(1_000);
-    // The last has two levels of branches.
+    // The last data set is large enough for two levels of branch pages.
     for data in [Data::default(), bumped, data(300, 100), data(16_000, 20_000)] {
         let (machine, imported) = read(&file(&data)).unwrap();
         machine.validate();
@@ -88,14 +89,15 @@ fn export_and_import_preserve_history_leases_and_users() {
 }
 
 #[test]
-fn a_truncated_file_is_refused() {
+fn a_truncated_file_is_rejected() {
     let file = file(&data(100, 500));
     for length in (0..file.len()).step_by(509) {
         assert!(read(&file[..length]).is_err(), "{length}");
     }
 }
 
-/// Damage aims at the first bytes of pages, where their structure is. The meta pages get valid checksums.
+/// Damages mostly the first bytes of pages, which hold their structure. The meta page checksums are
+/// then recomputed so that they remain valid.
 #[test]
 fn a_corrupted_file_is_rejected_or_yields_a_valid_state() {
     let good = file(&data(200, 300));

@@ -1,4 +1,5 @@
-//! Converts users and roles from and to etcd's records. etcd knows only the keyspace `default`.
+//! Converts users and roles to and from etcd's records. Only permissions for the `default` keyspace
+//! are exported, because etcd has no keyspaces.
 
 use super::error::BoltError;
 use super::schema::{StoredRole, StoredUser};
@@ -40,7 +41,7 @@ pub(super) fn role_records(users: &Users) -> Vec<Element> {
     users.roles.iter().map(record).collect()
 }
 
-/// Makes the changes that lead to these users and roles.
+/// Rebuilds the users and roles by applying one change for each etcd record.
 pub(super) fn from_records(
     stored_users: Vec<StoredUser>,
     roles: Vec<StoredRole>,
@@ -62,17 +63,18 @@ pub(super) fn from_records(
             roles.into_iter().map(|role| UsersChange::GrantRole { user: name.clone(), role }),
         );
     }
-    // The first login makes the secret, as after any restore.
+    // As after any restore, the token secret is generated on the first login.
     changes.extend(is_enabled.then(|| UsersChange::Enable { secret: Bytes::new() }));
     let mut users = Users::default();
     for change in changes {
         match users.apply(change) {
-            // A range without keys and a role that does not exist permit nothing.
+            // Empty ranges and nonexistent roles grant no permissions, so it is safe to skip them.
             Ok(()) | Err(UsersError::Invalid | UsersError::RoleUnknown) => {}
             Err(UsersError::TooMany) => {
                 return Err(BoltError::TooLarge(format!(
-                    "its users and roles exceed {USERS_BYTES_MAX} bytes, or a name exceeds \
-                     {USER_NAME_BYTES_MAX}\n  try: --without-users"
+                    "the users and roles exceed {USERS_BYTES_MAX} bytes in total, or a name is \
+                     longer than {USER_NAME_BYTES_MAX} bytes\n  \
+                     try: skip them with --without-users"
                 )));
             }
             Err(_) => return Err(BoltError::Damaged("a user or a role")),
@@ -81,14 +83,16 @@ pub(super) fn from_records(
     Ok(users)
 }
 
-/// etcd may list a range twice, and then permits both kinds of access.
+/// Merges the permissions of a role. etcd may list the same range twice, in which case it grants
+/// both kinds of access.
 fn merged(permissions: Vec<authpb::Permission>) -> Result<BTreeMap<Scope, Access>, BoltError> {
     let mut all = BTreeMap::new();
     for authpb::Permission { perm_type, key, range_end } in permissions {
         let known = [Access::Read, Access::Write, Access::ReadWrite];
         let access = known.into_iter().find(|it| *it as i32 == perm_type);
         let access = access.ok_or(BoltError::Damaged("a permission"))?;
-        // Old versions begin a range at the empty key, which no pair has.
+        // Older etcd versions may start a range at the empty key. Keys are never empty, so start at
+        // the lowest possible key instead.
         let key =
             if key.is_empty() && !range_end.is_empty() { Bytes::from_static(&[0]) } else { key };
         let merged =

@@ -1,5 +1,5 @@
-//! Writes a bbolt database from the first page to the last. Each tree is built from its leaves up, so memory holds one
-//! node for each level.
+//! Writes a bbolt database sequentially. Each tree is built bottom-up, so only one node per level
+//! is held in memory.
 
 use super::page::{
     BRANCH, ELEMENT_BYTES, FREE_LIST, HEAD_BYTES, IS_BUCKET, LEAF, MAGIC, META, VERSION, checksum,
@@ -10,34 +10,35 @@ use core::mem::take;
 
 const PAGE_BYTES: usize = 4096;
 
-/// A leaf spans up to this much, unless one value is larger. Longer leaves waste less at the end of their last page.
+/// The maximum size of a leaf, unless a single value is larger. Larger leaves waste proportionally
+/// less space at the end of their last page.
 const LEAF_BYTES: usize = 4 * PAGE_BYTES;
 
-/// The children of a branch. With etcd's revisions as keys they fill one page.
+/// The number of children per branch. With etcd revision keys, this many children fill one page.
 const CHILDREN: usize = 120;
 
-/// The page of the empty list of free pages. It follows the two meta pages.
+/// The page number of the empty freelist, which follows the two meta pages.
 const FREE_LIST_PAGE: u64 = 2;
 
 /// A key and its value.
 pub(super) type Element = (Vec<u8>, Vec<u8>);
 
-/// A node of the tree: its first key and its page.
+/// A reference to a tree node, consisting of its first key and its page number.
 #[derive(Debug)]
 struct Child {
     key: Vec<u8>,
     page: u64,
 }
 
-/// The pages after the free list.
+/// A writer for the pages that follow the freelist.
 #[derive(Debug)]
 pub(super) struct PageWriter {
-    /// The finished pages that were not taken yet.
+    /// The finished pages that the caller has not consumed yet.
     pub(super) out: Vec<u8>,
     next_page: u64,
     leaf: Vec<Element>,
     leaf_bytes: usize,
-    /// For each level of the current bucket, the nodes that have no parent yet.
+    /// The nodes that do not have a parent yet, for each level of the current bucket.
     levels: Vec<Vec<Child>>,
     buckets: Vec<Element>,
 }
@@ -54,7 +55,7 @@ impl PageWriter {
         }
     }
 
-    /// Adds an element to the current bucket. Keys must ascend.
+    /// Adds an element to the current bucket. Keys must be added in ascending order.
     pub(super) fn add(&mut self, key: Vec<u8>, value: Vec<u8>) {
         let bytes = ELEMENT_BYTES + key.len() + value.len();
         if self.leaf_bytes + bytes > LEAF_BYTES && !self.leaf.is_empty() {
@@ -64,7 +65,7 @@ impl PageWriter {
         self.leaf.push((key, value));
     }
 
-    /// Ends the current bucket. Names must ascend.
+    /// Finishes the current bucket. Buckets must be added in ascending order of name.
     pub(super) fn end_bucket(&mut self, name: &str) {
         self.end_leaf();
         let mut level = 0;
@@ -80,7 +81,8 @@ impl PageWriter {
         self.buckets.push((name.into(), [root.to_le_bytes(), [0; 8]].concat()));
     }
 
-    /// Writes the last page. Returns the pages that come before all others, and the size of the file.
+    /// Writes the last page. Returns the meta and freelist pages that belong at the start of the
+    /// file, and the total file size.
     pub(super) fn finish(&mut self) -> (Vec<u8>, u64) {
         let buckets = take(&mut self.buckets);
         let root = self.write_leaf(IS_BUCKET, &buckets);
@@ -106,7 +108,9 @@ impl PageWriter {
         self.add_child(0, Child { key, page });
     }
 
-    /// Two children stay behind for the last branch of the level: bbolt cannot delete below a branch that has only one.
+    /// Adds a child to a level, and writes a branch once there are enough children. Two children
+    /// are always held back for the last branch, because bbolt cannot delete keys under a branch
+    /// that has only one child.
     fn add_child(&mut self, level: usize, child: Child) {
         self.levels.resize_with(self.levels.len().max(level + 1), Vec::new);
         let Some(children) = self.levels.get_mut(level) else { return };
@@ -148,7 +152,7 @@ impl PageWriter {
         self.write_node(LEAF, elements.len(), &body)
     }
 
-    /// Returns the number of its first page.
+    /// Writes a node, and returns the number of its first page.
     fn write_node(&mut self, kind: u16, count: usize, body: &[u8]) -> u64 {
         let id = self.next_page;
         let pages = (HEAD_BYTES + body.len()).div_ceil(PAGE_BYTES);

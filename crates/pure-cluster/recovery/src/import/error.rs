@@ -9,17 +9,17 @@ use journal::recover::RecoverError;
 use metadata::bootstrap::BootstrapError;
 use node::state::restore::StateRestoreError;
 
-/// Why a backup cannot be imported into a new data directory.
+/// An error importing a backup into a new data directory.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ImportError {
     /// The initial cluster configuration is invalid.
     #[error("{0}")]
     Bootstrap(#[from] BootstrapError),
-    /// The new cluster would have the same id as the one that the backup came from.
+    /// The new cluster would have the same ID as the cluster that the backup came from.
     #[error(
-        "token and members are those of cluster {0}, which the snapshot was taken \
-         from: its members and this one would take each other for their own; choose \
-         another --initial-cluster-token"
+        "the new cluster would have the same ID as cluster {0}, which the snapshot was taken \
+         from, so the members of the two clusters could not be told apart; choose a different \
+         --initial-cluster-token"
     )]
     SameCluster(ClusterId),
     /// The revision cannot be raised as requested.
@@ -28,28 +28,28 @@ pub enum ImportError {
     /// The data directory is not empty.
     #[error("the data directory is not empty")]
     NotEmpty,
-    /// The state belongs to no known group.
-    #[error("it is of keyspace {}, which a new cluster does not have", (.0).0)]
+    /// The state does not belong to any known group.
+    #[error("the snapshot belongs to keyspace {}, which does not exist in a new cluster", (.0).0)]
     Keyspace(KeyspaceId),
-    /// The backup has other shards of a keyspace, but not this one.
-    #[error("it lacks {0}, a shard of a keyspace that it has")]
+    /// The backup contains some shards of a keyspace, but is missing this one.
+    #[error("the snapshot contains only part of a keyspace: shard {0} is missing")]
     Missing(GroupId),
     /// The backup does not contain the requested keyspace.
-    #[error("it has no keyspace {0:?}")]
+    #[error("the snapshot has no keyspace {0:?}")]
     Nothing(String),
     /// The chunks do not form a valid state.
-    #[error("its chunks make no state: {0}")]
+    #[error("the snapshot does not contain a valid state: {0}")]
     State(String),
-    /// What was written cannot be read back.
-    #[error("what was written cannot be read back: {0}")]
+    /// The new data directory failed verification when it was read back.
+    #[error("failed to verify the new data directory: {0}")]
     ReadBack(String),
-    /// The disk failed.
+    /// A disk operation failed.
     #[error("{0}")]
     Disk(#[from] DiskError),
     /// The log could not be created.
     #[error("{0}")]
     Log(#[from] RecoverError),
-    /// The identity could not be written.
+    /// The identity file could not be written.
     #[error("{0}")]
     Identity(#[from] IdentityError),
 }

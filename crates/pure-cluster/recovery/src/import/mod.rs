@@ -1,11 +1,14 @@
-//! Imports a backup into a data directory for one member of a new cluster. `boot` opens the result like any other
-//! data directory.
+//! Imports a backup into the data directory for one member of a new cluster. `boot` opens the
+//! result like any other data directory.
 //!
-//! The directory gets a checkpoint of each group that the member replicates, and a log with two records per group:
-//! its initial vote, and that its log begins after the checkpoint. All members start with the same states, so any
-//! elected leader has them. A state keeps its log index, because it refers to indexes, but gets the initial ballot of
-//! a new cluster: old ballots are meaningless there. The metadata group starts empty, or with the keyspaces whose
-//! shards are in the backup.
+//! The directory contains a checkpoint for each group that the member replicates, and a log with
+//! two records per group: the initial vote, and a marker that the group's log starts after the
+//! checkpoint. All members start from the same states, so whichever member is elected leader has
+//! them.
+//!
+//! Each state keeps its log index, because the state itself refers to indexes. Its ballot is reset
+//! to the initial ballot, because ballots from the old cluster are meaningless in the new one. The
+//! metadata group starts out with only the keyspaces whose shards are in the backup.
 
 mod error;
 
@@ -53,32 +56,34 @@ const SLOT: Slot = Slot::A;
 
 const CHUNKS_PER_SYNC: usize = 64;
 
-/// The member and the new cluster for which a backup is imported.
+/// The options for an import, which describe the new cluster and the member whose data directory is
+/// being created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImportOptions {
-    /// Its name; one of the members'.
+    /// The name of this member. It must be listed in `members`.
     pub name: String,
-    /// Distinguishes clusters with the same members.
+    /// The token that distinguishes clusters with the same initial members.
     pub token: String,
     /// The members of the new cluster, in any order.
     pub members: Vec<MemberSpec>,
-    /// The protocol of its groups.
+    /// The consensus protocol for the new cluster.
     pub protocol: ProtocolKind,
-    /// The size of a segment of the log, in bytes.
+    /// The size of a log segment, in bytes.
     pub segment_bytes: u64,
-    /// The incarnation of the new data directory. Must differ each time.
+    /// The incarnation of the new data directory. It must be different for every import.
     pub incarnation: u64,
-    /// The only keyspace to import; `None` imports all.
+    /// The keyspace to import, or `None` to import all keyspaces.
     pub keyspace: Option<String>,
-    /// Whether to import the users and roles of the backup.
+    /// Whether to import the users and roles from the backup.
     pub users: bool,
-    /// Raises every revision by this much and discards the history, unless it is zero.
+    /// How far to raise the revision of each shard. Raising it also discards the shard's history.
     pub bump: RevisionBump,
     /// The keys that encrypt the new data directory, if any.
     pub master_keys: Option<MasterKeys>,
 }
 
-/// An import in progress. The data directory must not be used before [`Importer::finish`] has written its last file.
+/// An import in progress. The data directory must not be used until [`Importer::finish`] has
+/// completed.
 #[derive(Debug)]
 pub struct Importer {
     directory: NewDirectory,
@@ -105,18 +110,19 @@ struct PendingState {
     restoring: StateRestore,
 }
 
-/// A replica of a new data directory.
+/// A replica in a new data directory.
 #[derive(Debug)]
 pub(crate) struct NewReplica {
-    /// The manifest of its checkpoint.
+    /// The manifest for the replica's checkpoint.
     pub(crate) contents: Contents,
     pub(crate) incarnation: Incarnation,
-    /// Its initial vote.
+    /// The replica's initial vote.
     pub(crate) promise: Bytes,
 }
 
 impl NewReplica {
-    /// A replica with the initial ballot and vote of its protocol, whose checkpoint at `index` has no content yet.
+    /// Creates a replica with the protocol's initial ballot and vote, and an empty checkpoint at
+    /// `index`.
     pub(crate) fn new(
         group: GroupId,
         protocol: ProtocolKind,
@@ -142,11 +148,11 @@ impl NewReplica {
 /// The result of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Imported {
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster: ClusterId,
-    /// The member.
+    /// The ID of this member.
     pub node: NodeId,
-    /// Authentication was enabled in the source cluster and is disabled in the new one.
+    /// True if authentication was enabled in the source cluster but is disabled in the new one.
     pub lost_users: bool,
 }
 
@@ -175,7 +181,8 @@ impl Importer {
         })
     }
 
-    /// Starts the state whose backup has this header. Add its chunks, then call [`Importer::close`].
+    /// Starts importing the backup with the given header. Add its chunks, then call
+    /// [`Importer::close`].
     pub fn open(&mut self, head: Head) -> Result<(), ImportError> {
         if self.directory.owner.cluster == head.cluster {
             return Err(ImportError::SameCluster(head.cluster));
@@ -212,7 +219,7 @@ impl Importer {
         Ok(())
     }
 
-    /// Whether the group is selected for import.
+    /// Returns true if the group is selected for import.
     fn wants(&self, group: GroupId) -> bool {
         let name = match group {
             GroupId::METADATA => return true,
@@ -224,7 +231,7 @@ impl Importer {
 
     /// Adds the next chunk of the state, in canonical order. Large values go straight to the disk.
     pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), ImportError> {
-        // A shard that only other members replicate, or that is not selected, is skipped.
+        // Skip shards that are not selected, or that this member does not replicate.
         let Some(PendingState { replica, restoring, .. }) = &mut self.open else { return Ok(()) };
         if !holds_values(chunk) {
             return Ok(restoring.add(chunk)?);
@@ -236,7 +243,7 @@ impl Importer {
         Ok(self.directory.write_values(disk, group, listed, chunk)?)
     }
 
-    /// Completes the current state. The caller has verified its backup.
+    /// Finishes importing the current state. The caller must have verified the backup first.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let Some(open) = self.open.take() else { return Ok(()) };
         let PendingState { revision, replica, restoring } = open;
@@ -250,7 +257,7 @@ impl Importer {
                 self.write(disk, *state, replica)
             }
             GroupMachine::Service(_) => {
-                Err(ImportError::State("its revision is not that of the head".into()))
+                Err(ImportError::State("its revision does not match the header".into()))
             }
             GroupMachine::Unloaded(_) => Err(ImportError::Missing(replica.contents.group)),
         }
@@ -281,18 +288,18 @@ impl Importer {
         Ok(())
     }
 
-    /// Adds an empty state for a shard that the backup lacks.
+    /// Adds an empty state for a shard that is missing from the backup.
     pub fn add_empty(&mut self, disk: &mut dyn Disk, group: GroupId) -> Result<(), ImportError> {
         let keyspace = KeyspaceId(group.0);
         let known =
             self.metadata.keyspaces().of_shard(group).ok_or(ImportError::Keyspace(keyspace))?;
         let mut state = State::new(known.service, keyspace);
-        // A checkpoint at index zero does not count as one.
+        // Index zero means "no checkpoint", so start at the next index.
         state.skip(state.applied().next());
         self.add_state(disk, keyspace, state)
     }
 
-    /// Adds the keyspace `default` and the users of an etcd cluster.
+    /// Imports the keys of an etcd cluster as the `default` keyspace, along with its users.
     pub fn add_etcd(
         &mut self,
         disk: &mut dyn Disk,
@@ -304,7 +311,8 @@ impl Importer {
         self.add_state(disk, KeyspaceId::DEFAULT, machine.into())
     }
 
-    /// Adds a ZooKeeper's tree as the only keyspace. Like an ensemble, it has a replica on each of up to seven members.
+    /// Imports a ZooKeeper data tree as the only keyspace. As in a ZooKeeper ensemble, it is
+    /// replicated to every member, up to a maximum of seven.
     pub fn add_zookeeper(
         &mut self,
         disk: &mut dyn Disk,
@@ -328,7 +336,7 @@ impl Importer {
         let shard = self.metadata.keyspaces().all().find_map(|it| it.group(0));
         let shard = KeyspaceId(shard.ok_or(ImportError::Keyspace(id))?.0);
         let mut machine = zookeeper::Machine::with(shard, data);
-        // A checkpoint at index zero does not count as one.
+        // Index zero means "no checkpoint", so start at index 1.
         machine.skip(Index(1));
         self.add_state(disk, shard, machine.into())
     }
@@ -355,8 +363,8 @@ impl Importer {
         self.write(disk, state, open.replica)
     }
 
-    /// Completes the data directory after the last state, and reads it back as a start would. The identity file is
-    /// written last.
+    /// Finishes the data directory after the last state, and verifies it by reading it the same way
+    /// as at startup. The identity file is written last.
     pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Imported, ImportError> {
         if let Some(missing) = self.metadata.keep(&self.states) {
             return Err(ImportError::Missing(missing));
@@ -380,7 +388,10 @@ impl Importer {
         let stored = stored.map_err(|why| ImportError::ReadBack(why.to_string()))?;
         let hash = |group| Some(stored.groups.get(group)?.0.machine.service()?.hash());
         let differs = hashes.iter().find(|(group, written)| hash(group) != Some(**written));
-        if let Some(why) = stored.damage.or(differs.map(|(group, _)| format!("{group} differs"))) {
+        if let Some(why) = stored
+            .damage
+            .or(differs.map(|(group, _)| format!("the hash of {group} does not match")))
+        {
             return Err(ImportError::ReadBack(why));
         }
         if bootstrap.members.len() > 1 {
@@ -404,7 +415,7 @@ impl Importer {
     }
 }
 
-/// A data directory that is being filled.
+/// A data directory that is being created.
 #[derive(Debug)]
 pub(crate) struct NewDirectory {
     owner: Owner,
@@ -412,7 +423,8 @@ pub(crate) struct NewDirectory {
 }
 
 impl NewDirectory {
-    /// Takes an empty disk, and stores its keys if it is to be encrypted.
+    /// Starts a new data directory on an empty disk, and writes the key file if encryption is
+    /// enabled.
     pub(crate) fn begin(
         disk: &mut dyn Disk,
         owner: Owner,
@@ -440,8 +452,9 @@ impl NewDirectory {
         disk.sync(self.files(contents.group).write_manifest(contents))
     }
 
-    /// Writes the chunks of a state, lists them in `contents`, and writes that as the manifest. `load` brings large values into
-    /// memory, and `layout` arranges them.
+    /// Writes a state as a checkpoint: first its chunks, which are recorded in `contents`, and then
+    /// `contents` itself as the manifest. `load` reads large values into memory, and `layout`
+    /// assigns them to chunks.
     pub(crate) fn write_checkpoint<E: From<DiskError>>(
         &self,
         disk: &mut dyn Disk,
@@ -464,7 +477,7 @@ impl NewDirectory {
         Ok(self.write_manifest(disk, contents)?)
     }
 
-    /// Writes both copies of a chunk of values.
+    /// Writes both copies of a value chunk.
     fn write_values(
         &self,
         disk: &mut dyn Disk,
@@ -477,7 +490,7 @@ impl NewDirectory {
             .try_for_each(|file| disk.sync(file.write(plain)))
     }
 
-    /// Writes the chunks of a checkpoint, several with each sync.
+    /// Writes the chunks of a checkpoint, syncing them in batches.
     fn write_chunks(
         &self,
         disk: &mut dyn Disk,
@@ -503,8 +516,9 @@ impl NewDirectory {
         }
     }
 
-    /// Creates a log with each group's start position, replica incarnation and initial vote. Without the start position,
-    /// a lost checkpoint would look like a group without entries.
+    /// Creates a log that records each group's start position, replica incarnation and initial
+    /// vote. Without the start position, a lost checkpoint would be indistinguishable from an empty
+    /// group.
     pub(crate) fn begin_log(
         self,
         disk: &mut dyn Disk,

@@ -13,16 +13,19 @@ use metadata::member::{Member, Role};
 use metadata::state::Metadata;
 use node::state::machine::GroupMachine;
 
-/// Reports the state with which the new cluster would start. It changes nothing.
+/// Returns a plan that describes the state that the new cluster would start with. Does not modify
+/// anything.
 ///
 /// # Errors
 ///
-/// Fails if the directories are of different clusters, or if none of them has a readable list of members.
+/// Fails if the directories belong to different clusters, or if none of them contains a readable
+/// member list.
 pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
     report(&BestCopies::of(survivors)?, survivors)
 }
 
-/// The most up-to-date state of the first shard of a keyspace. `None` if no survivor is a current holder of it.
+/// Returns the most recent state of the first shard of a keyspace, or `None` if no survivor is a
+/// current replica of that shard.
 pub fn state_of(
     survivors: &[Survivor],
     keyspace: &str,
@@ -35,13 +38,13 @@ pub fn state_of(
 
 fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
     let metadata = best.metadata()?;
-    // A directory keeps its first name, and its member may have another.
+    // A data directory keeps its original name even if the member is renamed, so match by ID.
     let is_named = |member: &Member, name: &str| {
         survivors.iter().any(|it| it.node == member.id && it.name == name)
     };
     let chosen = |keyspace: &str, shard, group| {
         let has_state = best.groups.get(&group).is_some_and(GroupCopy::has_state);
-        // Without a checkpoint, a log whose first entries are gone leaves only the empty state.
+        // If there is no checkpoint and the start of the log is lost, nothing can be recovered.
         let is_usable = |it: &&CopySummary| it.index > Index::ZERO || it.lost_entries == 0;
         let held = best.summaries.get(&group).filter(|_| has_state).filter(is_usable).cloned();
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
@@ -51,7 +54,8 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         let is_outdated = held.as_ref().is_some_and(|held| {
             !metadata.members().all().any(|it| is_named(it, &held.node) && is_current(it))
         });
-        // A standby that never voted has an empty replica of `default`, which is no copy.
+        // A standby that was never a voter has an empty replica of `default`, which does not count
+        // as a copy.
         let held = held.filter(|it| !is_outdated || it.index > Index::ZERO);
         Chosen {
             keyspace: keyspace.into(),
@@ -98,7 +102,7 @@ impl BestCopies {
             survivors.iter().flat_map(|it| it.copies.keys().copied()).collect();
         groups.sort_unstable();
         groups.dedup();
-        // The metadata is the first group, and describes the others.
+        // The metadata group comes first, and it describes the other groups.
         for group in groups {
             let copies = best.copies_of(group, survivors);
             if let Some(history) = History::choose(&copies) {
@@ -111,7 +115,7 @@ impl BestCopies {
         }
     }
 
-    /// The copies of a group that the new cluster may use.
+    /// Returns the copies of a group that the new cluster may use.
     fn copies_of(&mut self, group: GroupId, survivors: &[Survivor]) -> Vec<GroupCopy> {
         if group <= GroupId::DEFAULT {
             return survivors.iter().filter_map(|it| it.copies.get(&group).cloned()).collect();
@@ -146,7 +150,8 @@ impl BestCopies {
         let mut last_written = index;
         for log in copies.iter().flat_map(|it| it.logs.iter()) {
             last_committed = last_committed.max(log.committed());
-            // The entries that an earlier leadership left beyond the end of this history were never committed.
+            // Entries from an earlier leader that extend past the end of this history were never
+            // committed, so they do not count as lost.
             if let Some(last) = log.last().filter(|it| it.ballot >= history.log.rank.ballot) {
                 last_written = last_written.max(last.index);
             }
@@ -173,8 +178,11 @@ impl BestCopies {
     }
 }
 
-/// A cluster ID follows from the initial configuration, so a cluster that was restored or bootstrapped again can have
-/// the ID of its predecessor. The random identity in the metadata tells them apart.
+/// Checks that all survivors belong to the same cluster.
+///
+/// A cluster ID is derived from the initial configuration, so a cluster that was restored or
+/// re-bootstrapped can have the same ID as its predecessor. The random identity in the metadata
+/// distinguishes them.
 fn check_same_cluster(survivors: &[Survivor]) -> Result<(), RescueError> {
     let Some(first) = survivors.first() else { return Ok(()) };
     if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {

@@ -1,4 +1,4 @@
-//! One data directory's copy of a group, and the replay of log entries on it.
+//! Represents the copy of a group in one data directory, and replays log entries on top of it.
 
 use super::report::RescueError;
 use super::values::SurvivingValues;
@@ -17,29 +17,32 @@ use node::disk::restore::Restored;
 use node::disk::stable::readable::ReadableLog;
 use node::state::machine::GroupMachine;
 
-/// A state, initially that of a checkpoint, and the logs that were found beside it.
+/// A group's state, initially loaded from a checkpoint, and the logs from the same data directory.
 #[derive(Clone, Debug)]
 pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
     pub(super) machine: GroupMachine,
     pub(super) place: Place,
     pub(super) log_time: u64,
-    /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
-    /// has received nothing does not know what the group held.
+    /// True if the replica was an initial member or has since received the group's state. A newly
+    /// added replica that has not received anything has no information about the group's contents.
     pub(super) initialized: bool,
     /// The readable parts of the directory's live and quarantined logs.
     pub(super) logs: Rc<[ReadableLog]>,
-    /// Where the large values of the state are; `None` for an empty one.
+    /// The source of the state's large values, or `None` for an empty state.
     values: Option<Rc<SurvivingValues>>,
-    /// In the chosen copy: all copies of the group, which may have a value that this one cannot read.
+    /// All copies of the group, used as a fallback for values that this copy cannot read. Only set
+    /// on the chosen copy.
     others: Vec<Self>,
     replayed_others: OnceCell<Vec<Self>>,
-    /// The entries that were not applied, because they need a value that no copy has.
+    /// The number of entries that were skipped because they need a value that is missing from every
+    /// copy.
     pub(super) skipped_writes: u64,
 }
 
 impl GroupCopy {
-    /// `protocol` applies unless the checkpoint records another.
+    /// Creates a copy from a restored checkpoint. `protocol` is used unless the checkpoint
+    /// specifies one.
     pub(super) fn new(
         group: GroupId,
         protocol: ProtocolKind,
@@ -64,7 +67,7 @@ impl GroupCopy {
         }
     }
 
-    /// An empty state, for a group of which no copy survived.
+    /// Creates an empty state for a group that has no surviving copy.
     pub(super) fn empty(group: GroupId, service: ServiceKind, protocol: ProtocolKind) -> Self {
         let mut machine = GroupMachine::new(group, service);
         let index = machine.applied().next();
@@ -84,7 +87,8 @@ impl GroupCopy {
         }
     }
 
-    /// Sets the data model and the protocol, unless a checkpoint has entries. A damaged checkpoint names neither.
+    /// Sets the data model and protocol if the copy has no checkpoint. A damaged checkpoint
+    /// provides neither.
     pub(super) fn adopt(&mut self, group: GroupId, service: ServiceKind, protocol: ProtocolKind) {
         if self.is_untouched() {
             self.machine = GroupMachine::new(group, service);
@@ -92,17 +96,19 @@ impl GroupCopy {
         }
     }
 
-    /// The name of the node whose directory it is from; empty if no copy survived.
+    /// Returns the name of the node that this copy came from, or an empty string if no copy
+    /// survived.
     pub(super) fn node(&self) -> &str {
         self.values.as_ref().map_or("", |it| &it.node)
     }
 
-    /// A clone that reads a large value from `copies` if its own directory has lost it.
+    /// Returns a clone that falls back to `copies` for any large values that are missing from its
+    /// own directory.
     pub(super) fn with_values_of(&self, copies: &[Self]) -> Self {
         Self { others: copies.to_vec(), ..self.clone() }
     }
 
-    /// Reads large values of the state.
+    /// Loads the requested large values, falling back to the other copies if necessary.
     pub(super) fn load(&self, needs: ValueNeeds) -> Result<ValueNeeds, RescueError> {
         let Some(values) = &self.values else { return Ok(needs) };
         if let Some(held) = values.load(needs.clone()) {
@@ -125,7 +131,8 @@ impl GroupCopy {
         Ok(held)
     }
 
-    /// The other copies after their own logs, which have the values that are newer than their checkpoints.
+    /// Returns the other copies with their own logs replayed. This recovers values that are newer
+    /// than their checkpoints.
     fn replayed_others(&self) -> &[Self] {
         let replayed = |other: &Self| {
             let logs =
@@ -142,22 +149,22 @@ impl GroupCopy {
         needs.get(value).or_else(|| self.values.as_ref()?.load(needs)?.held.pop())
     }
 
-    /// Whether nothing was ever written.
+    /// Returns true if no entries have been applied to this copy.
     pub(super) fn is_untouched(&self) -> bool {
         self.place.index == Index::ZERO
     }
 
-    /// Whether the replica has ever received the group's state.
+    /// Returns true if the replica has ever received the group's state.
     pub(super) fn has_state(&self) -> bool {
         self.initialized || !self.is_untouched()
     }
 
-    /// The newest revision; zero for the metadata.
+    /// Returns the latest revision, or zero for the metadata group.
     pub(super) fn revision(&self) -> Revision {
         self.machine.service().map_or(Revision(0), State::revision)
     }
 
-    /// Reads all values that an entry needs.
+    /// Loads all large values that are needed to apply an entry.
     fn load_for(&self, entry: &Entry) -> Result<ValueNeeds, RescueError> {
         let mut held = self.machine.needs(entry, &|| false);
         while !held.is_met() {
@@ -167,7 +174,8 @@ impl GroupCopy {
         Ok(held)
     }
 
-    /// Deletes the keys of `state` whose values no copy has, and returns them in words. It must have no history.
+    /// Deletes the keys in `state` whose values are missing from every copy, and returns a
+    /// description of each. `state` must not have any history.
     pub(super) fn drop_lost_values(&self, state: &mut State) -> Vec<String> {
         let mut frozen = state.freeze();
         while frozen.next_state_chunk().is_some() {}
@@ -185,13 +193,15 @@ impl GroupCopy {
         dropped
     }
 
-    /// Applies entries that follow the state.
+    /// Applies entries that directly follow the current state.
     pub(super) fn apply(&mut self, entries: &[Entry]) -> Result<(), RescueError> {
         for entry in entries {
             let index = entry.index;
             invariant!(I260, index == self.place.index.next(), "{index} after {}", self.place);
             let unknown = |_| {
-                RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
+                RescueError::Unreadable(format!(
+                    "the log entry at index {index} was written by a newer version of Trimaran"
+                ))
             };
             match self.load_for(entry) {
                 Ok(_held) => _ = self.machine.apply(entry, &|| false).map_err(unknown)?,

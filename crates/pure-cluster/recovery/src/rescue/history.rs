@@ -1,7 +1,8 @@
-//! Chooses the one history of a group with which the new cluster starts: a checkpoint, and one log that continues it.
+//! Chooses the history that each group starts from in the new cluster: a checkpoint, and a single
+//! log that continues from it.
 //!
-//! Logs are never merged. Two logs can hold different entries at one index, and a mixture of them would be a state
-//! that no client has seen and no leader has produced.
+//! Logs are never merged. Two logs can have different entries at the same index, and mixing them
+//! would produce a state that no leader ever created and no client ever saw.
 
 use super::copy::GroupCopy;
 use alloc::vec::Vec;
@@ -16,21 +17,23 @@ pub(super) struct History<'a> {
     pub(super) base: &'a GroupCopy,
     /// The copy whose log is used, or `base` if no log adds anything.
     pub(super) source: &'a GroupCopy,
-    /// Whether that log was quarantined.
+    /// Whether the log from `source` was quarantined.
     pub(super) is_quarantined: bool,
     pub(super) log: Continuation<'a>,
 }
 
 impl<'a> History<'a> {
-    /// The most recent history that these copies of one group can supply. `None` if there are no copies.
+    /// Returns the most recent history that can be built from the given copies of a group, or
+    /// `None` if there are no copies.
     pub(super) fn choose(copies: &'a [GroupCopy]) -> Option<Self> {
-        // Checkpoints hold only committed entries, so all of them normally lead to the same commit, and the newest is
-        // chosen. They disagree only after replicas have diverged, and then the later leadership wins.
+        // Checkpoints contain only committed entries, so they normally all lead to the same commit
+        // index, and the newest is chosen. They can only disagree if replicas have diverged, in
+        // which case the history from the later leader wins.
         let histories = copies.iter().map(|base| Self::from_checkpoint(base, copies));
         histories.max_by_key(|it| (it.last_committed(), it.base.place, it.base.initialized))
     }
 
-    /// Continues the checkpoint of `base` with the log that would win an election.
+    /// Extends the checkpoint of `base` with the log that would win an election.
     fn from_checkpoint(base: &'a GroupCopy, copies: &'a [GroupCopy]) -> Self {
         let log = Continuation { entries: &[], committed: base.place.index, rank: base.place };
         let mut best = Self { base, source: base, is_quarantined: false, log };
@@ -54,7 +57,7 @@ impl<'a> History<'a> {
         best
     }
 
-    /// The entries that are known to be committed, and the remaining ones.
+    /// Splits the entries into those that are known to be committed and the rest.
     pub(super) fn split_at_commit(&self) -> (&'a [Entry], &'a [Entry]) {
         let entries = self.log.entries;
         entries.split_at(entries.partition_point(|it| it.index <= self.log.committed))

@@ -1,4 +1,4 @@
-//! Creates the data directory of a single-node cluster from the surviving states.
+//! Creates the data directory for a single-node cluster from the surviving states.
 
 use super::best::BestCopies;
 use super::copy::GroupCopy;
@@ -22,7 +22,7 @@ use model::chunk::layout::ValueLayout;
 use node::lane::boot::new_identity;
 use node::state::machine::GroupMachine;
 
-/// Fills the empty `disk` with the most up-to-date states of `survivors`.
+/// Writes the most recent states from `survivors` to `disk`, which must be empty.
 pub fn make(
     disk: &mut dyn Disk,
     survivors: &[Survivor],
@@ -43,7 +43,8 @@ pub fn make(
     let mut copies = best.groups;
     for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
-            // Clients may also have seen revisions of a shard of which no copy survived.
+            // Even if no copy of a shard survived, clients may have seen its revisions. Create an
+            // empty copy so that its revision is raised too.
             let none = || GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol);
             copies.entry(shard.group).or_insert_with(none);
         }
@@ -54,10 +55,10 @@ pub fn make(
         let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
         let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
         if group > GroupId::DEFAULT && metadata.keyspaces().shard(group).is_none() {
-            continue; // it was deleted, or is of no keyspace that is known
+            continue; // the shard was deleted or belongs to an unknown keyspace
         }
         let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
-        // A checkpoint at index zero does not count as one, so an unused group starts at the next index.
+        // Index zero means "no checkpoint", so an unused group starts at the next index.
         let copy = match copy.is_untouched() {
             true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
@@ -90,7 +91,7 @@ pub fn make(
     Ok(Rescued { cluster, node, lost })
 }
 
-/// The state with which a group starts.
+/// Returns the state that a group starts with in the new cluster.
 fn new_state(
     group: GroupId,
     copy: &GroupCopy,

@@ -1,4 +1,4 @@
-//! The options, results and errors of a rescue.
+//! Defines the options, results and errors for disaster recovery.
 
 use crate::bump::RevisionBump;
 use crate::import::ImportError;
@@ -13,113 +13,115 @@ use metadata::bootstrap::MemberSpec;
 /// The configuration of the new single-node cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RescueOptions {
-    /// Its name and where other nodes will reach it.
+    /// The name and peer URLs of the new cluster's only member.
     pub member: MemberSpec,
     /// How far to advance revisions beyond the newest known one.
     pub bump: RevisionBump,
-    /// Whether to go on without the large values that no directory has.
+    /// Whether to continue if some large values are missing from every directory. The affected keys
+    /// are deleted.
     pub drops_lost_values: bool,
-    /// The size of a segment of the log, in bytes.
+    /// The size of a log segment, in bytes.
     pub segment_bytes: u64,
-    /// Seeds the cluster id, the node id and the incarnation of the new data directory.
+    /// The random seed for the new cluster ID, node ID and incarnation.
     pub seed: u64,
-    /// The keys that encrypt that directory, if any.
+    /// The keys that encrypt the new data directory, if any.
     pub master_keys: Option<MasterKeys>,
 }
 
-/// What a recovery would keep and lose.
+/// A summary of the data that a recovery would keep and lose.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RescuePlan {
-    /// The state of the metadata group, which has the keyspaces and the users.
+    /// The state of the metadata group, which holds the keyspaces and users.
     pub metadata: CopySummary,
-    /// Whether authentication is enabled in that state.
+    /// Whether authentication is enabled in the recovered metadata.
     pub has_authentication: bool,
     /// The state of each shard, beginning with `default`.
     pub shards: Vec<Chosen>,
-    /// The groups whose files are newer than the recovered metadata. No keyspace names them, so their data is lost.
+    /// The groups that were created after the recovered metadata was written. They do not belong to
+    /// any known keyspace, so their data is lost.
     pub unknown_groups: Vec<GroupId>,
 }
 
-/// The copy of one shard with which the new cluster starts.
+/// The copy of a shard that the new cluster starts from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chosen {
     /// The name of the keyspace.
     pub keyspace: String,
-    /// Which shard it is.
+    /// The shard's number within the keyspace.
     pub shard: usize,
-    /// Its group.
+    /// The group that replicates the shard.
     pub group: GroupId,
-    /// The surviving state. `None` if no data directory has any: the shard then starts empty.
+    /// The surviving state, or `None` if no data directory has a copy. In that case, the shard
+    /// starts empty.
     pub held: Option<CopySummary>,
-    /// The node had stopped holding the shard, so its copy may be of any age.
+    /// True if the node was no longer a replica of the shard, so its copy may be arbitrarily stale.
     pub is_outdated: bool,
 }
 
 /// A summary of a surviving copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopySummary {
-    /// The name of the node that it came from.
+    /// The name of the node that the copy came from.
     pub node: String,
-    /// Whether its last entries come from a log that the node had quarantined.
+    /// Whether the last entries come from a log that the node had quarantined.
     pub is_quarantined: bool,
-    /// The last entry of its log.
+    /// The index of the last recovered log entry.
     pub index: Index,
-    /// The term of that entry.
+    /// The term of the last recovered log entry.
     pub term: u64,
-    /// Its newest revision.
+    /// The latest revision.
     pub revision: Revision,
-    /// How many keys it has.
+    /// The number of keys.
     pub keys: u64,
-    /// The revision up to which its writes are known to have been committed.
+    /// The latest revision that is known to have been committed.
     pub committed_revision: Revision,
-    /// The number of entries at its end that are kept, although they may never have been committed.
+    /// The number of trailing entries that are kept even though they may never have been committed.
     pub unconfirmed_entries: u64,
-    /// The number of later entries that the logs prove to have existed, and that cannot be recovered. This is a lower
-    /// bound: destroyed records and missing directories may have had more.
+    /// The number of later entries that are known to have existed but cannot be recovered. This is
+    /// a lower bound, because destroyed records and missing directories may have held more.
     pub lost_entries: u64,
 }
 
-/// What a shard has lost with the large values that no directory has.
+/// The data that a shard lost because large values were missing from every directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostValues {
-    /// The name of its keyspace.
+    /// The name of the shard's keyspace.
     pub keyspace: String,
     /// The keys that were deleted, each with the revision of its value.
     pub keys: Vec<String>,
-    /// How many writes in its log needed such a value, and were left out.
+    /// The number of logged writes that were skipped because they needed a missing value.
     pub skipped_writes: u64,
 }
 
-/// The new cluster and its member.
+/// The result of a successful recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rescued {
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster: ClusterId,
-    /// Its only member.
+    /// The ID of the new cluster's only member.
     pub node: NodeId,
-    /// The shards that have lost large values.
+    /// The shards that lost large values.
     pub lost: Vec<LostValues>,
 }
 
-/// Why a rescue failed.
+/// An error during disaster recovery.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RescueError {
     /// No data directory was given.
-    #[error("name at least one data directory")]
+    #[error("at least one data directory is required")]
     NoSurvivors,
     /// The data directory has no identity file.
-    #[error("it is no data directory: no node has ever started there")]
+    #[error("not a data directory: no member has ever been started in it")]
     Empty,
     /// The identity file cannot be read.
     #[error("{0}")]
     Identity(IdentityError),
-    /// This version does not know the protocol with this number.
-    #[error("a newer version wrote it: protocol {0} is not known here")]
+    /// The data directory uses an unknown protocol number.
+    #[error("the data directory was written by a newer version of Trimaran (unknown protocol {0})")]
     Protocol(u8),
     /// The data directories belong to different clusters.
     #[error(
-        "they are of different clusters, {0} and {1}: what one holds says nothing of \
-         the other"
+        "the data directories belong to different clusters, {0} and {1}, and cannot be combined"
     )]
     DifferentClusters(ClusterId, ClusterId),
     /// The data directories of these two nodes belong to different clusters that share an ID.
@@ -131,22 +133,27 @@ pub enum RescueError {
     /// A checkpoint or the log cannot be read.
     #[error("{0}")]
     Unreadable(String),
-    /// No directory has a large value that is needed.
+    /// A required large value is missing from every directory.
     #[error(
-        "a large value is damaged in the directory of {node}, and no other directory has it\n  \
-         try: another member's directory, a backup, or --drop-lost-values, which deletes its key"
+        "a large value is damaged in the data directory of {node}, and no other directory has a \
+         copy\n  \
+         try: add another member's data directory, restore a backup, or pass --drop-lost-values \
+         to delete the affected key"
     )]
     LostValue {
         /// The node whose copy of the shard was chosen.
         node: String,
     },
     /// No copy of the metadata group lists any members.
-    #[error("none of them has read yet who belongs to the cluster: nothing was written in it")]
-    NoMetadata,
-    /// The list of members was lost with this damage.
     #[error(
-        "too much is damaged to recover a cluster: {0}\n  try: restore the damaged files or a \
-         backup, or name another member's data directory"
+        "none of the data directories contains the cluster membership, so no data was ever \
+         written to this cluster"
+    )]
+    NoMetadata,
+    /// The member list was lost because of the given damage.
+    #[error(
+        "the data is too damaged to recover the cluster: {0}\n  \
+         try: restore the damaged files or a backup, or add another member's data directory"
     )]
     Damaged(String),
     /// The new data directory cannot be created.

@@ -29,38 +29,39 @@ pub struct Survivor {
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
     pub(super) copies: BTreeMap<GroupId, GroupCopy>,
-    /// The replicas of which it has only a log.
+    /// The replicas for which the directory has a log but no checkpoint.
     orphans: BTreeSet<(GroupId, Incarnation)>,
     damage: Option<String>,
     ignored: Vec<String>,
 }
 
 impl Survivor {
-    /// The name of its node.
+    /// Returns the name of the node.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The cluster that it was in.
+    /// Returns the ID of the cluster that the node belonged to.
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Why the node may be missing entries that it has acknowledged, if it may.
+    /// Returns a description of the damage if the node may be missing entries that it acknowledged.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 
-    /// The checkpoints and log files that cannot be used, each with the reason.
+    /// Returns the checkpoints and log files that could not be used, each with the reason.
     #[must_use]
     pub fn ignored(&self) -> &[String] {
         &self.ignored
     }
 
-    /// Its copy of a shard, without the logs that removed replicas have left behind.
+    /// Returns this directory's copy of a shard, excluding any logs left behind by removed
+    /// replicas.
     pub(super) fn copy_of(&self, shard: &Shard) -> Option<GroupCopy> {
         let mut copy = self.copies.get(&shard.group)?.clone();
         let assigned = shard.since(self.node);
@@ -71,7 +72,8 @@ impl Survivor {
         Some(copy)
     }
 
-    /// The identity of its cluster, if its own copy of the metadata has committed one.
+    /// Returns the cluster identity, if one has been committed in this directory's copy of the
+    /// metadata.
     pub(super) fn cluster_identity(&self) -> Result<Option<ClusterIdentity>, RescueError> {
         let own = self.copies.get(&GroupId::METADATA).map(core::slice::from_ref);
         let Some(history) = own.and_then(History::choose) else { return Ok(None) };

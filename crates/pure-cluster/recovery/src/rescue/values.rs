@@ -1,4 +1,5 @@
-//! Reads large values from a surviving directory when they are needed, so that a store need not fit in memory.
+//! Reads large values from a surviving data directory on demand, so that the whole store does not
+//! have to fit in memory.
 
 use alloc::boxed::Box;
 
@@ -9,7 +10,7 @@ use journal::checkpoint::ValueFiles;
 use journal::disk::Disk;
 use model::value::ValueNeeds;
 
-/// The large values in one directory. It is only read.
+/// Read-only access to the large values in one data directory.
 pub(super) struct SurvivingValues {
     pub(super) node: String,
     pub(super) disk: RefCell<Box<dyn Disk>>,
@@ -17,7 +18,8 @@ pub(super) struct SurvivingValues {
 }
 
 impl SurvivingValues {
-    /// Reads the missing values. They stay in memory while the result is held. `None` if one cannot be read.
+    /// Loads the missing values, which stay in memory until the result is dropped. Returns `None`
+    /// if any of them cannot be read.
     pub(super) fn load(&self, needs: ValueNeeds) -> Option<ValueNeeds> {
         node::job::read_values(&mut **self.disk.borrow_mut(), &self.files, needs)
     }

@@ -1,4 +1,4 @@
-//! The tree of a ZooKeeper while its files are read, and its conversion to our state.
+//! Holds a ZooKeeper data tree while its files are being read, and converts it to Trimaran's state.
 
 use super::error::ZkError;
 use super::jute::RawAcl;
@@ -10,16 +10,17 @@ use base::Revision;
 use bytes::Bytes;
 use zookeeper::{Acl, Acls, Data, Identity, Mode, Path, PathSample, Scheme, Stat, StoredZnode};
 
-/// The owner of a container.
+/// The `ephemeralOwner` value that marks a container znode.
 pub(super) const CONTAINER: i64 = i64::MIN;
-/// The owner of a znode with a TTL has these high bits, and the TTL in milliseconds in the others.
+/// The high bits of `ephemeralOwner` that mark a TTL znode. The low bits hold the TTL in
+/// milliseconds.
 pub(super) const TTL: i64 = 0xff << 56;
 const TTL_BITS: i64 = (1 << 40) - 1;
 
-/// The low bits of a zxid count the transactions of an epoch.
+/// The mask for the low bits of a zxid, which count the transactions within an epoch.
 pub(super) const COUNTER_BITS: i64 = (1 << 32) - 1;
 
-/// The schemes that an ACL can have here.
+/// The ACL schemes that Trimaran supports.
 pub(super) const SCHEMES: [(&str, Scheme); 5] = [
     ("world", Scheme::World),
     ("digest", Scheme::Digest),
@@ -28,32 +29,37 @@ pub(super) const SCHEMES: [(&str, Scheme); 5] = [
     ("x509", Scheme::X509),
 ];
 
-/// A znode with the `Stat` that ZooKeeper stores, whose `cversion` counts only creations.
+/// A znode with its `Stat` as stored by ZooKeeper. The stored `cversion` counts only child
+/// creations.
 #[derive(Debug)]
 pub(super) struct Znode {
     pub(super) data: Option<Bytes>,
-    /// `None` if the snapshot lacks it, because it was first used while the snapshot was written. The log has it.
+    /// The znode's ACL. This is `None` if the ACL was first used while the snapshot was being
+    /// written, in which case it is only in the log.
     pub(super) acl: Option<RawAcl>,
     pub(super) stat: Stat,
 }
 
-/// What a ZooKeeper has stored. It begins with [`Self::initial`] or [`Self::read_snapshot`], and goes on with [`Self::replay`].
+/// The contents of a ZooKeeper database. Create it with [`Self::initial`] or
+/// [`Self::read_snapshot`], then apply the transaction logs with [`Self::replay`].
 #[derive(Debug, Default)]
 pub struct ZooKeeperDatabase {
-    /// The last transaction.
+    /// The zxid of the last applied transaction.
     pub zxid: i64,
-    /// Whether a log ends inside a record, as after a crash. ZooKeeper ignores such a record too.
+    /// Whether a log ended in the middle of a record, as it may after a crash. ZooKeeper also
+    /// ignores such a record.
     pub has_torn_record: bool,
     pub(super) znodes: BTreeMap<Path, Znode>,
     pub(super) sessions: BTreeSet<i64>,
-    /// The paths that each owner has had.
+    /// The paths of the ephemeral znodes that each session has created.
     pub(super) owned: BTreeMap<i64, Vec<Path>>,
-    /// The digest of the tree that was logged with the last transaction, as ZooKeeper does since 3.6.
+    /// The tree digest that was logged with the last transaction. ZooKeeper has logged digests
+    /// since version 3.6.
     pub(super) digest: Option<u64>,
 }
 
 impl ZooKeeperDatabase {
-    /// What a ZooKeeper has before its first transaction.
+    /// Returns the state of a ZooKeeper server before its first transaction.
     pub fn initial() -> Self {
         let mut database = Self::default();
         for (path, StoredZnode { data, acls, .. }) in Data::default().znodes() {
@@ -81,28 +87,28 @@ impl ZooKeeperDatabase {
         }
     }
 
-    /// How many members the ensemble had; 0 for a standalone server.
+    /// Returns the number of servers in the ensemble, or 0 for a standalone server.
     pub fn members(&self) -> usize {
         let text = self.znodes.get(&zookeeper::CONFIG.into()).and_then(|it| it.data.as_deref());
         let lines = text.unwrap_or_default().split(|byte| *byte == b'\n');
         lines.filter(|line| line.starts_with(b"server.")).count()
     }
 
-    /// How many sessions were open.
+    /// Returns the number of open sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
 
-    /// How many ephemeral znodes there are.
+    /// Returns the number of ephemeral znodes.
     pub fn ephemerals(&self) -> usize {
         self.znodes.values().filter(|it| self.mode(it) == Mode::Ephemeral).count()
     }
 
-    /// Compares the tree with ZooKeeper's digest, and returns whether there is one. It covers all but the ACLs and
-    /// what is below `/zookeeper`.
+    /// Verifies the tree against the digest that ZooKeeper logged. Returns false if no digest was
+    /// logged. The digest covers everything except ACLs and the znodes under `/zookeeper`.
     ///
     /// # Errors
-    /// [`ZkError::Digest`] if they differ.
+    /// Returns [`ZkError::Digest`] if the digest does not match.
     pub fn check_digest(&self) -> Result<bool, ZkError> {
         let Some(logged) = self.digest else { return Ok(false) };
         let covered = self.znodes.iter().filter(|it| !it.0.bytes().starts_with(b"/zookeeper/"));
@@ -110,10 +116,11 @@ impl ZooKeeperDatabase {
         if sum == logged { Ok(true) } else { Err(ZkError::Digest) }
     }
 
-    /// Our state, without sessions and ephemeral znodes. Its zxid is the start of the next epoch.
+    /// Converts the tree to Trimaran's state, dropping sessions and ephemeral znodes. The zxid
+    /// advances to the start of the next epoch.
     ///
     /// # Errors
-    /// The snapshot is ahead of the logs, or znodes cannot be stored here.
+    /// Fails if the snapshot is ahead of the logs, or if some znodes cannot be imported.
     pub fn into_data(self) -> Result<Data, ZkError> {
         let zxid = Revision((self.zxid | COUNTER_BITS).cast_unsigned().saturating_add(1));
         self.into_data_at(zxid)
@@ -126,15 +133,16 @@ impl ZooKeeperDatabase {
         while let Some((path, znode)) = self.znodes.pop_first() {
             let mode = self.mode(&znode);
             let Znode { data, acl, stat } = znode;
-            // A member writes its configuration at each election, outside the log.
+            // The config znode is exempt, because a server updates it on every election without
+            // logging a transaction.
             if stat.mzxid.max(stat.pzxid) > self.zxid && path.bytes() != zookeeper::CONFIG {
                 return Err(ZkError::Gap(self.zxid));
             }
             let acls = match acl {
-                // It is left out, so its ACL does not matter.
+                // Ephemeral znodes are dropped, so their ACLs do not matter.
                 _ if mode == Mode::Ephemeral => Ok(Acls::default()),
                 Some(raw) => converted.entry(raw).or_insert_with_key(convert).clone(),
-                None => Err("has lost its ACL".into()),
+                None => Err("is missing its ACL".into()),
             };
             let stored = acls.map(|acls| StoredZnode { data, acls, mode, stat });
             match stored.and_then(|it| it.check(&path).map(|()| it).map_err(String::from)) {
@@ -146,7 +154,7 @@ impl ZooKeeperDatabase {
     }
 }
 
-/// [`Data::import`] with our error.
+/// Calls [`Data::import`] and converts its error to a [`ZkError`].
 pub(super) fn import(
     zxid: Revision,
     znodes: impl IntoIterator<Item = (Path, StoredZnode)>,
@@ -158,7 +166,7 @@ pub(super) fn import(
     })
 }
 
-/// Version 2 of ZooKeeper's digest of a znode.
+/// Computes the digest of a znode, using version 2 of ZooKeeper's algorithm.
 fn digest(path: &Path, Znode { data, stat, .. }: &Znode) -> u64 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(if path.bytes() == "/" { b"" } else { path.bytes() });
@@ -174,7 +182,7 @@ fn digest(path: &Path, Znode { data, stat, .. }: &Znode) -> u64 {
 }
 
 fn convert(raw: &RawAcl) -> Result<Acls, String> {
-    // In ZooKeeper an empty list allows everything.
+    // In ZooKeeper, an empty ACL allows everything.
     if raw.is_empty() {
         return Ok([Acl::world(zookeeper::permission::ALL)].into());
     }
@@ -183,7 +191,8 @@ fn convert(raw: &RawAcl) -> Result<Acls, String> {
         let Some(scheme) = known.filter(|it| *it != Scheme::World || id == "anyone") else {
             let scheme = String::from_utf8_lossy(scheme);
             return Err(format!(
-                "has an ACL entry of the scheme {scheme:?} that cannot be checked here; change it in ZooKeeper"
+                "has an ACL entry with scheme {scheme:?} that Trimaran cannot enforce; change \
+                 the ACL in ZooKeeper"
             ));
         };
         Ok(Acl { permissions: *permissions, identity: Identity { scheme, id: id.clone() } })

@@ -1,32 +1,35 @@
-//! Errors from reading ZooKeeper's files.
+//! Defines the errors from reading ZooKeeper data files.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use zookeeper::PathSample;
 
-/// Why the files of a ZooKeeper cannot be used. Nothing that was read from them may be used.
+/// An error reading ZooKeeper data files. Any data that was already read from them must be
+/// discarded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ZkError {
     /// The file is truncated.
-    #[error("it ends too early; use the files of another member")]
+    #[error("the file is truncated; use the files from another member")]
     Short,
-    /// This part of the file is invalid.
-    #[error("it is damaged: {0} is invalid; use the files of another member")]
+    /// The named part of the file is invalid.
+    #[error("the file is damaged ({0} is invalid); use the files from another member")]
     Damaged(&'static str),
     /// The transactions after this zxid are missing.
-    #[error("the transactions after zxid {0:#x} are missing; use the files of another member")]
+    #[error("the transactions after zxid {0:#x} are missing; use the files from another member")]
     Gap(i64),
     /// A transaction has this unknown type.
-    #[error("it has a transaction of the unknown type {0}")]
+    #[error("the log contains a transaction of unknown type {0}")]
     Transaction(i32),
     /// The tree differs from the one that ZooKeeper had after its last transaction.
     #[error(
         "the tree does not match the digest that ZooKeeper logged with its last transaction\n  \
-         try: the files of another member, or --skip-hash-check to take the tree as it is"
+         try: use the files from another member, or pass --skip-hash-check to import the tree \
+         anyway"
     )]
     Digest,
-    /// Znodes cannot be stored here. Each reason is the rest of a sentence about one znode.
-    #[error("some znodes cannot be stored here{}", one_per_line(.0))]
+    /// Some znodes cannot be imported. Their paths are grouped by reason, and each reason completes
+    /// a sentence that starts with "a znode".
+    #[error("some znodes cannot be imported{}", one_per_line(.0))]
     Znodes(BTreeMap<String, PathSample>),
 }
 

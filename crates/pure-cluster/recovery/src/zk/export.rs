@@ -1,4 +1,4 @@
-//! Takes the tree out of one of our states, and encodes it as the files of a ZooKeeper.
+//! Extracts the ZooKeeper data tree from a Trimaran state, and encodes it as ZooKeeper data files.
 
 use super::database::{CONTAINER, COUNTER_BITS, SCHEMES, TTL, ZooKeeperDatabase, import};
 use super::error::ZkError;
@@ -11,25 +11,27 @@ use model::contract::DataModel;
 use node::state::machine::GroupMachine;
 use zookeeper::{Acls, Data, Mode, Stat, StoredZnode};
 
-/// A tree as ZooKeeper gets it: without sessions and ephemeral znodes, one epoch later.
+/// A data tree prepared for export to ZooKeeper. Sessions and ephemeral znodes are dropped, and the
+/// zxid is advanced by one epoch.
 ///
-/// The epoch admits clients that have seen more than the source has, as when that is a backup. It is added to the zxid,
-/// which is not rounded: ZooKeeper takes members with equal zxids to have equal trees.
+/// Advancing the epoch lets clients connect even if they have seen a later zxid than the source
+/// has, which can happen if the source is a backup. The counter part of the zxid is kept, because
+/// ZooKeeper assumes that servers with equal zxids have identical trees.
 #[derive(Debug)]
 pub struct Export {
     /// The znodes, at the new zxid.
     pub tree: Data,
     /// The last zxid of the source.
     pub source_zxid: u64,
-    /// How many ephemeral znodes were left out.
+    /// The number of ephemeral znodes that were dropped.
     pub ephemerals: usize,
 }
 
 impl Export {
-    /// `None` unless `machine` is that of ZooKeeper's keyspace.
+    /// Prepares an export, or returns `None` if `machine` does not use the ZooKeeper data model.
     ///
     /// # Errors
-    /// The zxid is too high.
+    /// Fails if the zxid is too high.
     pub fn of(machine: &GroupMachine) -> Result<Option<Self>, ZkError> {
         let Some(State::ZooKeeper(source)) = machine.service() else { return Ok(None) };
         let source: &Data = source;
@@ -39,13 +41,13 @@ impl Export {
         Ok(Some(Self { tree: import(zxid, source.znodes())?, source_zxid, ephemerals }))
     }
 
-    /// The zxid in the names of the snapshot and the log.
+    /// Returns the zxid to use in the snapshot and log file names.
     #[must_use]
     pub fn zxid(&self) -> u64 {
         self.tree.revision().0
     }
 
-    /// The content of the snapshot. It has no digest, which is optional.
+    /// Encodes the snapshot file. The optional digest is omitted.
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
         let mut numbers = BTreeMap::<Acls, usize>::new();
@@ -62,7 +64,7 @@ impl Export {
             put_acls(&mut out, acls);
         }
         for (path, znode) in self.tree.znodes() {
-            // The root has no name here, because "/" ends the list.
+            // The root is written as an empty path, because "/" terminates the list.
             put_string(&mut out, if path.bytes() == "/" { b"" } else { path.bytes() });
             match &znode.data {
                 Some(data) => put_string(&mut out, data),
@@ -78,13 +80,14 @@ impl Export {
         out
     }
 
-    /// The content of a log without transactions. It shows a later import that the directory of the logs is the right one.
+    /// Encodes an empty transaction log. Its presence lets a later import confirm that it was given
+    /// the right log directory.
     #[must_use]
     pub fn log() -> Vec<u8> {
         header(*b"ZKLG", 0)
     }
 
-    /// Whether `read` is this tree.
+    /// Returns true if `read` contains the same tree as this export.
     #[must_use]
     pub fn matches(&self, read: ZooKeeperDatabase) -> bool {
         read.zxid.cast_unsigned() == self.zxid()

@@ -1,4 +1,4 @@
-//! Replays a transaction log of ZooKeeper.
+//! Replays a ZooKeeper transaction log.
 //!
 //! ```text
 //! log          "ZKLG" | 2 | database id | records | zeros
@@ -6,8 +6,9 @@
 //! transaction  session | xid | zxid | time | type | fields | digest of the tree, since 3.6
 //! ```
 //!
-//! The snapshot may already hold the effect of a transaction, or of later ones. That does no harm: a transaction has the
-//! resulting values, a creation replaces the whole znode, and a change of a missing znode is skipped.
+//! ZooKeeper snapshots are fuzzy, so the snapshot may already include the effects of a transaction
+//! or of later ones. Replaying it is still safe: transactions record resulting values rather than
+//! deltas, a create replaces the whole znode, and changes to a missing znode are skipped.
 
 use super::database::{CONTAINER, COUNTER_BITS, TTL, Znode, ZooKeeperDatabase};
 use super::error::{ZkError, check};
@@ -36,7 +37,7 @@ const END: u8 = b'B';
 const DIGEST_VERSION: i32 = 2;
 const DIGEST_BYTES: usize = 12;
 
-/// What the operations of a transaction share.
+/// The fields shared by all operations in a transaction.
 #[derive(Clone, Copy)]
 struct Header {
     session: i64,
@@ -44,24 +45,26 @@ struct Header {
     time: i64,
 }
 
-/// The start of a record. With it a reader finds the last transaction of a log without reading the others.
+/// The fixed-size prefix of a log record. It allows a reader to find the last transaction in a log
+/// without decoding the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordHead {
-    /// That of its transaction.
+    /// The zxid of the record's transaction.
     pub zxid: i64,
-    /// The bytes between this head and the record's last byte.
+    /// The number of bytes between this prefix and the record's last byte.
     pub rest: u32,
 }
 
 impl RecordHead {
-    /// Its size.
+    /// The size of the prefix, in bytes.
     pub const BYTES: usize = 32;
     /// The offset of the first record in a log.
     pub const FIRST_AT: u64 = 16;
-    /// The last byte of a record that was written completely.
+    /// The byte that terminates a completely written record.
     pub const END: u8 = END;
 
-    /// `None` if no record starts with these bytes. The checksum is not verified.
+    /// Parses a record prefix, or returns `None` if these bytes cannot start a record. The checksum
+    /// is not verified.
     #[must_use]
     pub fn parse(bytes: &[u8; Self::BYTES]) -> Option<Self> {
         let mut input = Input(bytes.as_slice());
@@ -75,10 +78,11 @@ impl RecordHead {
 }
 
 impl ZooKeeperDatabase {
-    /// Applies the transactions of a log that follow [`Self::zxid`]. Pass the logs in their order.
+    /// Applies the transactions in a log that come after [`Self::zxid`]. Logs must be passed in
+    /// order.
     ///
     /// # Errors
-    /// The file is damaged, or transactions are missing before or in it.
+    /// Fails if the file is damaged, or if there is a gap in the transactions before or within it.
     pub fn replay(&mut self, file: &[u8]) -> Result<(), ZkError> {
         let mut input = Input(file);
         if !is_blank(file) {
@@ -155,14 +159,15 @@ impl ZooKeeperDatabase {
         Ok(())
     }
 
-    /// A `multi` that failed is logged with the operations before the failure, and has no effect.
+    /// Applies a `multi` transaction. A failed `multi` is logged with the operations that preceded
+    /// the failure, but has no effect.
     fn multi(&mut self, header: Header, input: &mut File<'_>) -> Result<(), ZkError> {
         let operations = input.list(|it| Ok((it.int()?, it.string()?)))?;
         if operations.iter().any(|(kind, _)| *kind == ERROR) {
             return Ok(());
         }
         operations.into_iter().try_for_each(|(kind, fields)| {
-            check(kind != MULTI, "a multi")?;
+            check(kind != MULTI, "a multi transaction")?;
             self.apply(header, kind, &mut Input(&fields[..]))
         })
     }
@@ -200,7 +205,8 @@ impl ZooKeeperDatabase {
         }
     }
 
-    /// Since 3.6 the transaction can list the ephemeral znodes, and nothing but its length says whether it does.
+    /// Closes a session and deletes its ephemeral znodes. Since ZooKeeper 3.6, the transaction may
+    /// list those znodes, which can only be detected from its length.
     fn close_session(&mut self, Header { session, zxid, .. }: Header, input: &mut File<'_>) {
         let mut ahead = *input;
         let listed = ahead.list(jute::path).ok();
@@ -217,28 +223,30 @@ impl ZooKeeperDatabase {
     }
 }
 
-/// The transaction of the next record. [`ZkError::Short`] means that it is incomplete, and that nothing follows.
+/// Reads the next record and returns its transaction. Returns [`ZkError::Short`] if the record is
+/// incomplete and is the last in the file.
 fn record<'a>(input: &mut File<'a>) -> Result<File<'a>, ZkError> {
     let checksum = input.long()?;
     let length = input.int()?;
-    let length = usize::try_from(length).map_err(|_| ZkError::Damaged("a length"))?;
+    let length = usize::try_from(length).map_err(|_| ZkError::Damaged("a record length"))?;
     if is_blank(input.0.get(length..).unwrap_or_default()) {
-        // A damaged length that reaches over the later records looks the same, but its transaction is complete.
+        // This looks like a torn write, but it could also be a damaged length that extends past the
+        // remaining records. In that case, the transaction itself is complete.
         let mut sum = adler2::Adler32::new();
         let is_complete = input.0.iter().take(length).any(|byte| {
             let ends = *byte == END && checksum == sum.checksum().into();
             sum.write_slice(&[*byte]);
             ends
         });
-        return Err(if is_complete { ZkError::Damaged("a length") } else { ZkError::Short });
+        return Err(if is_complete { ZkError::Damaged("a record length") } else { ZkError::Short });
     }
     let transaction = input.0.split_off(..length).ok_or(ZkError::Short)?;
     let is_intact = checksum == adler2::adler32_slice(transaction).into();
-    check(is_intact && input.0.split_off_first() == Some(&END), "the checksum of a transaction")?;
+    check(is_intact && input.0.split_off_first() == Some(&END), "a transaction checksum")?;
     Ok(Input(transaction))
 }
 
-/// Whether these bytes were allocated and never written.
+/// Returns true if the bytes are all zero, meaning that they were preallocated but never written.
 fn is_blank(bytes: &[u8]) -> bool {
     const ZEROS: &[u8] = &[0; 4096];
     bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))

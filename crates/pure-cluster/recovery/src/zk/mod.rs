@@ -1,7 +1,8 @@
-//! ZooKeeper's storage: a snapshot, and the transaction logs that follow it (docs/decisions/0061-zookeeper.md).
+//! Reads and writes ZooKeeper's storage format: a snapshot and the transaction logs that follow it
+//! (docs/decisions/0061-zookeeper.md).
 //!
-//! `jute` reads their fields, `snapshot` and `log` know the two formats, and `database` holds the tree meanwhile.
-//! `export` writes them.
+//! `jute` decodes individual fields, `snapshot` and `log` parse the two file formats, and
+//! `database` holds the tree while it is being read. `export` writes the files.
 
 mod database;
 mod error;

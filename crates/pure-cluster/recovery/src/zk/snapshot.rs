@@ -1,4 +1,4 @@
-//! Reads a snapshot of ZooKeeper.
+//! Reads a ZooKeeper snapshot.
 //!
 //! ```text
 //! snapshot  "ZKSN" | 2 | database id | sessions | ACLs by number | znodes, parents first | "/" | Adler-32 | "/" | …
@@ -12,18 +12,19 @@ use alloc::collections::BTreeMap;
 use zookeeper::Stat;
 use zookeeper::jute::Input;
 
-/// The number of the ACL that allows everything, which is not listed.
+/// The ID of the ACL that allows everything. It is not included in the snapshot's ACL table.
 const OPEN_ACL: i64 = -1;
 
 impl ZooKeeperDatabase {
-    /// Reads the snapshot whose name has this zxid. It may hold some effects of later transactions, because ZooKeeper
-    /// goes on while it writes one.
+    /// Reads a snapshot, given the zxid from its file name. The snapshot may include some effects
+    /// of later transactions, because ZooKeeper keeps processing writes while it takes a snapshot.
     ///
     /// # Errors
-    /// The file is truncated or damaged.
+    /// Fails if the file is truncated or damaged.
     pub fn read_snapshot(zxid: i64, file: &[u8]) -> Result<Self, ZkError> {
         let mut input = Input(file);
-        // A snapshot of 3.4 lacks `/zookeeper/config`, whose ACL the log of a later release may set.
+        // Start from the initial tree. A ZooKeeper 3.4 snapshot has no `/zookeeper/config`, but a
+        // log from a later release may set its ACL.
         let mut database = Self { zxid, ..Self::initial() };
         jute::header(&mut input, *b"ZKSN")?;
         let sessions = input.list(|it| Ok((it.long()?, it.int()?)))?;
@@ -34,7 +35,7 @@ impl ZooKeeperDatabase {
             let mut ahead = input;
             if ahead.string()? == "/" {
                 let covered = file.get(..file.len() - ahead.0.len()).unwrap_or_default();
-                check(ahead.long()? == adler2::adler32_slice(covered).into(), "its checksum")?;
+                check(ahead.long()? == adler2::adler32_slice(covered).into(), "the checksum")?;
                 return Ok(database);
             }
             let path = jute::path(&mut input)?;

@@ -1,5 +1,6 @@
-//! Reads the files of a ZooKeeper 3.9.5. It ran the same requests below `/old` and, after a restart, below `/new`: every
-//! kind of znode, a failed `multi`, a session that closed, and one that stayed open with an ephemeral znode.
+//! Tests reading data files written by ZooKeeper 3.9.5. The server ran the same requests under
+//! `/old` and, after a restart, under `/new`. They cover every kind of znode, a failed `multi`, a
+//! closed session, and an open session with an ephemeral znode.
 
 use super::{Export, ZkError, ZooKeeperDatabase};
 use base::KeyspaceId;
@@ -27,7 +28,7 @@ fn hash(database: ZooKeeperDatabase) -> u64 {
     database.into_data().unwrap().hash()
 }
 
-/// The bytes of a log before the zeros.
+/// Returns the length of a log, excluding its trailing zeros.
 fn written(log: &[u8]) -> usize {
     log.iter().rposition(|byte| *byte != 0).unwrap() + 1
 }

@@ -1,4 +1,5 @@
-//! Translates the keys that say who can log in, who must, and who passes every ACL.
+//! Translates the ZooKeeper authentication keys: SASL users, required authentication and
+//! superusers.
 
 use super::ZooCfg;
 use super::properties::{JAAS, Keys, take_switch, take_with_prefix};
@@ -6,7 +7,7 @@ use super::properties::{JAAS, Keys, take_switch, take_with_prefix};
 impl ZooCfg {
     pub(super) fn add_login(&mut self, keys: &mut Keys) -> Result<(), String> {
         if let Some(location) = keys.remove(JAAS) {
-            // Java takes a URL too, and a second `=` makes it skip its default files.
+            // Java also accepts a URL here. A second `=` tells it to skip its default JAAS files.
             let path = location.trim_start_matches('=').trim_start_matches("file:");
             self.values.insert("zookeeper-sasl-users", path.into());
         }
@@ -21,7 +22,7 @@ impl ZooCfg {
         users.extend(take_with_prefix(keys, "superUser.").into_values());
         users.extend(keys.remove("X509AuthenticationProvider.superUser"));
         if !users.is_empty() {
-            // The subject of a certificate has commas.
+            // Separate the names with semicolons, because certificate subjects contain commas.
             self.values.insert("zookeeper-super-users", users.join(";") + ";");
         }
         if let Some(schemes) = required_schemes(keys)? {
@@ -33,7 +34,8 @@ impl ZooCfg {
 
 fn required_schemes(keys: &mut Keys) -> Result<Option<String>, String> {
     let schemes = keys.remove("enforce.auth.schemes");
-    // ZooKeeper takes any other word for false, and so admits the clients that the operator wanted to keep out.
+    // ZooKeeper treats any value other than `true` as false, so a typo would silently allow
+    // unauthenticated clients. Reject such values instead.
     let mut take = |key: &str| match keys.remove(key) {
         Some(text) => {
             text.to_lowercase().parse().map_err(|_| format!("{key} must be true or false"))
@@ -45,7 +47,7 @@ fn required_schemes(keys: &mut Keys) -> Result<Option<String>, String> {
         return Ok(Some("sasl".into()));
     }
     if is_enforced && schemes.is_none() {
-        return Err("enforce.auth.enabled needs enforce.auth.schemes, for example sasl".into());
+        return Err("enforce.auth.enabled requires enforce.auth.schemes, for example sasl".into());
     }
     Ok(schemes.filter(|_| is_enforced))
 }
@@ -55,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schemes_count_only_if_they_are_enforced_and_the_switch_for_sasl_overrides_them() {
+    fn schemes_apply_only_if_enforced_and_required_sasl_overrides_them() {
         let required = |lines: &str| {
             let pairs = lines.split(' ').filter_map(|it| it.split_once('='));
             required_schemes(&mut pairs.map(|it| (it.0.to_owned(), it.1.to_owned())).collect())

@@ -1,5 +1,7 @@
-//! Translates a `zoo.cfg`, its `myid` and ZooKeeper's system properties into the values of flags.
-//! The translation takes the keys that it obeys, and `table` judges the rest.
+//! Translates a `zoo.cfg`, its `myid` file and the ZooKeeper system properties into flag values.
+//!
+//! The translation consumes the keys that it supports. `table` then decides how each remaining key
+//! is handled.
 
 pub(crate) mod jvm;
 mod login;
@@ -21,29 +23,29 @@ use std::path::{Path, PathBuf};
 pub(crate) use table::rows;
 use treatment::{Notices, Treatment};
 
-/// What a `zoo.cfg` means for this node.
+/// The node settings derived from a `zoo.cfg`.
 #[derive(Debug, Default)]
 pub(crate) struct ZooCfg {
-    /// The values by the names of their flags.
+    /// The values, keyed by flag name.
     pub(crate) values: BTreeMap<&'static str, String>,
-    /// The settings that are not obeyed.
+    /// Notices about ignored and unsupported settings.
     pub(crate) notices: Notices,
     /// The `server.N` lines, if there are any.
     pub(crate) servers: Option<ServerFile>,
-    /// ZooKeeper would run as an ensemble, even with one server.
+    /// True if ZooKeeper would run in replicated mode, which is possible even with a single server.
     pub(crate) is_ensemble: bool,
-    /// `dataDir` and `dataLogDir`.
+    /// The paths of `dataDir` and `dataLogDir`.
     pub(crate) directories: Option<[PathBuf; 2]>,
-    /// Where the file is.
+    /// The path of the `zoo.cfg`.
     pub(crate) path: Option<PathBuf>,
-    /// `dynamicConfigFile`.
+    /// The path of the `dynamicConfigFile`.
     pub(crate) dynamic_file: Option<PathBuf>,
     pub(crate) client_tls: PortTls,
     pub(crate) peer_tls: PortTls,
     pub(crate) jaas: jaas::Selection,
 }
 
-/// The settings of one port that have no flag of their own. An empty text selects the default.
+/// The per-port TLS settings that have no equivalent flag. An empty string selects the default.
 #[derive(Debug, Default)]
 pub(crate) struct PortTls {
     pub(crate) passwords: ::tls::Passwords,
@@ -52,24 +54,26 @@ pub(crate) struct PortTls {
     pub(crate) suites: String,
 }
 
-/// The flags that change what the file means.
+/// The command-line flags that affect how a `zoo.cfg` is translated.
 #[derive(Debug, Default)]
 pub(crate) struct GivenFlags {
-    /// The names of those of [`TLS_FLAGS`] that are given.
+    /// The [`TLS_FLAGS`] that are set.
     pub(crate) tls: Vec<&'static str>,
-    /// `--initial-advertise-peer-urls`.
+    /// The value of `--initial-advertise-peer-urls`.
     pub(crate) peer_url: Option<String>,
-    /// The command makes a data directory, and so needs no listeners and no certificates.
+    /// True if the command only creates a data directory, and so does not need listeners or
+    /// certificates.
     pub(crate) is_offline: bool,
-    /// `--log-outputs` is given, which settles where the log goes.
+    /// True if `--log-outputs` is set, which overrides ZooKeeper's log destination.
     pub(crate) has_log_outputs: bool,
 }
 
-/// The flags that take the place of key stores.
+/// The flags that override the key stores and trust stores.
 pub(crate) const TLS_FLAGS: [&str; 4] =
     ["cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"];
 
-/// Reads the file, and those that it names or that lie beside it.
+/// Reads a `zoo.cfg`, along with the files that it refers to and related files in the same
+/// directory.
 pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Result<ZooCfg, String> {
     let mut keys = properties::read(path)?;
     let notices = launch.add_properties(path, &mut keys);
@@ -84,7 +88,8 @@ pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Resu
     Ok(cfg)
 }
 
-/// Reads only the settings of the log, as far as it can, for a start that has been refused.
+/// Reads only the logging settings, on a best-effort basis. This is used to log the error when
+/// startup fails.
 pub(crate) fn read_logging(path: &Path, launch: &Launch<'_>) -> ZooCfg {
     let mut keys = properties::read(path).unwrap_or_default();
     launch.add_properties(path, &mut keys);
@@ -93,7 +98,7 @@ pub(crate) fn read_logging(path: &Path, launch: &Launch<'_>) -> ZooCfg {
     cfg
 }
 
-/// Reads only the `server.N` lines, for a node that runs.
+/// Reads only the `server.N` lines. This is used by a running node to pick up changes.
 pub fn read_servers(path: &Path, scheme: &str) -> Result<Vec<ListedServer>, String> {
     let mut keys = properties::read(path)?;
     properties::drop_empty(&mut keys)?;
@@ -109,7 +114,8 @@ fn translate(
     let mut cfg = ZooCfg::default();
     let dir = cfg.add_directories(&mut keys)?;
     cfg.dynamic_file = keys.remove("dynamicConfigFile").map(PathBuf::from);
-    // ZooKeeper takes any other word for false, which here would open the peer port.
+    // ZooKeeper treats any value other than `true` as false, so a typo would leave the peer port
+    // unprotected.
     if keys.get("sslQuorum").is_some_and(|it| it.to_lowercase().parse::<bool>().is_err()) {
         return Err("sslQuorum must be true or false".into());
     }
@@ -121,12 +127,13 @@ fn translate(
     // ZooKeeper reads only the first line, and some provisioning scripts append the ID on every run.
     let first_line = |text: String| text.split(['\n', '\r']).next().unwrap_or_default().to_owned();
     let number: u64 = match myid(&dir).map(first_line) {
-        // Debian's package has a sentence in the file, which ZooKeeper 3.4 reads only in an ensemble.
+        // The Debian package ships a `myid` that contains placeholder text. ZooKeeper 3.4 only
+        // reads the file in an ensemble, so tolerate this on a standalone server.
         Some(text) if servers.is_empty() => text.trim().parse().unwrap_or(1),
         None if servers.len() <= 1 => servers.first().map_or(1, |it| it.number),
         text => text.and_then(|it| it.trim().parse().ok()).ok_or_else(|| {
             format!(
-                "{} must hold the N of this node's server.N on its first line",
+                "{} must contain this server's ID (the N in server.N) on its first line",
                 dir.join("myid").display()
             )
         })?,
@@ -144,28 +151,30 @@ fn translate(
     cfg.add_login(&mut keys)?;
     cfg.add_features(&mut keys)?;
     cfg.sort_out(keys);
-    // An import reports no notices, and must not begin a move that no start can finish.
+    // An import does not report notices, so fail here. It must not begin a migration if the server
+    // could not start afterward.
     if given.is_offline || !refusals.is_empty() {
         refusals.extend(cfg.notices.check().err());
     }
     if refusals.is_empty() { Ok(cfg) } else { Err(refusals.join("\n")) }
 }
 
-/// Takes the `server.N` lines.
+/// Removes the `server.N` lines from `keys` and parses them.
 fn servers(keys: &mut Keys, scheme: &str) -> Result<Vec<ListedServer>, String> {
     let mut servers: Vec<ListedServer> = Vec::new();
     for (number, value) in take_with_prefix(keys, "server.") {
         let server = parse_server(&number, &value, scheme).ok_or_else(|| {
             format!(
-                "server.{number} is {value:?}; expected server.N=HOST:PORT:PORT[:participant|:observer][;[ADDRESS:]PORT], \
-                 with one HOST"
+                "invalid value {value:?} for server.{number}; expected \
+                 server.N=HOST:PORT:PORT[:participant|:observer][;[ADDRESS:]PORT], with a \
+                 single HOST"
             )
         })?;
         let is_same =
             |it: &&ListedServer| it.number == server.number || it.peer_url == server.peer_url;
         if let Some(other) = servers.iter().find(is_same) {
             return Err(format!(
-                "server.{number} repeats the number or the address of server.{}",
+                "server.{number} has the same ID or address as server.{}",
                 other.number
             ));
         }
@@ -177,21 +186,27 @@ fn servers(keys: &mut Keys, scheme: &str) -> Result<Vec<ListedServer>, String> {
     Ok(servers)
 }
 
-/// The address to listen on. ZooKeeper accepts a host name there, and a listen URL does not.
+/// Resolves an address to listen on. ZooKeeper accepts a hostname, but listen URLs require an IP
+/// address.
 fn socket(address: &str) -> Result<SocketAddr, String> {
     let found = address.to_socket_addrs().map_err(|why| format!("{address}: {why}"))?;
     let first = found.min_by_key(SocketAddr::is_ipv6);
-    first.ok_or_else(|| format!("{address} has no IP address"))
+    first.ok_or_else(|| format!("{address} does not resolve to an IP address"))
 }
 
-/// Where a server listens for etcd's clients if one with a lower number shares its host, and so has port 2379: on loopback, at
-/// its election port. The file has reserved that port, and it does not depend on the order of the starts.
+/// Returns the etcd client address for a server that shares its host with a lower-numbered server,
+/// or `None` if there is no such server.
+///
+/// The lowest-numbered server on a host uses port 2379. The others listen on loopback, on their
+/// ZooKeeper election port. The `zoo.cfg` already reserves that port, and this choice does not
+/// depend on the order in which the servers start.
 fn etcd_address_on_shared_host(own: &ListedServer, others: &[ListedServer]) -> Option<SocketAddr> {
     let resolve = |server: &ListedServer| socket(server.peer_url.split_once("://")?.1).ok();
     let peer = resolve(own)?;
     let is_loopback = peer.ip().is_loopback();
     let shares_host = |other: &ListedServer| {
-        // One address cannot have a port twice, so the usual ensemble needs no lookup here.
+        // Servers with the same peer port cannot share an address, so a typical ensemble needs no
+        // DNS lookup here.
         (is_loopback || !other.peer_url.ends_with(&format!(":{}", peer.port())))
             && resolve(other)
                 .is_some_and(|it| it.ip() == peer.ip() || is_loopback && it.ip().is_loopback())
@@ -202,7 +217,7 @@ fn etcd_address_on_shared_host(own: &ListedServer, others: &[ListedServer]) -> O
     is_later.then(|| SocketAddr::new(host, election_port))
 }
 
-/// Joins a host and a port. An IPv6 address gets brackets.
+/// Formats a host and port, enclosing an IPv6 address in brackets.
 fn address(host: &str, port: &str) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")
@@ -212,7 +227,7 @@ fn address(host: &str, port: &str) -> String {
 }
 
 impl ZooCfg {
-    /// Notes the keys that the translation has left.
+    /// Records a notice for each key that the translation did not consume.
     fn sort_out(&mut self, keys: Keys) {
         let has_admin_server =
             !keys.get("admin.enableServer").is_some_and(|it| it.eq_ignore_ascii_case("false"));
@@ -220,7 +235,7 @@ impl ZooCfg {
             let treatment = match table::treatment(&key, &value) {
                 _ if !has_admin_server && key.starts_with("admin.") => table::UNUSED,
                 _ if !self.is_ensemble && table::matches(table::OF_ENSEMBLE, &key) => table::UNUSED,
-                // It only begins like a key that is obeyed.
+                // The key only shares a prefix with a supported key.
                 Treatment::Obeyed(_) => table::NO_EFFECT,
                 other => other,
             };
@@ -228,7 +243,7 @@ impl ZooCfg {
         }
     }
 
-    /// Returns `dataDir`.
+    /// Applies the directory settings, and returns `dataDir`.
     fn add_directories(&mut self, keys: &mut Keys) -> Result<PathBuf, String> {
         let dir = PathBuf::from(keys.remove("dataDir").ok_or("dataDir is missing")?);
         let log_dir = keys.remove("dataLogDir").map_or_else(|| dir.clone(), PathBuf::from);
@@ -238,7 +253,10 @@ impl ZooCfg {
         let may_create =
             keys.remove("datadir.autocreate").is_none_or(|it| it.eq_ignore_ascii_case("true"));
         if !may_create && !dir.is_dir() {
-            return Err(format!("{} is missing, and datadir.autocreate is off", dir.display()));
+            return Err(format!(
+                "{} does not exist, and datadir.autocreate is disabled",
+                dir.display()
+            ));
         }
         self.values.insert("data-dir", dir.join("trimaran").display().to_string());
         self.directories = Some([dir.clone(), log_dir]);
@@ -283,14 +301,15 @@ impl ZooCfg {
 
     fn add_listeners(&mut self, keys: &mut Keys, given: &GivenFlags) -> Result<(), String> {
         let own = self.servers.as_ref().and_then(|it| client_address(&it.own));
-        // ZooKeeper refuses this too.
+        // ZooKeeper also rejects this combination.
         if own.is_some_and(|it| it.starts_with("0.0.0.0:") || it.starts_with("[::]:"))
             && let Some(host) = keys.get("clientPortAddress")
             && !socket(&address(host, "0")).is_ok_and(|it| it.ip().is_unspecified())
         {
             return Err(format!(
-                "clientPortAddress is {host}, but this node's server.N line serves clients on all addresses; \
-                 end that line with ;ADDRESS:PORT, or remove clientPortAddress"
+                "clientPortAddress is {host}, but this server's server.N line listens for \
+                 clients on all addresses; end that line with ;ADDRESS:PORT, or remove \
+                 clientPortAddress"
             ));
         }
         let mut addresses = Vec::new();
@@ -317,9 +336,10 @@ impl ZooCfg {
 
     fn add_features(&mut self, keys: &mut Keys) -> Result<(), String> {
         if let Some(text) = keys.remove("jute.maxbuffer") {
-            // Java has the same prefixes for bases as Go.
-            let bytes: u64 = value::integer(&text)
-                .map_err(|_| format!("jute.maxbuffer is {text:?}; expected a number of bytes"))?;
+            // Java uses the same hexadecimal and octal prefixes as Go.
+            let bytes: u64 = value::integer(&text).map_err(|_| {
+                format!("invalid value {text:?} for jute.maxbuffer; expected a number of bytes")
+            })?;
             self.values.insert("zookeeper-max-buffer-bytes", bytes.to_string());
         }
         if take_switch(keys, "audit.enable") {
@@ -352,7 +372,7 @@ impl ZooCfg {
         self.values.insert("zookeeper-read-only-mode", is_read_only.to_string());
         let listed = keys.remove("4lw.commands.whitelist").unwrap_or_default();
         let listed: Vec<&str> = listed.split(',').map(str::trim).collect();
-        // ZooKeeper always answers `srvr`, and clients in read-only mode need `isro`.
+        // ZooKeeper always enables `srvr`, and clients in read-only mode need `isro`.
         let is_answered = |word: &&str| {
             listed.contains(word)
                 || listed.contains(&"*")
@@ -361,13 +381,13 @@ impl ZooCfg {
         };
         let words: Vec<&str> = ZOOKEEPER_WORDS.into_iter().filter(is_answered).collect();
         self.values.insert("zookeeper-words", words.join(","));
-        // ZooKeeper takes no other word for it.
+        // ZooKeeper only recognizes the exact value `yes`.
         let skips_acls = keys.remove("skipACL").is_some_and(|it| it == "yes");
         self.values.insert("zookeeper-skip-acl", skips_acls.to_string());
     }
 }
 
-/// Where ZooKeeper's provider for Prometheus would listen.
+/// Returns the address that ZooKeeper's Prometheus metrics provider would listen on, if any.
 fn metrics_address(keys: &mut Keys) -> Option<String> {
     let is_prometheus = keys
         .get("metricsProvider.className")

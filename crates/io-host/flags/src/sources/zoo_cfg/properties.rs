@@ -1,4 +1,4 @@
-//! Reads ZooKeeper's configuration file, which has the format of Java's properties.
+//! Reads the ZooKeeper configuration file, which uses the Java properties format.
 
 use super::table;
 use std::collections::BTreeMap;
@@ -6,16 +6,18 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// The settings that have not been translated yet. A system property has no prefix `zookeeper.` here.
+/// The settings that have not been translated yet. System properties are stored without their
+/// `zookeeper.` prefix.
 pub(super) type Keys = BTreeMap<String, String>;
 
-/// The system property that names the JAAS file.
+/// The system property that specifies the JAAS file.
 pub(super) const JAAS: &str = "java.security.auth.login.config";
 
-/// A larger file is not a configuration.
+/// The size limit for a configuration file.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// With an empty address ZooKeeper listens on loopback, and with one of the others empty it does not start.
+/// The keys that must not be empty. ZooKeeper listens on loopback if one of the addresses is empty,
+/// and fails to start if any of the other keys is empty.
 const NEVER_EMPTY: [&str; 8] = [
     "clientPortAddress",
     "secureClientPortAddress",
@@ -27,12 +29,15 @@ const NEVER_EMPTY: [&str; 8] = [
     "quorum.auth.serverRequireSasl",
 ];
 
-/// ZooKeeper ignores a key of its file that has the prefix `zookeeper.`. Release 0.1 obeyed it, so a login may depend on
-/// one. These keys can only widen access, and are ignored here too.
+/// The keys that are ignored if they appear in the file with the `zookeeper.` prefix.
+///
+/// ZooKeeper ignores all prefixed keys in its file. Release 0.1 applied them, so existing
+/// deployments may rely on one to require authentication, and most are still applied. The keys
+/// listed here can only widen access, so they are ignored as in ZooKeeper.
 const NEVER_PREFIXED: &str = "skipACL superUser* SASLAuthenticationProvider.superPassword \
     X509AuthenticationProvider.superUser DigestAuthenticationProvider.superDigest ssl.clientAuth";
 
-/// The keys of the file, overridden by those of its `dynamicConfigFile`.
+/// Reads the keys from a `zoo.cfg`. Keys in its `dynamicConfigFile` take precedence.
 pub(super) fn read(path: &Path) -> Result<Keys, String> {
     let mut keys = parse(&read_text(path)?);
     if let Some(dynamic) = keys.get("dynamicConfigFile").filter(|it| !it.is_empty()) {
@@ -44,7 +49,7 @@ pub(super) fn read(path: &Path) -> Result<Keys, String> {
     Ok(keys)
 }
 
-/// Reads a file whose comments may have any encoding.
+/// Reads a text file. Invalid UTF-8 is tolerated, because comments may use any encoding.
 fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     File::open(path)
@@ -72,7 +77,7 @@ pub(super) fn parse(text: &str) -> Keys {
     keys
 }
 
-/// Splits a text into lines, joins the continued ones, and decodes Java's escapes.
+/// Splits text into logical lines, joining continuation lines and decoding Java escape sequences.
 fn unescape(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut units: Vec<u16> = Vec::new();
@@ -106,7 +111,8 @@ fn unescape(text: &str) -> Vec<String> {
     lines
 }
 
-/// Drops the keys without a value. Fails for one whose default protects less.
+/// Removes keys that have an empty value. Returns an error if the default for such a key is less
+/// secure.
 pub(super) fn drop_empty(keys: &mut Keys) -> Result<(), String> {
     for (key, value) in keys.iter() {
         if value.is_empty() && (key == JAAS || NEVER_EMPTY.contains(&key.as_str())) {
@@ -121,7 +127,7 @@ pub(super) fn take_switch(keys: &mut Keys, key: &str) -> bool {
     keys.remove(key).is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
-/// Takes the keys that begin with `prefix`, and returns them without it.
+/// Removes the keys that start with `prefix`, and returns them with the prefix stripped.
 pub(super) fn take_with_prefix(keys: &mut Keys, prefix: &str) -> Keys {
     let (taken, rest): (Keys, Keys) =
         std::mem::take(keys).into_iter().partition(|(key, _)| key.starts_with(prefix));

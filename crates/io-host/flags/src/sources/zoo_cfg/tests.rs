@@ -1,4 +1,4 @@
-//! The translation of files, without a node.
+//! Tests the translation of `zoo.cfg` files without starting a node.
 
 use super::*;
 
@@ -50,9 +50,9 @@ fn a_file_without_servers_is_one_node() {
     assert!(!cfg.values.contains_key("initial-cluster") && !cfg.is_ensemble);
 }
 
-/// These were dropped as keys that "only tune".
+/// Regression test: these keys used to be ignored as tuning options.
 #[test]
-fn keys_that_change_what_clients_or_monitors_get_are_honoured() {
+fn keys_that_affect_clients_or_monitoring_are_applied() {
     let text = "clientPort=1\nskipACL=yes\naudit.enable=true\nmetricsProvider.httpPort=7001\njute.maxbuffer=0xa00000\n\
                 reconfigEnabled=true\nsuperUser=ann\nX509AuthenticationProvider.superUser=CN=b,O=c\nadmin.serverPort=8080";
     let cfg = parsed(text, None).unwrap();
@@ -73,7 +73,7 @@ fn keys_that_change_what_clients_or_monitors_get_are_honoured() {
 }
 
 #[test]
-fn all_refused_keys_are_named_at_once() {
+fn all_unsupported_keys_are_reported_together() {
     let keys = ["authProvider.1", "db.autocreate", "quorum.auth.serverRequireSasl", "weight.1"];
     let text = keys.map(|key| format!("{key}=x\n")).concat()
         + "clientPort=1\nstandaloneEnabled=false\nserver.1=127.0.0.1:2:3";
@@ -82,9 +82,10 @@ fn all_refused_keys_are_named_at_once() {
     translated(&text, None, &GivenFlags { is_offline: true, ..GivenFlags::default() }).unwrap_err();
 }
 
-/// Some of these were refused although ZooKeeper starts with them, and the others were dropped.
+/// Regression test: some of these keys used to be rejected even though ZooKeeper accepts them, and
+/// the rest were silently ignored.
 #[test]
-fn a_key_that_disappoints_its_owner_gets_a_warning() {
+fn ineffective_keys_produce_a_warning() {
     let lines = "skipAcl=yes requireClientAuthScheme=sasl superUsers=a maxClientCnxns=60 dataLogDir=/no/log enforceQuota=false";
     for line in lines.split(' ') {
         let notices = parsed(&format!("clientPort=1\n{line}"), None).unwrap().notices;
@@ -103,13 +104,13 @@ fn the_keys_of_unused_features_are_ignored() {
 }
 
 #[test]
-fn a_password_keeps_its_signs() {
+fn special_characters_in_values_are_preserved() {
     let keys = properties::parse("a : b\nc==d\\#\\\\\ne f");
     assert_eq!(Vec::from_iter(keys.values()), ["b", "=d#\\", "f"]);
 }
 
 #[test]
-fn the_stores_of_the_quorum_become_the_flags_of_peers() {
+fn quorum_stores_are_translated_to_peer_tls_flags() {
     let text = "clientPort=1\nserver.1=127.0.0.1:2:3\nsslQuorum=true\nssl.quorum.keyStore.location=/k.pem\n\
                 ssl.quorum.trustStore.location=/t\nssl.quorum.trustStore.type=PEM";
     assert_values(
@@ -124,7 +125,7 @@ fn the_stores_of_the_quorum_become_the_flags_of_peers() {
 }
 
 #[test]
-fn a_flag_names_the_address_behind_a_wildcard() {
+fn advertised_peer_url_replaces_a_wildcard_address() {
     let text = "clientPort=1\nserver.1=0.0.0.0:2:3\nserver.2=b:2:3";
     let offline = |peer_url| {
         translated(
@@ -143,7 +144,7 @@ fn a_flag_names_the_address_behind_a_wildcard() {
 #[test]
 fn myid_must_exist_and_match_a_server_entry() {
     let text = "clientPort=1\nserver.1=a:1:2\nserver.2=b:1:2";
-    assert!(parsed(text, None).unwrap_err().contains("myid must hold"));
+    assert!(parsed(text, None).unwrap_err().contains("myid must contain"));
     assert!(parsed(text, Some("3")).unwrap_err().contains("server.3 is missing"));
 }
 
@@ -168,9 +169,10 @@ fn escapes_are_decoded_as_by_java() {
     assert_eq!(keys["a"], "\u{e9}\u{1f600}\\u0041\t\nb=c");
 }
 
-/// All servers of ZooKeeper's tutorial for one machine asked for port 2379.
+/// Regression test: with ZooKeeper's single-machine tutorial configuration, every server tried to
+/// bind port 2379.
 #[test]
-fn only_the_first_server_of_a_host_has_the_usual_port_for_etcd() {
+fn only_the_first_server_on_a_host_uses_the_default_etcd_port() {
     for [first, second, expected] in [
         ["localhost:2888", "localhost:2889", "http://127.0.0.1:3889"],
         ["127.0.0.1:2888", "127.0.0.2:2888", "http://127.0.0.2:3889"],
@@ -186,7 +188,7 @@ fn only_the_first_server_of_a_host_has_the_usual_port_for_etcd() {
     }
 }
 
-/// The node listened on all addresses, without a warning.
+/// Regression test: the node used to listen on all addresses without a warning.
 #[test]
 fn a_server_line_cannot_widen_the_client_port_address() {
     let with = |host: &str, client: &str| {
@@ -199,9 +201,10 @@ fn a_server_line_cannot_widen_the_client_port_address() {
     with("127.0.0.1", "127.0.0.1:1").unwrap();
 }
 
-/// ZooKeeper ignores these lines, so a move opened its tree.
+/// Regression test: ZooKeeper ignores these lines, so applying them removed access control from the
+/// data after a migration.
 #[test]
-fn a_key_with_the_prefix_of_a_property_lets_nobody_pass_acls() {
+fn prefixed_keys_cannot_bypass_acls() {
     let text = "clientPort=1\nzookeeper.skipACL=yes\nzookeeper.superUser=ann\n\
                 zookeeper.sessionRequireClientSASLAuth=true";
     let cfg = parsed(text, None).unwrap();

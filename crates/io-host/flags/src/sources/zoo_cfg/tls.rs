@@ -1,15 +1,16 @@
-//! Translates the `ssl.*` keys. The stores are read where they are, when the certificates are loaded.
+//! Translates the `ssl.*` keys. Key stores and trust stores are not converted here. They are read
+//! in place when the certificates are loaded.
 
 use super::properties::{Keys, take_with_prefix};
 use super::{GivenFlags, PortTls, ZooCfg};
 use tls::Password;
 use treatment::Notices;
 
-/// A port with TLS 1.3 offers all of these.
+/// The TLS 1.3 cipher suites. A port that supports TLS 1.3 always offers all of them.
 const SUITES_OF_13: [&str; 3] =
     ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
-/// The keys and flags of one kind of connection.
+/// The key prefix and flag names for either client or peer connections.
 #[derive(PartialEq, Eq)]
 struct Side {
     prefix: &'static str,
@@ -44,7 +45,7 @@ impl Side {
 
     fn take_store(&self, keys: &mut Keys, name: &str) -> Option<Store> {
         let mut take = |part: &str| self.take(keys, &format!("{name}.{part}"));
-        // The content of the file tells its type.
+        // The store type is detected from the file contents.
         take("type");
         let text = take("password").unwrap_or_default();
         let password = match take("passwordPath") {
@@ -63,23 +64,24 @@ impl Side {
                 protocol.filter(|it| it == "TLSv1.3").unwrap_or_else(|| "TLSv1.2,TLSv1.3".into())
             }
         };
-        // The names of the suites of TLS 1.3 have no key exchange, and so no `_WITH_`.
+        // TLS 1.3 suite names do not include a key exchange, so they do not contain `_WITH_`.
         let has_12 =
             versions.contains("TLSv1.2") && (suites.is_empty() || suites.contains("_WITH_"));
         let has_13 = versions.contains("TLSv1.3");
         if !has_12 && !has_13 {
             return Err(format!(
-                "{}enabledProtocols is refused: it needs TLSv1.3, or TLSv1.2 with one of its cipher suites",
+                "{}enabledProtocols must include TLSv1.3, or TLSv1.2 along with a TLS 1.2 \
+                 cipher suite",
                 self.prefix
             ));
         }
         if !has_13 && *self == PEERS {
-            let why = "nodes may always use TLS 1.3 with each other";
-            notices.warn("ssl.quorum.enabledProtocols", why, "add TLSv1.3");
+            let why = "TLS 1.3 is always enabled between members";
+            notices.warn("ssl.quorum.enabledProtocols", why, "add TLSv1.3 to the list");
         }
         if has_13 && !suites.is_empty() && !SUITES_OF_13.iter().all(|it| suites.contains(it)) {
-            let why = "the cipher suites of TLS 1.3 cannot be restricted";
-            let remedy = format!("also list {}", SUITES_OF_13.join(","));
+            let why = "TLS 1.3 cipher suites cannot be restricted";
+            let remedy = format!("add {} to the list", SUITES_OF_13.join(","));
             notices.warn(format!("{}ciphersuites", self.prefix), why, &remedy);
         }
         let mut port = PortTls::default();
@@ -88,7 +90,8 @@ impl Side {
         } else {
             port.version_min = "TLS1.3";
         }
-        // A node of release 0.1 may accept only TLS 1.3, because it applies the clients' versions to its peers.
+        // Peers always keep TLS 1.3. Release 0.1 applies the client TLS versions to peer
+        // connections, so one of its nodes may accept only TLS 1.3.
         if !has_13 && *self == CLIENTS {
             port.version_max = "TLS1.2";
         }
@@ -97,7 +100,8 @@ impl Side {
 }
 
 impl ZooCfg {
-    /// Takes the keys that it obeys, and all those of a port that is not used. Returns the refusals.
+    /// Consumes the supported TLS keys, and all TLS keys for ports that are not in use. Returns an
+    /// error message for each invalid setting.
     pub(super) fn add_tls(
         &mut self,
         keys: &mut Keys,
@@ -123,7 +127,8 @@ impl ZooCfg {
                 keys.get("ssl.clientAuth").is_some_and(|it| it.eq_ignore_ascii_case("need"));
             if needs_certificates && !given.is_offline {
                 refusals.push(
-                    "ssl.clientAuth=need has no effect without secureClientPort\n  try: add that port, or remove the setting"
+                    "ssl.clientAuth=need has no effect without secureClientPort\n  \
+                     try: set secureClientPort, or remove ssl.clientAuth"
                         .into(),
                 );
             }
@@ -141,7 +146,7 @@ impl ZooCfg {
         let Side { prefix, certificate, key, authorities } = *side;
         let key_store = side.take_store(keys, "keyStore");
         let trust_store = side.take_store(keys, "trustStore");
-        // Nodes always verify each other.
+        // Peer connections always use mutual TLS, so `clientAuth` only applies to clients.
         let client_auth = side.take(keys, "clientAuth").filter(|_| *side == CLIENTS);
         let client_auth = client_auth.unwrap_or_default().to_lowercase();
         let mut port = side.take_protocols(keys, &mut self.notices)?;
@@ -155,11 +160,15 @@ impl ZooCfg {
         }
         if client_auth == "want" {
             return Err(format!(
-                "{prefix}clientAuth is refused: a port requires certificates of all clients (need) or of none (none)"
+                "{prefix}clientAuth=want is not supported, because client certificates cannot \
+                 be optional; use need or none"
             ));
         }
         let store = trust_store.ok_or_else(|| {
-            format!("{prefix}trustStore.location is missing: set it, or --{authorities}, to the CA of the callers")
+            format!(
+                "{prefix}trustStore.location is missing; set it or --{authorities} to the CA \
+                 that issued the connecting side's certificates"
+            )
         })?;
         self.values.insert(authorities, store.path);
         port.passwords.authorities = Some(store.password);
@@ -200,7 +209,8 @@ mod tests {
         assert_eq!(Vec::from_iter(cfg.values.into_keys()), ["peer-trusted-ca-file"]);
     }
 
-    /// The suites of the clients replaced those of the peers, and suites of TLS 1.3 were refused.
+    /// Regression test: the client cipher suites used to override the peer cipher suites, and TLS
+    /// 1.3 suites were rejected.
     #[test]
     fn each_port_has_its_own_versions_and_suites() {
         let lines = "ssl.clientAuth=none ssl.enabledProtocols=TLSv1.2 ssl.ciphersuites=A_WITH_B \

@@ -1,15 +1,15 @@
-//! Translates the Java command line of a ZooKeeper server into the flags of `server`.
+//! Translates the Java command line of a ZooKeeper server into `trimaran server` flags.
 
 use std::ffi::OsString;
 
 pub(super) const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 pub(super) const STANDALONE_CLASS: &str = "org.apache.zookeeper.server.ZooKeeperServerMain";
 
-/// Java's options whose value is the next word.
+/// The Java options that take their value as a separate argument.
 const WITH_VALUE: [&str; 6] =
     ["-cp", "-classpath", "--class-path", "--add-opens", "--add-exports", "--add-modules"];
 
-/// The prefixes of Java's options that no flag of `server` has.
+/// The prefixes that identify Java options. No `trimaran server` flag starts with any of them.
 const JAVA_ONLY: [&str; 10] = [
     "-X",
     "-server",
@@ -27,14 +27,15 @@ pub(super) fn is_main_class(word: &str) -> bool {
     word == MAIN_CLASS || word == STANDALONE_CLASS
 }
 
-/// Whether a translated option is a class path with the jar of ZooKeeper 3.4.
+/// Returns true if a translated option is a classpath that includes the ZooKeeper 3.4 JAR.
 pub(super) fn is_class_path_of_3_4(option: &str) -> bool {
     option
         .split_once('=')
         .is_some_and(|(name, value)| WITH_VALUE.contains(&name) && value.contains("zookeeper-3.4."))
 }
 
-/// Whether `words` are those with which Java starts ZooKeeper, rather than a client command that mentions its main class.
+/// Returns true if `words` is a Java command line that starts ZooKeeper, as opposed to a client
+/// command that happens to mention the main class.
 pub fn is_java_line(words: &[OsString]) -> bool {
     let is_java_word = |word: &str| {
         let mut starts = ["-D", "-ea", "-verbose"].iter().chain(&JAVA_ONLY).chain(&WITH_VALUE);
@@ -44,7 +45,8 @@ pub fn is_java_line(words: &[OsString]) -> bool {
         && words.first().is_some_and(|it| is_java_word(&it.to_string_lossy()))
 }
 
-/// Turns Java's options and ZooKeeper's main class into flags, so that `server $JVMFLAGS` works.
+/// Rewrites Java options and the ZooKeeper main class as flags, so that `trimaran server $JVMFLAGS`
+/// works.
 pub fn with_jvm_options(words: &[OsString]) -> Vec<OsString> {
     let mut is_before_class = words.iter().any(|it| is_main_class(&it.to_string_lossy()));
     let mut result = Vec::new();

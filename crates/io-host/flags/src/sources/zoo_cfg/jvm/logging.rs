@@ -1,11 +1,12 @@
-//! Translates the properties by which ZooKeeper's usual configuration of log4j selects a level and a file.
+//! Translates the system properties that select the log level and log file in ZooKeeper's default
+//! log4j configuration.
 
 use super::Launch;
 use crate::sources::zoo_cfg::ZooCfg;
 use crate::sources::zoo_cfg::properties::Keys;
 use std::path::Path;
 
-/// The files that ZooKeeper finds beside its configuration.
+/// The logging configuration files that ZooKeeper looks for in its configuration directory.
 const FILES: [&str; 6] = [
     "log4j.properties",
     "log4j.xml",
@@ -16,7 +17,8 @@ const FILES: [&str; 6] = [
 ];
 
 impl ZooCfg {
-    /// `has_outputs` says that `--log-outputs` is given, which settles where the log goes.
+    /// Translates the logging properties. `has_outputs` is true if `--log-outputs` is set, which
+    /// overrides the log destination.
     pub(crate) fn add_logging(&mut self, keys: &Keys, launch: &Launch<'_>, has_outputs: bool) {
         let text = |key: &str| keys.get(key).map(String::as_str).filter(|it| !it.is_empty());
         let logger = text("root.logger").unwrap_or_default().to_uppercase();
@@ -34,9 +36,9 @@ impl ZooCfg {
         if has_file {
             let access =
                 if dir.exists() { data_dir::can_append(&file) } else { data_dir::can_create(dir) };
-            // ZooKeeper starts without its log file too.
+            // ZooKeeper also starts if it cannot write its log file, so this is only a warning.
             if let Err(why) = access {
-                let why = format!("{} cannot be written: {why}", file.display());
+                let why = format!("cannot write to {}: {why}", file.display());
                 self.notices.warn("root.logger", &why, remedy);
             } else {
                 outputs += &format!(",{}", file.display());
@@ -44,7 +46,7 @@ impl ZooCfg {
                 self.values.insert("log-rotation-config-json", r#"{"maxbackups":10}"#.into());
             }
         }
-        let why = format!("Java's configuration of logging is not read; the log goes to {outputs}");
+        let why = format!("Java logging configuration is not read; logs are written to {outputs}");
         let config = self.path.as_deref().unwrap_or(Path::new(""));
         for name in FILES.into_iter().filter(|it| config.with_file_name(it).exists()) {
             self.notices.warn(name, &why, remedy);
@@ -56,7 +58,8 @@ impl ZooCfg {
     }
 }
 
-/// Our name of the highest level in a list of levels and appenders.
+/// Returns the most severe level in a list of log4j levels and appenders, translated to a Trimaran
+/// level name.
 fn strictest_level(list: &str) -> Option<&'static str> {
     let has = |name: &str| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(name));
     let level = ["fatal", "error", "warn", "info", "debug"].into_iter().find(|it| has(it));

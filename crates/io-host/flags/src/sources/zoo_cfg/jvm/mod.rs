@@ -1,9 +1,10 @@
-//! Collects ZooKeeper's system properties from the places where a JVM finds them: its command line and its own
-//! environment variables.
+//! Collects ZooKeeper system properties from the same places as a JVM: the command line and the
+//! JVM's environment variables.
 //!
-//! ZooKeeper's start scripts compute that command line from shell files and variables. Only a shell can evaluate those,
-//! so the scripts stay in place and call `deploy/zookeeper/bin/java`. A node that is started without them could miss a
-//! required login, so it refuses to start if it finds any of their inputs.
+//! ZooKeeper's startup scripts build the command line from shell files and environment variables.
+//! Only a shell can evaluate those, so the scripts are left in place and invoke
+//! `deploy/zookeeper/bin/java`. A node that bypasses the scripts could miss a setting that requires
+//! authentication, so it refuses to start if it finds any of their input files or variables.
 
 pub(crate) mod command_line;
 mod logging;
@@ -18,18 +19,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use treatment::Notices;
 
-/// How to start a node through ZooKeeper's own scripts.
-pub const USE_JAVA_WRAPPER: &str = "start the node with ZooKeeper's own script, and make that script run Trimaran's `java` \
-    wrapper: set JAVA_HOME=/usr/lib/trimaran, or JAVA=/usr/lib/trimaran/bin/java in Debian's `environment` (the \
-    archive installs it under /usr/local). The wrapper receives the options that the script computes, and \
-    TRIMARAN_DOCTOR=true makes it a dry run (docs/zookeeper/configuration.md)";
+/// The hint that explains how to start a node through ZooKeeper's own scripts.
+pub const USE_JAVA_WRAPPER: &str = "start the server with ZooKeeper's own startup script, and point the script at Trimaran's \
+     `java` wrapper by setting JAVA_HOME=/usr/lib/trimaran, or JAVA=/usr/lib/trimaran/bin/java \
+     in Debian's `environment` file (the release archive installs the wrapper under \
+     /usr/local). The wrapper receives all options from the script. Set TRIMARAN_DOCTOR=true \
+     for a dry run (see docs/zookeeper/configuration.md)";
 
-/// The JVM reads these before its command line, so the command line overrides them.
+/// The variables that the JVM reads before its command line. The command line overrides them.
 const LEADING_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
-/// The JVM reads this one after its command line.
+/// The variable that the JVM reads after its command line. It overrides the command line.
 const TRAILING_VARIABLE: &str = "_JAVA_OPTIONS";
 
-/// The shell files that start scripts source from the configuration directory.
+/// The shell files that startup scripts source from the configuration directory.
 const SHELL_FILES: [&str; 5] =
     ["java.env", "zookeeper-env.sh", "zkEnv.sh", "pulsar_env.sh", "environment"];
 
@@ -39,30 +41,38 @@ const AUTOCREATE_VARIABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 /// The properties that ZooKeeper reads without the prefix `zookeeper.`, and never from its file.
 const UNPREFIXED: [&str; 3] = ["jute.maxbuffer", "readonlymode.enabled", JAAS];
 
-/// Without one of these, anonymous clients get in.
+/// The properties that require clients to authenticate. Anonymous clients are accepted unless one
+/// of them is set.
 const LOGIN_SWITCHES: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth.enabled"];
 
 const WORDS: &str = "4lw.commands.whitelist";
 
-/// The probes of ZooKeeper 3.4 need no list, and an image may lack its jar. This word tells less than `srvr`, which is always answered.
+/// The four-letter words that are enabled if no whitelist is configured.
+///
+/// Health probes written for ZooKeeper 3.4 use `ruok` without a whitelist, and that version cannot
+/// be detected if the image does not include its JAR. `ruok` reveals less than `srvr`, which is
+/// always enabled.
 const WORDS_WITHOUT_LIST: &str = "ruok";
 
-/// Those that 3.4 answers without a list, and that show only the mode and counters.
+/// The four-letter words that are enabled by default when replacing ZooKeeper 3.4. That version
+/// allows them without a whitelist, and they reveal only the server mode and counters.
 const WORDS_OF_3_4: &str = "isro,mntr,ruok,stat,wchs";
 
-/// How the node was started.
+/// The JVM arguments and environment that the node was started with.
 pub(crate) struct Launch<'a> {
     pub(crate) args: &'a JvmArgs,
     pub(crate) environment: &'a dyn Environment,
 }
 
 impl Launch<'_> {
-    /// Whether this is a Java command line. If so, a start script has already put all of its options on it.
+    /// Returns true if the node was started with a Java command line. In that case, a startup
+    /// script has already added all of its options to the command line.
     fn is_java(&self) -> bool {
         self.args.jvm_option.iter().any(|it| command_line::is_main_class(it))
     }
 
-    /// Adds the system properties to the `keys` of `file`. Returns notices about the settings that the node would miss.
+    /// Adds the system properties to `keys`, which were read from `file`. Returns notices about any
+    /// settings that the node would miss.
     pub(super) fn add_properties(&self, file: &Path, keys: &mut Keys) -> Notices {
         let properties = self.properties();
         for (key, value) in properties.clone() {
@@ -74,7 +84,8 @@ impl Launch<'_> {
         if self.args.jvm_option.iter().any(|it| it == command_line::STANDALONE_CLASS)
             && keys.keys().filter(|it| it.starts_with("server.")).count() > 1
         {
-            let why = "it runs alone, but the file lists an ensemble";
+            let why =
+                "this class runs a standalone server, but the configuration lists an ensemble";
             notices.refuse("ZooKeeperServerMain", why, "remove the server.N lines");
         }
         if !self.is_java() {
@@ -89,7 +100,7 @@ impl Launch<'_> {
         notices
     }
 
-    /// The system properties that a JVM would have.
+    /// Returns the system properties that a JVM would see.
     fn properties(&self) -> Keys {
         let of_variable = |name: &str| parse(&self.environment.get(name).unwrap_or_default());
         let mut properties: Keys = LEADING_VARIABLES.into_iter().flat_map(of_variable).collect();
@@ -101,7 +112,8 @@ impl Launch<'_> {
     }
 
     fn refuse_shell_files(&self, file: &Path, notices: &mut Notices) {
-        // If the file is a symlink, a start script may use either directory.
+        // If the file is a symlink, a startup script may use the directory of either the link or
+        // its target.
         let files = [std::path::absolute(file), file.canonicalize()].into_iter().flatten();
         let mut directories: Vec<PathBuf> =
             files.filter_map(|it| Some(it.parent()?.into())).collect();
@@ -117,16 +129,18 @@ impl Launch<'_> {
         // This file belongs to the operating system, and its variables are already in the environment.
         candidates.remove(Path::new("/etc/environment"));
         for path in candidates.iter().filter(|it| it.symlink_metadata().is_ok() && !it.is_dir()) {
-            let why = "this shell file may set ZooKeeper properties, such as a required login, and Trimaran does not \
-                       run shell files";
+            let why = "this shell file may set ZooKeeper properties, such as required authentication, \
+                 but Trimaran cannot evaluate shell files";
             let fix = format!(
-                "{USE_JAVA_WRAPPER}; or move its properties to zoo.cfg, and remove the file"
+                "{USE_JAVA_WRAPPER}. Alternatively, move the file's properties to zoo.cfg and \
+                 delete the file"
             );
             notices.refuse(path.to_string_lossy(), why, &fix);
         }
     }
 
-    /// Reports the properties in variables that only a start script reads, unless they are set elsewhere too.
+    /// Reports properties that are set only in environment variables that a startup script would
+    /// read.
     fn report_script_variables(&self, notices: &mut Notices, is_set: impl Fn(&str, &str) -> bool) {
         for name in self.environment.names() {
             let mut properties =
@@ -135,15 +149,19 @@ impl Launch<'_> {
             for (key, value) in properties {
                 let setting = format!("{key} in {name}");
                 if !self.is_java() {
-                    let why = "only ZooKeeper's start scripts read this variable, so the node would run without the setting";
+                    let why = "only ZooKeeper's startup scripts read this variable, so the server \
+                         would run without the setting";
                     let fix = format!(
-                        "{USE_JAVA_WRAPPER}; or move the setting to zoo.cfg, and unset the variable"
+                        "{USE_JAVA_WRAPPER}. Alternatively, move the setting to zoo.cfg and \
+                         unset the variable"
                     );
                     notices.refuse(setting, why, &fix);
                     continue;
                 }
-                // ZooKeeper would ignore it too, and the variable may be meant for another program on this machine.
-                let why = "the start script did not pass this variable to Java, so the setting has no effect";
+                // ZooKeeper would also ignore this property, and the variable may be intended for
+                // another application on this machine.
+                let why = "the startup script did not pass this variable to Java, so the setting has \
+                     no effect";
                 let fix = "move the setting to zoo.cfg, or remove it from the variable";
                 if LOGIN_SWITCHES.contains(&key.as_str()) && value.eq_ignore_ascii_case("true") {
                     notices.refuse(setting, why, fix);
@@ -155,8 +173,8 @@ impl Launch<'_> {
     }
 }
 
-/// The ZooKeeper properties that a start script could take from an environment variable. Every distribution has its own
-/// variable names, so this goes by the value.
+/// Returns the ZooKeeper properties that a startup script could read from an environment variable.
+/// Variable names differ between distributions, so properties are detected by looking at the value.
 fn script_properties(name: &str, value: &str) -> Keys {
     if name == AUTOCREATE_VARIABLE {
         return [("datadir.autocreate".into(), "false".into())].into();
@@ -165,7 +183,7 @@ fn script_properties(name: &str, value: &str) -> Keys {
         return Keys::new();
     }
     let mut properties = parse(value);
-    // In any other variable, a word that begins with `@` is unlikely to name a file of Java options.
+    // In any other variable, a word that starts with `@` is unlikely to be a Java options file.
     let holds_options = ["OPTS", "OPTIONS", "FLAGS", "ARGS"].iter().any(|it| name.ends_with(it));
     properties.retain(|key, _| {
         if key == table::OPTIONS_FILE { holds_options } else { !key.starts_with('-') }
@@ -173,19 +191,20 @@ fn script_properties(name: &str, value: &str) -> Keys {
     properties
 }
 
-/// Parses a line of options.
+/// Parses the properties in a whitespace-separated list of Java options.
 fn parse(options: &str) -> Keys {
     options.split_whitespace().filter_map(|it| property(it.trim_matches(['"', '\'']))).collect()
 }
 
-/// The key and the value of an option. The key keeps its dash unless it means the same as one in a `zoo.cfg`.
+/// Parses a Java option into a key and a value. The key keeps its leading dash, unless the option
+/// is equivalent to a `zoo.cfg` key.
 fn property(option: &str) -> Option<(String, String)> {
     if option.starts_with('@') || option.starts_with("-XX:VMOptionsFile") {
         return Some((table::OPTIONS_FILE.into(), "true".into()));
     }
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     let key = match name.strip_prefix("-Dzookeeper.") {
-        // ZooKeeper reads these only from its file.
+        // ZooKeeper reads these keys only from its configuration file.
         Some(key) if key.starts_with("server.") || key.starts_with("quorum.auth.") => name,
         Some("dynamicConfigFile") => name,
         Some(key) => key,

@@ -1,4 +1,5 @@
-//! Where system properties come from, and when a start without ZooKeeper's scripts is refused.
+//! Tests where system properties are read from, and when a node refuses to start without
+//! ZooKeeper's scripts.
 
 use super::command_line::{MAIN_CLASS, STANDALONE_CLASS, is_java_line, with_jvm_options};
 use super::*;
@@ -9,7 +10,8 @@ use std::fs;
 
 const LOGIN: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 
-/// Reads a `zoo.cfg` with these Java options and variables, and with these empty files next to it.
+/// Reads a `zoo.cfg` with the given Java options and environment variables. `files` are created as
+/// empty files in the same directory.
 fn started(options: &[&str], variables: &[(&str, &str)], files: &[&str]) -> ZooCfg {
     let name = format!("trimaran-jvm-{}-{:?}", std::process::id(), std::thread::current().id());
     let dir = std::env::temp_dir().join(name);
@@ -31,7 +33,7 @@ fn words(line: &str) -> Vec<OsString> {
 }
 
 #[test]
-fn the_variables_of_the_jvm_are_read_in_its_order() {
+fn jvm_variables_have_the_same_precedence_as_in_java() {
     let options = format!("-Xmx1g {LOGIN} -Djute.maxbuffer=1 -Dzookeeper.server.realm=A");
     for (name, bytes) in
         [("JAVA_TOOL_OPTIONS", "2"), ("JDK_JAVA_OPTIONS", "2"), ("_JAVA_OPTIONS", "1")]
@@ -44,7 +46,7 @@ fn the_variables_of_the_jvm_are_read_in_its_order() {
 }
 
 #[test]
-fn a_shell_file_is_refused_without_a_java_command_line() {
+fn a_shell_file_is_rejected_without_a_java_command_line() {
     for name in SHELL_FILES {
         let refusal = started(&[], &[], &[name]).notices.check().unwrap_err();
         assert!(refusal.contains(name) && refusal.contains(USE_JAVA_WRAPPER), "{refusal}");
@@ -53,7 +55,7 @@ fn a_shell_file_is_refused_without_a_java_command_line() {
 }
 
 #[test]
-fn a_property_in_a_script_variable_is_refused_without_a_java_command_line() {
+fn a_property_in_a_script_variable_is_rejected_without_a_java_command_line() {
     for variable in [
         ("KAFKA_OPTS", LOGIN),
         ("SERVER_JVMFLAGS", "-Xmx1g -Dzookeeper.skipACL=yes"),
@@ -78,9 +80,9 @@ fn a_property_that_the_script_did_not_pass_on_is_reported_and_not_used() {
     assert_eq!(cfg.notices.refusals[0].setting, "sessionRequireClientSASLAuth in MY_FLAGS");
 }
 
-/// Such a file may require a login.
+/// An options file may contain a setting that requires authentication.
 #[test]
-fn options_from_a_file_are_refused() {
+fn java_options_files_are_rejected() {
     for option in ["@f", "-XX:VMOptionsFile=f"] {
         let on_line = started(&[option, MAIN_CLASS], &[], &[]);
         let in_variable = started(&[MAIN_CLASS], &[("JDK_JAVA_OPTIONS", option)], &[]);
@@ -91,7 +93,7 @@ fn options_from_a_file_are_refused() {
 }
 
 #[test]
-fn options_that_are_lost_get_a_warning() {
+fn ineffective_java_options_produce_a_warning() {
     for option in [
         "-javaagent:a.jar=1",
         "-DskipACL=yes",
@@ -114,7 +116,7 @@ fn the_root_logger_selects_the_level_and_the_file() {
 }
 
 #[test]
-fn only_a_line_for_java_is_changed() {
+fn only_java_command_lines_are_rewritten() {
     assert!(is_java_line(&words(&format!("-cp a {MAIN_CLASS} f"))));
     assert!(!is_java_line(&words(&format!("--endpoints=a put {MAIN_CLASS} f"))));
     for option in ["-agentlib:jdwp=a", "-javaagent:a.jar=1", "-d64", "@f", "--enable-preview"] {
@@ -129,7 +131,7 @@ fn only_a_line_for_java_is_changed() {
 }
 
 #[test]
-fn the_logging_configuration_of_druid_gets_a_warning() {
+fn druid_logging_configuration_produces_a_warning() {
     let cfg = started(&[], &[], &["log4j2.xml"]);
     assert_eq!(cfg.notices.warnings[0].setting, "log4j2.xml");
 }

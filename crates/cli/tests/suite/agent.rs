@@ -331,7 +331,7 @@ fn a_second_agent_with_the_same_directory_does_not_start() {
     let mut second = Agent::new("agent-directory-second", "127.0.0.1:1");
     second.add_flags(&["--name=h2", "--data-dir", text(&first.path("data"))]);
     let refusal = second.refusal();
-    assert!(refusal.contains("data: another agent uses this directory"), "{refusal}");
+    assert!(refusal.contains("data: another agent is using this directory"), "{refusal}");
     first.stop(Signal::KILL);
     second.start();
 }
@@ -406,7 +406,7 @@ fn with_a_full_data_directory_nothing_is_registered_and_a_service_can_still_be_r
 
     fill(&agent, "registry");
     let response = agent.call("PUT /v1/agent/service/deregister/web", "");
-    assert_refused(&response, 507, "only until it restarts");
+    assert_refused(&response, 507, "will be lost when the agent restarts");
     server.wait_for_services("h1", &[]);
     agent.put(REGISTER, r#"{"Name":"db"}"#);
     server.wait_for_services("h1", &["db"]);
@@ -421,7 +421,7 @@ fn a_join_from_another_host_is_refused_without_acls() {
         assert_refused(
             &agent.call_with("trimaran-via: 1\r\n", &join, ""),
             403,
-            "needs an ACL token",
+            "requires an ACL token",
         );
     }
 }

@@ -44,7 +44,7 @@ fn a_client_without_a_server_is_joined_later_and_remembers_that() {
     let client = start();
     client.wait_for_status("GET /v1/agent/service/web", 200);
     client.wait_for_status("PUT /v1/kv/k", 500);
-    logged(&client.log, "no server is known");
+    logged(&client.log, "no known servers");
     client.wait_for_status("PUT /v1/agent/join/127.78.42.1", 500);
     let server = Host::start(&dir, "127.78.42.1", "-dev");
     let stranger = Host::start(&dir, "127.78.42.2", "-dev");

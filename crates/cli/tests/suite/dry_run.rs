@@ -145,7 +145,7 @@ fn assert_other_programs_refuse(dir: &Path) {
             &format!("trimaran proxy {N1} --client-crl-file other/crl.pem"),
             "not issued by a trusted CA",
         ],
-        ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy itself"],
+        ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy's own address"],
         ["trimaran proxy --log-level loud", "--log-level"],
     ] {
         assert_both_refuse(dir, line, cause);

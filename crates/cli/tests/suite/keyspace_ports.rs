@@ -83,7 +83,7 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
     }
     let (_proxy, url) = proxy(&[format!("--endpoints={plain1}"), "--keyspace=orders".into()]);
     assert_eq!(theirs(&url, "get 7/item").ok(), "7/item\napple\n");
-    assert!(theirs(&url, "member list").err.contains("do not lead to this proxy's keyspace"));
+    assert!(theirs(&url, "member list").err.contains("would bypass this proxy's keyspace"));
     a_permission_is_about_the_keyspace_of_the_port(&plain1, &orders, &carts1);
 }
 

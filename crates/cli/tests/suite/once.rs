@@ -108,5 +108,8 @@ fn write_without_a_leader_fails_without_an_unknown_outcome() {
     let put = || run(&["--endpoints", &nodes[0].endpoint, "put", "a", "b"]);
     wait_until("it refuses writes", || put().err.contains("no leader"));
     let refused = put();
-    assert!(refused.code != Some(0) && !refused.err.contains("may have happened"), "{refused:?}");
+    assert!(
+        refused.code != Some(0) && !refused.err.contains("may have been applied"),
+        "{refused:?}"
+    );
 }

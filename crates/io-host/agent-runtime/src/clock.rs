@@ -1,11 +1,11 @@
-//! The clocks and the randomness of the machine.
+//! Access to the system's clocks and random numbers.
 
 use base::Time;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
-/// The monotonic time of one agent.
+/// The monotonic clock of one agent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(Instant);
 
@@ -18,31 +18,31 @@ impl Clock {
         Time::ZERO + self.0.elapsed()
     }
 
-    /// How long it is until this time.
+    /// Returns the time remaining until `time`.
     pub(crate) fn until(self, time: Time) -> Duration {
         time.since(self.now())
     }
 }
 
-/// Milliseconds since 1970. Not monotonic.
+/// Returns the Unix time in milliseconds. It is not monotonic.
 #[must_use]
 pub fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A number for an id or a secret.
+/// Returns a cryptographically secure random number, for use as an ID or secret.
 ///
 /// # Panics
-/// If the kernel gives no random numbers.
+/// Panics if the kernel cannot provide random numbers.
 #[must_use]
 pub fn unpredictable() -> u128 {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the kernel has random numbers");
+    getrandom::fill(&mut bytes).expect("failed to get random numbers from the kernel");
     u128::from_le_bytes(bytes)
 }
 
-/// A cheaper one, for an order.
+/// Returns a cheap, non-cryptographic random number, for shuffling.
 pub(crate) fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }

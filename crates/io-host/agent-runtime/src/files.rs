@@ -1,4 +1,4 @@
-//! Turns the services and checks in configuration files into a change of an agent.
+//! Converts the services and checks in configuration files to an agent change.
 
 use crate::clock::wall_ms;
 use agent::{Agent, Caller, Change, Options, Owner, Refused, Registry};
@@ -9,11 +9,12 @@ use consul::{Node, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The configuration files of an agent. Two are equal if one is a clone of the other.
+/// The configuration files of an agent. Two values are equal only if one is a clone of the other.
 #[derive(Clone, Default, Debug)]
 pub struct Files {
     sources: Arc<Sources>,
-    /// Whether a flag allows scripts. The files can allow them too.
+    /// Whether a command-line flag enables script checks. The files themselves can also enable
+    /// them.
     allows_scripts: bool,
 }
 
@@ -26,30 +27,31 @@ impl PartialEq for Files {
 impl Eq for Files {}
 
 impl Files {
-    /// Reads nothing yet.
+    /// Creates the set of files without reading them.
     #[must_use]
     pub fn new(sources: Sources, allows_scripts: bool) -> Self {
         Self { sources: sources.into(), allows_scripts }
     }
 
-    /// Reads all files. It blocks.
+    /// Reads and parses all files. This call blocks.
     ///
     /// # Errors
-    /// What is wrong, with file and line.
+    /// Returns a message that includes the file and line of the problem.
     pub fn load(&self) -> Result<Config, String> {
         self.sources.load().map_err(|why| why.to_string())
     }
 
-    /// Fails if an agent that may open so many files would not take the services and checks of a configuration.
+    /// Checks that an agent with an open file limit of `files_max` would accept the services and
+    /// checks in `config`.
     ///
     /// # Errors
-    /// What is wrong with which definition.
+    /// Returns a message that describes the invalid definition.
     pub fn check(&self, config: &Config, files_max: u64) -> Result<(), String> {
         self.agent(config, Node::default(), None, Registry::default(), files_max, Time::ZERO)
             .map(drop)
     }
 
-    /// An agent with the definitions of a configuration, and the saved ones.
+    /// Creates an agent with the definitions from `config` and the saved definitions.
     pub(crate) fn agent(
         &self,
         config: &Config,
@@ -72,13 +74,13 @@ impl Files {
         Ok(agent)
     }
 
-    /// Whether checks may be scripts under this configuration.
+    /// Returns true if script checks are enabled under this configuration.
     pub(crate) fn allows_scripts(&self, config: &Config) -> bool {
         self.allows_scripts || config.enable_local_script_checks == Some(true)
     }
 }
 
-/// The definitions of a configuration. Of two with one id, the later one holds.
+/// Collects the definitions in `config`. If two have the same ID, the later one wins.
 pub(crate) fn change_of(config: &Config, allows_scripts: bool) -> Result<Change, String> {
     config.notices.check()?;
     let source = Source::File { allows_scripts };
@@ -96,7 +98,9 @@ pub(crate) fn change_of(config: &Config, allows_scripts: bool) -> Result<Change,
         let mut needed = registration.checks.iter().map(|it| &it.check.service_id);
         let is_unknown = |id: &&String| !id.is_empty() && !service_ids.contains(*id);
         if let Some(id) = needed.find(is_unknown) {
-            return Err(format!("{place}: no file defines the service {id:?}"));
+            return Err(format!(
+                "{place}: service {id:?} is not defined in any configuration file"
+            ));
         }
         all.push((
             registration,

@@ -1,8 +1,9 @@
-//! Runs an [`agent::Agent`] with real files, sockets, processes and time, in a server or on a host of its own.
+//! Runs an [`agent::Agent`] against real files, sockets, processes and clocks, either embedded in a
+//! server or standalone.
 //!
-//! `runtime` drives the state machine and serves its requests. `store` keeps its definitions, `files` reads those of the
-//! configuration, and `probe` makes the attempts of its checks. `dns` answers queries from what a server tells it.
-//! `network` observes the host's addresses.
+//! `runtime` drives the state machine and serves its requests. `store` persists its definitions,
+//! `files` loads definitions from the configuration, and `probe` runs its health checks. `dns`
+//! answers DNS queries with data from the servers, and `network` monitors the host's addresses.
 
 mod clock;
 pub mod dns;

@@ -1,4 +1,4 @@
-//! The figures of an agent.
+//! Defines the agent's metrics.
 
 use agent::{Agent, Contact};
 use prometheus_client::metrics::gauge::Gauge;
@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 
 type Count = Gauge<u64, AtomicU64>;
 
-/// The metrics of an agent. A clone shares them.
+/// The metrics of an agent. Clones share the same values.
 #[derive(Clone, Default, Debug)]
 pub struct Metrics {
     is_heard: Count,
@@ -19,15 +19,27 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Adds them to a registry.
+    /// Registers the metrics with a registry.
     pub fn register(&self, to: &mut Registry) {
         for (name, help, gauge) in [
-            ("heard", "Whether the servers have taken the agent's last heartbeat", &self.is_heard),
-            ("services", "Services that the agent holds", &self.services),
-            ("checks", "Health checks that the agent holds", &self.checks),
-            ("attempts", "Attempts of health checks that are under way", &self.attempts),
-            ("waiting_services", "Services that wait for an update of the catalog", &self.waiting),
-            ("refused_services", "Services that the servers have refused", &self.refused),
+            (
+                "heard",
+                "Whether the servers accepted the agent's last heartbeat (1) or not (0)",
+                &self.is_heard,
+            ),
+            ("services", "Number of services registered with the agent", &self.services),
+            ("checks", "Number of health checks registered with the agent", &self.checks),
+            ("attempts", "Number of health checks that are currently running", &self.attempts),
+            (
+                "waiting_services",
+                "Number of services waiting to be synced to the catalog",
+                &self.waiting,
+            ),
+            (
+                "refused_services",
+                "Number of services whose registration the servers have rejected",
+                &self.refused,
+            ),
         ] {
             to.register(format!("trimaran_agent_{name}"), help, gauge.clone());
         }

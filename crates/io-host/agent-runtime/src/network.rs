@@ -1,30 +1,33 @@
-//! Observes the host's addresses and its routes to the servers. The `agent` crate decides what follows from them.
+//! Observes the host's addresses and its routes to the servers. The `agent` crate decides how to
+//! react to changes.
 
 use agent::HostAddresses;
 use agent_config::{advertise_address, host};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-/// How long resolved server names are reused while there is a route to a server, and while there is none.
+/// How long resolved server addresses are cached, with and without a route to a server.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(300);
 const RESOLVE_INTERVAL_WITHOUT_ROUTE: Duration = Duration::from_secs(5);
 
-/// The number of servers to which a route is looked up.
+/// The maximum number of servers for which a route is looked up.
 const SERVERS_MAX: usize = 16;
 
-/// Where the address of an agent's node comes from.
+/// The source of the address that an agent advertises for its node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AddressSource {
-    /// The operator has set it, or it is that of the member that embeds the agent. The agent never replaces it.
+    /// The address was set by the operator, or belongs to the member that embeds the agent. The
+    /// agent never replaces it.
     Configured,
-    /// It is the address from which the host reaches the servers, and follows the host.
+    /// The address is the source address of the host's route to the servers, and is updated when
+    /// that changes.
     Detected {
         /// The configured servers, each as `HOST:PORT` or as a URL with a port.
         servers: Vec<String>,
     },
 }
 
-/// Remembers the addresses of the servers, so that an observation normally needs no DNS query.
+/// Caches the resolved server addresses, so that most observations need no DNS query.
 #[derive(Default, Debug)]
 pub(crate) struct NetworkObserver {
     names: Vec<String>,
@@ -33,7 +36,8 @@ pub(crate) struct NetworkObserver {
 }
 
 impl NetworkObserver {
-    /// Returns the host's current addresses, with its routes to `servers`. It blocks.
+    /// Returns the host's current addresses, including the source addresses of its routes to
+    /// `servers`. This call blocks.
     pub(crate) fn observe(&mut self, servers: Vec<String>) -> Result<HostAddresses, String> {
         let interval = if self.source_addresses().is_empty() {
             RESOLVE_INTERVAL_WITHOUT_ROUTE
@@ -43,7 +47,7 @@ impl NetworkObserver {
         if servers != self.names || self.resolved_at.is_none_or(|at| at.elapsed() >= interval) {
             let names = servers.iter().take(SERVERS_MAX);
             let resolved: Vec<SocketAddr> = names.filter_map(|it| host::resolve(it)).collect();
-            // During a DNS outage, the old addresses still show the route.
+            // During a DNS outage, keep using the old addresses to determine the route.
             if !resolved.is_empty() {
                 self.resolved = resolved;
             }

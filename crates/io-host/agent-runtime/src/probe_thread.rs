@@ -1,4 +1,4 @@
-//! Runs probes on a thread of their own, so that their work delays no heartbeat and no request.
+//! Runs probes on a dedicated thread, so that they cannot delay heartbeats or requests.
 
 use crate::probe::Prober;
 use agent::{Outcome, Probe};
@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-/// How long a stop waits for scripts to be killed.
+/// How long shutdown waits for scripts to be killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The thread. It is started for the first probe.
+/// The probe thread, which is started on first use.
 #[derive(Default)]
 pub(crate) struct ProbeThread(Mutex<State>);
 
@@ -26,7 +26,8 @@ enum State {
 }
 
 impl ProbeThread {
-    /// Makes one attempt. Dropping the future cancels it. One that a stop has ended has no outcome.
+    /// Runs one attempt. Dropping the future cancels it. If the thread is stopped during the
+    /// attempt, the future never completes.
     pub(crate) async fn run(&self, probe: Probe, owner: u64) -> Outcome {
         let mut attempt = JoinSet::new();
         if let Err(why) = self.spawn(&mut attempt, probe, owner) {
@@ -56,18 +57,19 @@ impl ProbeThread {
         Ok(())
     }
 
-    /// Ends all attempts. It blocks.
+    /// Cancels all attempts and stops the thread. This call blocks.
     pub(crate) fn stop(&self) {
         let state = std::mem::replace(&mut *self.0.lock(), State::Stopped);
         if let State::Running(runtime, _) = state {
-            // A runtime must not be waited for on a thread of another one.
+            // Tokio does not allow blocking on a runtime's shutdown from a thread of another
+            // runtime.
             std::thread::scope(|scope| _ = scope.spawn(|| runtime.shutdown_timeout(STOP_TIMEOUT)));
         }
     }
 }
 
 fn cannot_run(why: &dyn std::error::Error) -> Outcome {
-    Outcome { status: Health::Critical, output: format!("cannot run the check: {why}") }
+    Outcome { status: Health::Critical, output: format!("failed to run the check: {why}") }
 }
 
 impl std::fmt::Debug for ProbeThread {

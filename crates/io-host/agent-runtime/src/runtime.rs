@@ -1,4 +1,4 @@
-//! Drives an agent, and serves the requests that are for it.
+//! Drives the agent state machine, and serves the requests addressed to the agent.
 
 use crate::clock::{Clock, wall_ms};
 use crate::files::{Files, change_of};
@@ -29,49 +29,52 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
-/// How long a request waits for its change to be in the catalog. The agent has the change in any case.
+/// How long a request waits for its change to reach the catalog. The change is applied locally
+/// either way.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the creation of a session waits for the agent's first heartbeat to be accepted.
+/// How long a session creation waits for the agent's first heartbeat to be accepted.
 const ENROLLMENT_TIMEOUT: Duration = Duration::from_secs(7);
-/// How often the host's addresses are compared with that of the node.
+/// How often the node's address is checked against the host's addresses.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The time limits of a heartbeat and of other calls.
+/// The timeouts for heartbeats and for all other calls.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// The background task saves the statuses at this interval. After a change or a renewal it saves sooner, with this pause between saves.
+/// The interval at which the background task saves the check statuses, and the minimum delay
+/// between saves. A status change or TTL renewal triggers an earlier save.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const SAVE_PAUSE: Duration = Duration::from_millis(250);
-/// Views are rendered on other threads, so many at a time: a filter can take a second, and heartbeats must not wait for it.
+/// The maximum number of views rendered concurrently. They run on separate threads, because a
+/// filter can take a second and must not delay heartbeats.
 const RENDERINGS_MAX: usize = 2;
 
 #[derive(Debug)]
 struct LastSave {
-    /// The value of `status_changes` when the save began.
+    /// The value of `status_changes` when the save started.
     changes: u64,
     was_empty: bool,
     has_failed: bool,
 }
 
-/// The way to the servers.
+/// The transport for the agent's calls to the servers.
 pub trait Servers: Send + Sync {
-    /// Makes a call with the rights of `owner`. The runtime limits its time.
+    /// Makes a call with the permissions of `owner`. The runtime enforces the timeout.
     fn call(&self, owner: Owner, call: Call) -> BoxFuture<'_, Result<Response, CallError>>;
 }
 
-/// How an agent starts.
+/// The parameters for starting an agent.
 #[derive(Debug)]
 pub struct Setup {
-    /// Its node. The configuration adds the metadata.
+    /// The agent's node. Its metadata is taken from the configuration.
     pub node: Node,
-    /// Whether the address of that node follows the host.
+    /// Whether the node's address is fixed or detected automatically.
     pub address_source: AddressSource,
-    /// Where it keeps what clients have registered.
+    /// The storage for the definitions that clients register.
     pub store: Store,
-    /// Its configuration.
+    /// The agent's configuration files, if any.
     pub files: Option<Files>,
-    /// How many files the process may have open.
+    /// The open file limit of the process.
     pub files_max: u64,
-    /// Where it reports its figures.
+    /// The metrics that the agent updates.
     pub metrics: Metrics,
 }
 
@@ -85,19 +88,20 @@ pub struct Runtime {
     learned: Mutex<Learned>,
     files: Files,
     has_files: bool,
-    /// That of the start. A reload does not change whether scripts may run.
+    /// The configuration at startup. A reload cannot enable or disable script checks.
     config: Config,
     metrics: Metrics,
-    /// Held from the plan of a change until it is installed.
+    /// Held from when a change is planned until it is installed.
     changing: Arc<tokio::sync::Mutex<()>>,
     probes: ProbeThread,
     renderings: Arc<Semaphore>,
-    /// Notified when the agent must be polled, and when its statuses should be saved.
+    /// Notified when the agent needs to be polled, and when its statuses need to be saved,
+    /// respectively.
     woken: Notify,
     has_new_status: Notify,
-    /// How often clients have changed a status. It rises only while `agent` is locked.
+    /// The number of status changes made by clients. Only incremented while `agent` is locked.
     status_changes: AtomicU64,
-    /// Locked while the statuses are saved.
+    /// Locked while the statuses are being saved.
     last_save: Arc<tokio::sync::Mutex<LastSave>>,
     stop_asked: Notify,
     progress: watch::Sender<Progress>,
@@ -105,7 +109,7 @@ pub struct Runtime {
     is_cut_off: watch::Sender<bool>,
 }
 
-/// What requests wait for.
+/// The agent's progress, which requests can wait on.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct Progress {
     settled: Ticket,
@@ -113,22 +117,22 @@ struct Progress {
     has_enrolled: bool,
 }
 
-/// A call or an attempt has ended.
+/// A completed call or check attempt.
 enum Done {
     Call(CallId, Result<Response, CallError>),
-    /// `None` if it was cancelled.
+    /// The outcome is `None` if the attempt was cancelled.
     Attempt(AttemptId, Option<Outcome>),
 }
 
 fn stopped<T>(_: T) -> Reply {
-    Reply::error(500, "The agent is stopping")
+    Reply::error(500, "The agent is shutting down")
 }
 
 impl Runtime {
-    /// Reads the configuration and what was saved. It blocks.
+    /// Loads the configuration and the saved state. This call blocks.
     ///
     /// # Errors
-    /// What is wrong with which file.
+    /// Returns a message that identifies the file and the problem.
     pub fn open(setup: Setup) -> Result<Arc<Self>, String> {
         let Setup { node, address_source, store, files, files_max, metrics } = setup;
         let has_files = files.is_some();
@@ -142,7 +146,7 @@ impl Runtime {
         if learned != found
             && let Err(why) = store.save_learned(&learned)
         {
-            warn!(%why, "cannot remove the saved tokens");
+            warn!(%why, "failed to remove the saved tokens");
         }
         let clock = Clock::start();
         let mut agent =
@@ -174,7 +178,7 @@ impl Runtime {
         }))
     }
 
-    /// Asks the process that holds the agent to stop.
+    /// Signals the process that hosts the agent to shut down.
     pub fn ask_to_stop(&self) {
         self.stop_asked.notify_one();
     }
@@ -184,46 +188,47 @@ impl Runtime {
         self.stop_asked.notified().await;
     }
 
-    /// Looks at the agent.
+    /// Calls `look` with read access to the agent.
     pub fn inspect<T>(&self, look: impl FnOnce(&Agent) -> T) -> T {
         look(&self.agent.lock())
     }
 
-    /// Changes the agent, and lets it act on that.
+    /// Modifies the agent, and wakes the driver to poll it.
     fn alter<T>(&self, change: impl FnOnce(&mut Agent) -> T) -> T {
         let result = change(&mut self.agent.lock());
         self.woken.notify_one();
         result
     }
 
-    /// Whether it was given a configuration.
+    /// Returns true if the agent was started with configuration files.
     #[must_use]
     pub const fn has_files(&self) -> bool {
         self.has_files
     }
 
-    /// The configuration with which it has started.
+    /// Returns the configuration that the agent was started with.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Looks at what it has learned.
+    /// Calls `look` with read access to the state learned at run time.
     pub fn learned<T>(&self, look: impl FnOnce(&Learned) -> T) -> T {
         look(&self.learned.lock())
     }
 
-    /// Changes what it has learned, and saves the part that outlasts a restart.
+    /// Updates the state learned at run time, and saves its persistent part.
     ///
     /// # Errors
-    /// It cannot be saved, and nothing has changed.
+    /// Returns an error if the state cannot be saved, in which case nothing is changed.
     pub async fn learn(self: &Arc<Self>, change: impl FnOnce(&mut Learned)) -> Result<(), String> {
         let changing = Arc::clone(&self.changing).lock_owned().await;
         let old = self.learned(Learned::clone);
         let mut new = old.clone();
         change(&mut new);
         let runtime = Arc::clone(self);
-        // It is not cancelled with the request, so the file and the memory stay equal.
+        // This runs to completion even if the request is cancelled, so that the file and the
+        // in-memory state stay in sync.
         let install = move || {
             let persistent = new.clone().persistent(&runtime.config);
             if persistent != old.persistent(&runtime.config) {
@@ -236,8 +241,9 @@ impl Runtime {
         spawn_blocking(install).await.map_err(|why| why.to_string())?
     }
 
-    /// The secret of the default token of a server's agent: the one that was set through the API, or else that of the
-    /// configuration at the start. Empty if there is none.
+    /// Returns the secret of the default token for an agent embedded in a server. A token set
+    /// through the API takes precedence over the one configured at startup. Returns an empty string
+    /// if there is none.
     #[must_use]
     pub fn default_token(&self) -> String {
         let set = self.learned(|it| it.default_token.clone());
@@ -247,7 +253,7 @@ impl Runtime {
         }
     }
 
-    /// Changes the address of its node, and with it the id and the tagged addresses.
+    /// Changes the node's address, along with its ID and tagged addresses.
     pub fn move_to(&self, node: Node) {
         self.alter(|agent| agent.set_node(Node { meta: agent.node().meta.clone(), ..node }));
     }
@@ -257,9 +263,11 @@ impl Runtime {
         self.alter(Agent::hurry);
     }
 
-    /// Runs the checks and talks to the servers. Dropping the future ends the attempts that are under way.
+    /// Runs the checks and communicates with the servers. Dropping the future cancels all running
+    /// attempts.
     pub fn run<'a>(self: &'a Arc<Self>, servers: &'a dyn Servers) -> BoxFuture<'a, Infallible> {
-        // Boxed, so that it is compiled once, and not for the server and the agent each.
+        // Boxed so that the future is compiled once, rather than separately for the server and the
+        // agent.
         Box::pin(async {
             tokio::select! {
                 never = self.drive(servers) => never,
@@ -292,7 +300,10 @@ impl Runtime {
                     Output::StatusChanged => self.has_new_status.notify_one(),
                     Output::Contact(contact) => log_contact(&contact),
                     Output::Refused { service, why } => {
-                        warn!(service, why, "the servers refuse a service or its checks; retrying")
+                        warn!(
+                            service,
+                            why, "the servers rejected a service or its checks; retrying"
+                        )
                     }
                 }
             }
@@ -310,7 +321,7 @@ impl Runtime {
         }
     }
 
-    /// Returns what to do, and the time until the next poll.
+    /// Polls the agent. Returns its outputs and the time until the next poll.
     fn poll(&self, attempts: usize) -> (Vec<Output>, Duration) {
         let mut agent = self.agent.lock();
         let outputs = agent.poll(self.clock.now());
@@ -339,7 +350,11 @@ impl Runtime {
             match addresses {
                 Ok(addresses) => self.on_addresses(&mut tracker, &addresses),
                 Err(why) if !has_warned => {
-                    warn!(why, "cannot read the host's addresses; a change will go unnoticed");
+                    warn!(
+                        why,
+                        "failed to read the host's addresses; address changes will not be \
+                         detected"
+                    );
                     has_warned = true;
                 }
                 Err(_) => {}
@@ -348,7 +363,8 @@ impl Runtime {
         }
     }
 
-    /// The servers whose routes determine a detected address: the configured ones, or else those of `consul join`.
+    /// Returns the servers whose routes determine the detected address. These are the configured
+    /// servers or, if there are none, those from `consul join`.
     fn servers_to_route_to(&self) -> Vec<String> {
         match &self.address_source {
             AddressSource::Configured => Vec::new(),
@@ -366,7 +382,7 @@ impl Runtime {
             && let Ok(old) = node.address.parse()
             && let Some(new) = tracker.observe(old, addresses, is_in_contact)
         {
-            info!(%old, %new, "the host's address has changed; advertising the new one");
+            info!(%old, %new, "host address changed; advertising the new address");
             self.move_to(Node { id: node.id, ..node_at(&node.name, &new.to_string()) });
         }
         self.alter(|agent| agent.on_interfaces(&addresses.assigned, self.clock.now()));
@@ -380,8 +396,8 @@ impl Runtime {
         }
     }
 
-    /// Saves the statuses, unless an earlier save covers the first `changes` changes, so concurrent updates share one write.
-    /// `u64::MAX` always saves.
+    /// Saves the statuses, unless an earlier save already covers the first `changes` changes. This
+    /// lets concurrent updates share one write. Pass `u64::MAX` to force a save.
     async fn save_statuses(&self, changes: u64) {
         let mut last = Arc::clone(&self.last_save).lock_owned().await;
         if last.changes >= changes {
@@ -397,14 +413,14 @@ impl Runtime {
         let save = move || {
             let failure = store.save_statuses(statuses).err();
             if let Some(why) = failure.as_ref().filter(|_| !last.has_failed) {
-                warn!(%why, "cannot save the statuses of the checks; they start anew after a restart");
+                warn!(%why, "failed to save check statuses; they will be reset if the agent restarts");
             }
             last.has_failed = failure.is_some();
         };
         _ = spawn_blocking(save).await;
     }
 
-    /// Ends the probes, and saves the statuses for the next start. It blocks.
+    /// Stops the probes, and saves the statuses for the next start. This call blocks.
     pub fn close(&self) {
         self.probes.stop();
         let statuses = self.agent.lock().statuses(self.clock.now(), wall_ms());
@@ -413,31 +429,32 @@ impl Runtime {
         }
     }
 
-    /// Removes the node from the catalog. The agent talks to no server afterwards.
+    /// Removes the node from the catalog, and stops all further communication with the servers.
     ///
     /// # Errors
-    /// The servers have not confirmed that.
+    /// Returns an error if the servers did not confirm the removal.
     pub async fn leave(&self, servers: &dyn Servers) -> Result<(), CallError> {
         within_limit(servers, Owner::Agent, self.alter(Agent::leave)).await.map(drop)
     }
 
-    /// Waits until [`Agent::is_cut_off`], and returns the reply to a request that [`api::consul::needs_leader`].
+    /// Waits until [`Agent::is_cut_off`] is true, and returns the error reply for requests that
+    /// require a leader (see [`api::consul::needs_leader`]).
     pub async fn cut_off(&self) -> Reply {
         _ = self.is_cut_off.subscribe().wait_for(|it| *it).await;
         RequestError::from(Unavailable::NoLeader).into()
     }
 
-    /// Waits a short time for the result of the first heartbeat.
+    /// Waits briefly for the result of the first heartbeat.
     pub async fn first_contact(&self) {
         self.wait_for(|it| it.has_contact).await;
     }
 
-    /// Waits until the host may create sessions: see [`Agent::has_enrolled`].
+    /// Waits until the host may create sessions. See [`Agent::has_enrolled`].
     ///
     /// # Errors
-    /// The reply to the request, if the servers have not accepted a heartbeat in time.
+    /// Returns the error reply for the request if the servers do not accept a heartbeat in time.
     pub async fn wait_for_enrollment(&self) -> Result<(), Reply> {
-        // The keyspace may have been created for this request.
+        // The keyspace may have just been created for this request, so retry the heartbeat now.
         if self.inspect(|it| *it.contact() == Contact::Lost(CallError::NoKeyspace)) {
             self.hurry();
         }
@@ -448,7 +465,10 @@ impl Runtime {
         Err(match self.inspect(|it| it.contact().clone()) {
             Contact::Lost(CallError::Denied(why) | CallError::Refused(why)) => Reply::error(
                 500,
-                format!("No session was created, because the servers reject this agent: {why}"),
+                format!(
+                    "Failed to create the session, because the servers rejected this agent: \
+                     {why}"
+                ),
             ),
             _ => RequestError::from(Unavailable::NoLeader).into(),
         })
@@ -458,10 +478,11 @@ impl Runtime {
         _ = timeout(SETTLE_TIMEOUT, self.progress.subscribe().wait_for(holds)).await;
     }
 
-    /// Saves a change and makes it. As a rule the catalog has it too when the reply is made.
+    /// Saves and applies a change. The change has normally reached the catalog by the time this
+    /// returns.
     pub async fn change(self: &Arc<Self>, change: Change, caller: Caller) -> Reply {
         let turn = Arc::clone(&self.changing).lock_owned().await;
-        // From here on, a client that hangs up must not part what is saved from what is installed.
+        // Spawn a task, so that a client disconnect cannot leave a change saved but not installed.
         let applied = task::spawn(Arc::clone(self).apply(change, caller, turn));
         match applied.await.map_err(stopped).flatten() {
             Ok(ticket) => self.wait_for(|it| it.settled >= ticket).map(|()| Reply::done()).await,
@@ -473,7 +494,8 @@ impl Runtime {
         self.change(Change::Reap, Caller::default()).await;
     }
 
-    /// What only takes a service out of use takes effect also if it cannot be saved.
+    /// Saves and installs a change. A registration is rejected if it cannot be saved, but other
+    /// changes, such as taking a service out of use, still take effect.
     async fn apply(
         self: Arc<Self>,
         change: Change,
@@ -486,29 +508,33 @@ impl Runtime {
         let (saved, registry) = spawn_blocking(save).await.map_err(stopped)?;
         let is_registration = matches!(change, Change::Register(_));
         if let Err(why) = &saved {
-            warn!(%why, "cannot save the agent's services and checks");
+            warn!(%why, "failed to save the agent's services and checks");
             if is_registration {
                 return Err(Reply::error(
                     507,
-                    "The agent cannot write its data directory; nothing was registered",
+                    "The agent cannot write to its data directory; nothing was registered",
                 ));
             }
         }
         let ticket = self.alter(|agent| agent.install(registry, self.clock.now()));
         self.installed.send_replace(());
-        // After a crash, a later check with the same id would get the status of one that was removed.
+        // Save the statuses now. Otherwise, after a crash, a new check could inherit the status of
+        // a removed check with the same ID.
         _ = timeout(SETTLE_TIMEOUT, self.save_statuses(u64::MAX)).await;
-        // What files define is not saved anyway.
+        // Definitions from configuration files are never saved, so the failure does not affect
+        // them.
         match saved {
             Err(_) if !matches!(change, Change::Files(_)) => Err(Reply::error(
                 507,
-                "The agent cannot write its data directory; the change holds only until it restarts",
+                "The agent cannot write to its data directory; the change was applied, but will \
+                 be lost when the agent restarts",
             )),
             _ => Ok(ticket),
         }
     }
 
-    /// Takes a client's update of a check with a TTL. As a rule a new status is saved before the reply, and a renewal soon after it.
+    /// Applies a client's update to a TTL check. A status change is normally saved before the reply
+    /// is sent, and a plain renewal shortly afterwards.
     pub async fn update(&self, id: &str, outcome: Outcome, permit: &Permit) -> Reply {
         let update = |agent: &mut Agent| {
             let old = agent.status(id);
@@ -526,10 +552,12 @@ impl Runtime {
         Reply::done()
     }
 
-    /// Shows services and checks, and waits for their change if the request asks for that.
+    /// Renders a view of the services and checks. For a blocking query, waits for them to change
+    /// first.
     ///
     /// # Errors
-    /// That of `current_permit`, which is called again after each wait: the caller may have lost its rights meanwhile.
+    /// Returns any error from `current_permit`. It is called again after each wait, because the
+    /// caller may have lost its permissions in the meantime.
     pub async fn view<F: Future<Output = Result<Permit, Reply>>>(
         self: &Arc<Self>,
         view: LocalView,
@@ -551,7 +579,7 @@ impl Runtime {
         let runtime = Arc::clone(self);
         let turn = Arc::clone(&self.renderings).acquire_owned().await;
         let render = move || {
-            // The work goes on if the request is cancelled.
+            // Hold the permit here, because rendering continues even if the request is cancelled.
             let _turn = turn;
             let seen = runtime.agent.lock().view(&permit, &view.wanted);
             (view.render)(&seen)
@@ -560,10 +588,11 @@ impl Runtime {
         spawn_blocking(render).await.unwrap_or_else(stopped)
     }
 
-    /// Reads the configuration again, and takes its services, checks and metadata.
+    /// Reloads the configuration, and applies its services, checks and node metadata.
     ///
     /// # Errors
-    /// What is wrong with which file. The old definitions stay.
+    /// Returns a message that identifies the file and the problem. The previous definitions stay in
+    /// effect.
     pub async fn reload(self: &Arc<Self>) -> Result<Config, String> {
         let result = self.load_again().await;
         match &result {
@@ -573,11 +602,17 @@ impl Runtime {
                 }
                 let stale = self.config.needs_restart(config).join(", ");
                 if !stale.is_empty() {
-                    warn!(settings = stale, "these settings change only with a restart");
+                    warn!(
+                        settings = stale,
+                        "some changed settings require a restart to take effect"
+                    );
                 }
-                info!(services = config.services.len(), "read the agent's configuration again");
+                info!(services = config.services.len(), "reloaded the agent configuration");
             }
-            Err(why) => warn!(why, "cannot reload the agent's configuration; keeping the old one"),
+            Err(why) => warn!(
+                why,
+                "failed to reload the agent configuration; keeping the previous configuration"
+            ),
         }
         result
     }
@@ -603,11 +638,14 @@ fn read_boot_id() -> Option<Uuid> {
     let why = match host::boot_id() {
         Ok(text) => match Uuid::parse(&text) {
             Some(id) => return Some(id),
-            None => "it is not a UUID".to_owned(),
+            None => "not a valid UUID".to_owned(),
         },
         Err(why) => why.to_string(),
     };
-    warn!(why, "cannot read the boot ID; a quick reboot will not end this host's sessions");
+    warn!(
+        why,
+        "failed to read the boot ID; a quick reboot will not invalidate this host's sessions"
+    );
     None
 }
 
@@ -619,16 +657,18 @@ async fn within_limit(
     let limit =
         if matches!(call, Call::Heartbeat { .. }) { HEARTBEAT_TIMEOUT } else { CALL_TIMEOUT };
     let result = timeout(limit, servers.call(owner, call)).await;
-    result.unwrap_or_else(|_| Err(CallError::Unavailable("no server has answered in time".into())))
+    result.unwrap_or_else(|_| {
+        Err(CallError::Unavailable("timed out waiting for a response from the servers".into()))
+    })
 }
 
 fn log_contact(contact: &Contact) {
     match contact {
-        Contact::Alive => info!("the servers hear the agent"),
-        // A server's agent has nothing to say until a client creates the keyspace.
+        Contact::Alive => info!("the servers accepted the agent's heartbeat"),
+        // This is normal for an agent embedded in a server until a client creates the keyspace.
         Contact::Lost(CallError::NoKeyspace) => {}
         Contact::Lost(why) => {
-            warn!(why = why.text(), "the servers do not take the agent's heartbeats; retrying")
+            warn!(why = why.text(), "agent heartbeat failed; retrying")
         }
         Contact::Unknown => {}
     }

@@ -1,12 +1,13 @@
-//! The files of an agent. Each is replaced in one step.
+//! Persists the agent's state. Each file is replaced atomically.
 //!
 //! ```text
 //! registry, statuses, learned:  "TRIMAGNT" | format u8 | content | CRC-32C u32
 //! node-id:                      a UUID, as text
-//! cluster:                      the identity of the cluster, as text
+//! cluster:                      the cluster identity, as text
 //! ```
 //!
-//! With a master key the first three are sealed under it (see [`base::cipher::seal_file`]).
+//! If a master key is configured, the first three files are encrypted with it (see
+//! [`base::cipher::seal_file`]).
 
 use crate::clock::unpredictable;
 use agent::{REGISTRY_BYTES_MAX, Registry, SavedStatus};
@@ -31,25 +32,25 @@ const MAGIC: &[u8] = b"TRIMAGNT\x01";
 const REGISTRY: &str = "registry";
 const STATUSES: &str = "statuses";
 const LEARNED: &str = "learned";
-/// The files that may have secrets.
+/// The files that may contain secrets.
 const SECRET_FILES: [&str; 3] = [REGISTRY, STATUSES, LEARNED];
 const NODE_ID: &str = "node-id";
-/// It is no part of [`LEARNED`], because 0.1.0 refuses further fields there.
+/// The cluster identity has its own file, because 0.1.0 rejects additional fields in [`LEARNED`].
 const CLUSTER: &str = "cluster";
 const LOCK: &str = "lock";
-/// The extension of a file that was found without content.
+/// The extension given to a wiped file when it is quarantined.
 const EMPTIED: &str = "emptied";
-/// Outputs can take more than the definitions do.
+/// The maximum file size. Check outputs can take up more space than the definitions.
 const FILE_BYTES_MAX: u64 = 4 * REGISTRY_BYTES_MAX as u64;
 
-/// A file of the agent cannot be used.
+/// An error reading or writing one of the agent's files.
 #[derive(Debug)]
 pub struct StoreError {
     path: PathBuf,
     why: String,
 }
 
-/// The directory of an agent. It is made when something is saved.
+/// The agent's data directory. It is created on the first save.
 #[derive(Clone, Debug)]
 pub struct Store {
     directory: PathBuf,
@@ -57,18 +58,19 @@ pub struct Store {
     keys: Arc<Mutex<Option<MasterKeys>>>,
 }
 
-/// What an agent has learned since its configuration was written.
+/// The state that an agent has learned at run time, as opposed to its configuration.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Learned {
-    /// The servers of its cluster.
+    /// The servers of the agent's cluster.
     pub servers: link::Servers,
     /// The identity of that cluster, if it has one.
     pub cluster: Option<ClusterIdentity>,
-    /// The configured addresses through which it has found them. Other addresses may mean another cluster.
+    /// The configured addresses through which the servers were found. If the configuration has
+    /// different addresses, they may belong to another cluster.
     pub join: Vec<String>,
     /// The secret of the default token, if it was set through the API.
     pub default_token: String,
-    /// The same for the agent's own token.
+    /// The secret of the agent's own token, if it was set through the API.
     pub agent_token: String,
 }
 
@@ -92,7 +94,7 @@ impl Codec for Learned {
 }
 
 impl Learned {
-    /// The part that outlasts a restart with this configuration.
+    /// Returns the part of the state that is persisted under this configuration.
     pub(crate) fn persistent(self, config: &Config) -> Self {
         match config.acl.enable_token_persistence {
             Some(true) => self,
@@ -107,7 +109,8 @@ impl fmt::Debug for Learned {
     }
 }
 
-/// The id of an agent on a host of its own. No other process can open its directory while this exists.
+/// The node ID of a standalone agent. It holds a lock that keeps other processes from opening the
+/// same directory.
 #[derive(Debug)]
 pub struct Identity {
     id: Uuid,
@@ -134,7 +137,8 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Whether a file has lost its content: to a tool that frees space, or to a disk that has kept only its length.
+/// Returns true if a file has been wiped, for example by a tool that frees disk space, or by a disk
+/// that preserved only the file's length.
 fn is_emptied(bytes: &[u8]) -> bool {
     bytes.trim_ascii().iter().all(|it| *it == 0)
 }
@@ -155,10 +159,11 @@ fn decode<T: Codec>(bytes: &[u8]) -> Option<T> {
 }
 
 impl Store {
-    /// Checks that these keys open the files in a directory, which need not exist. It changes nothing.
+    /// Opens the store without modifying it, and checks that `keys` can decrypt its files. The
+    /// directory does not have to exist.
     ///
     /// # Errors
-    /// A file cannot be read, or needs another key.
+    /// Returns an error if a file cannot be read or requires a different key.
     pub fn open(directory: PathBuf, keys: Option<MasterKeys>) -> Result<Self, StoreError> {
         let store = Self { directory, keys: Arc::new(Mutex::new(keys)) };
         for name in SECRET_FILES {
@@ -167,19 +172,19 @@ impl Store {
         Ok(store)
     }
 
-    /// Fails if an agent would not start with what was saved. It changes nothing.
+    /// Checks that an agent could start from the saved state, without modifying it.
     ///
     /// # Errors
-    /// A file is damaged.
+    /// Returns an error if a file is damaged.
     pub fn check(&self) -> Result<(), StoreError> {
         self.load_registry()?;
         self.load_learned().map(drop)
     }
 
-    /// Deletes the files of a stopped agent, and its directory if nothing else is in it.
+    /// Deletes the files of a stopped agent, and its directory if it is then empty.
     ///
     /// # Errors
-    /// A file cannot be deleted.
+    /// Returns an error if a file cannot be deleted.
     pub fn delete(directory: &Path) -> io::Result<()> {
         for name in SECRET_FILES.into_iter().chain([NODE_ID, CLUSTER, LOCK]) {
             let path = directory.join(name);
@@ -190,10 +195,12 @@ impl Store {
         Ok(())
     }
 
-    /// Seals all files under the current one of these keys, from now on too. It blocks.
+    /// Re-encrypts all files with the current key in `new`, and uses that key for future writes.
+    /// This call blocks.
     ///
     /// # Errors
-    /// A file cannot be replaced. Each is under the old key or the new one.
+    /// Returns an error if a file cannot be replaced. Each file is then encrypted with either the
+    /// old key or the new one.
     pub fn seal_under(&self, new: &MasterKeys) -> Result<(), StoreError> {
         let mut keys = self.keys.lock();
         let mut former =
@@ -202,14 +209,14 @@ impl Store {
         let keys = keys.insert(MasterKeys { current: new.current.clone(), former });
         for name in SECRET_FILES {
             let path = self.directory.join(name);
-            // A crash may have left it.
+            // Remove any temporary file left behind by a crash.
             _ = fs::remove_file(path.with_extension("new"));
             let Some(bytes) = read(&path).map_err(|why| failure(&path, why))? else { continue };
             let plain = match unseal_file(Some(keys), name, &bytes) {
                 _ if is_emptied(&bytes) => continue,
                 _ if !is_sealed(&bytes) => bytes,
                 Ok(old) if old.key != keys.current => old.plain,
-                // It is current, or damaged.
+                // The file already uses the current key, or is damaged.
                 _ => continue,
             };
             self.replace(name, &seal_file(&keys.current, name, &plain), true)?;
@@ -218,25 +225,26 @@ impl Store {
         Ok(())
     }
 
-    /// Renames the emptied files, in which an operator could rescue nothing. [`NODE_ID`] is not among them: with a new id
-    /// the agent would be another host.
+    /// Quarantines wiped files, which contain nothing that an operator could recover. [`NODE_ID`]
+    /// is excluded, because a new ID would turn the agent into a different host.
     pub(crate) fn set_aside_emptied(&self) {
         for (name, lost) in [
-            (REGISTRY, "the services and checks that were registered through the API"),
-            (STATUSES, "the last statuses of the checks"),
-            (LEARNED, "the known servers, and the tokens that were set through the API"),
-            (CLUSTER, "the identity of the cluster, which the servers tell again"),
+            (REGISTRY, "the services and checks registered through the API"),
+            (STATUSES, "the last known check statuses"),
+            (LEARNED, "the known servers and the tokens set through the API"),
+            (CLUSTER, "the cluster identity, which will be fetched from the servers again"),
         ] {
             let path = self.directory.join(name);
             if matches!(read(&path), Ok(Some(bytes)) if is_emptied(&bytes)) {
-                warn!(file = %path.display(), lost, "a file of the agent was emptied; starting without it");
-                // If this fails, the file counts as missing all the same.
+                warn!(file = %path.display(), lost, "agent state file is empty or zeroed; starting without it");
+                // Even if the rename fails, the file is treated as missing.
                 _ = fs::rename(&path, path.with_extension(EMPTIED));
             }
         }
     }
 
-    /// The plaintext of a file that is not emptied. A damaged one gives bytes that do not decode.
+    /// Returns the plaintext of a file, or `None` if it is missing or wiped. A damaged file yields
+    /// bytes that fail to decode.
     fn load(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         let keys = self.keys.lock();
         let path = self.directory.join(name);
@@ -259,37 +267,41 @@ impl Store {
         }
     }
 
-    /// The content of a file, if it exists. `remedy` says how to get back what a damaged one had.
+    /// Decodes a file, if it exists. `remedy` tells the operator how to recover the contents of a
+    /// damaged file.
     fn decoded<T: Codec>(&self, name: &str, remedy: &str) -> Result<Option<T>, StoreError> {
         let Some(bytes) = self.load(name)? else { return Ok(None) };
-        let why = "the file is damaged, or another version has written it";
-        let advice =
-            format!("{why}\n  try: remove it, and {remedy} that are not in the configuration");
+        let why = "the file is damaged or was written by an incompatible version";
+        let advice = format!(
+            "{why}\n  try: remove the file, then {remedy} that are not in the configuration"
+        );
         decode(&bytes).map(Some).ok_or_else(|| failure(&self.directory.join(name), advice))
     }
 
     pub(crate) fn load_registry(&self) -> Result<Registry, StoreError> {
-        Ok(self.decoded(REGISTRY, "register again the services and checks")?.unwrap_or_default())
+        Ok(self.decoded(REGISTRY, "re-register the services and checks")?.unwrap_or_default())
     }
 
-    /// The file has the secrets of tokens, so only its owner can read it.
+    /// Saves the registry. The file contains token secrets, so it is readable only by its owner.
     pub(crate) fn save_registry(&self, registry: &Registry) -> Result<(), StoreError> {
         self.save(REGISTRY, registry, true)
     }
 
-    /// Without them the checks start as new ones do.
+    /// Loads the saved statuses. If they are unavailable, all checks start with their initial
+    /// status.
     pub(crate) fn load_statuses(&self) -> Vec<SavedStatus> {
         self.load(STATUSES).ok().flatten().and_then(|it| decode(&it)).unwrap_or_default()
     }
 
-    /// If they cannot be saved, the old ones must not hold either.
+    /// Saves the statuses. If that fails, the old file is removed, so that outdated statuses are
+    /// not restored.
     pub(crate) fn save_statuses(&self, statuses: Vec<SavedStatus>) -> Result<(), StoreError> {
         let saved = self.save(STATUSES, &statuses, false);
         saved.inspect_err(|_| _ = fs::remove_file(self.directory.join(STATUSES)))
     }
 
     pub(crate) fn load_learned(&self) -> Result<Learned, StoreError> {
-        let Some(learned) = self.decoded(LEARNED, "set again the tokens")? else {
+        let Some(learned) = self.decoded(LEARNED, "set any tokens")? else {
             return Ok(Learned::default());
         };
         let text = read(&self.directory.join(CLUSTER)).ok().flatten().unwrap_or_default();
@@ -333,16 +345,20 @@ impl Store {
 }
 
 impl Identity {
-    /// Locks a directory, and reads or makes the id in it. `given` takes its place.
+    /// Locks `directory`, and reads the node ID from it or generates a new one. `given` overrides
+    /// the stored ID.
     ///
     /// # Errors
-    /// Another agent has the directory, or it cannot be read or written.
+    /// Returns an error if another agent is using the directory, or if it cannot be read or
+    /// written.
     pub fn open(directory: &Path, given: Option<&str>) -> Result<Self, StoreError> {
         let store = Store { directory: directory.into(), keys: Arc::default() };
         store.create().map_err(|why| failure(directory, why))?;
         let lock = File::create(directory.join(LOCK)).map_err(|why| failure(directory, why))?;
         lock.try_lock().map_err(|why| match why {
-            fs::TryLockError::WouldBlock => failure(directory, "another agent uses this directory"),
+            fs::TryLockError::WouldBlock => {
+                failure(directory, "another agent is using this directory")
+            }
             fs::TryLockError::Error(why) => failure(directory, why),
         })?;
         if let Some(id) = Self::find(directory, given)? {
@@ -353,10 +369,11 @@ impl Identity {
         Ok(Self { id, _lock: lock })
     }
 
-    /// The id that [`Self::open`] would take, unless it would make one. It changes nothing.
+    /// Returns the ID that [`Self::open`] would use, or `None` if it would generate a new one.
+    /// Nothing is modified.
     ///
     /// # Errors
-    /// The file with the id is damaged.
+    /// Returns an error if the ID file is damaged.
     pub fn find(directory: &Path, given: Option<&str>) -> Result<Option<Uuid>, StoreError> {
         if let Some(id) = given.and_then(Uuid::parse) {
             return Ok(Some(id));
@@ -367,7 +384,7 @@ impl Identity {
         id.map(Some).ok_or_else(|| failure(&path, "expected a UUID\n  try: remove the file"))
     }
 
-    /// The node with this id.
+    /// Returns a node with this ID and the given name and address.
     #[must_use]
     pub fn node(&self, name: &str, address: IpAddr) -> Node {
         Node { id: self.id.to_string(), ..node_at(name, &address.to_string()) }

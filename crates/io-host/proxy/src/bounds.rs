@@ -1,59 +1,66 @@
-//! The proxy's limits on memory and time (docs/reference/bounds.md).
+//! The proxy's memory and time limits (docs/reference/bounds.md).
 
 use std::time::Duration;
 
-/// The default for all messages in the proxy together.
+/// The default memory budget for all messages buffered in the proxy.
 pub(crate) const BUFFER_BYTES: usize = 1 << 30;
 
-/// The default for client connections.
+/// The default maximum number of client connections.
 pub(crate) const CONNECTIONS_MAX: usize = 16_384;
 
-/// What a call and a watch are charged besides their messages.
+/// The fixed memory cost charged for each call and each watch, in addition to its messages.
 pub(crate) const CALL_BYTES: usize = 8 << 10;
 pub(crate) const WATCH_BYTES: usize = 8 << 10;
 
-/// What a connection may hold beside the budget, so that it can always make a few small calls.
+/// The memory that each connection may use outside the budget, so that it can always make a few
+/// small calls.
 pub(crate) const ALLOWANCE_BYTES: usize = 32 << 10;
 
-/// The largest request message that a server can be configured for. The members apply their own limits.
+/// The largest request size that a server can be configured to accept. Members enforce their own,
+/// possibly lower, limits.
 pub(crate) const REQUEST_BYTES_MAX: usize = (10 << 20) + (512 << 10);
 
-/// A connection that holds more than this and reads nothing is closed.
+/// A connection that has more than this many bytes buffered and has stopped reading is closed.
 pub(crate) const STALLED_BYTES_MAX: usize = 8 << 20;
 
-/// Below the server's limit, because the proxy adds headers.
+/// The maximum size of a client's headers. It is below the server's limit, because the proxy adds
+/// headers of its own.
 pub(crate) const HEADER_LIST_BYTES_MAX: u32 = 14 << 10;
 
-/// Calls at once on a client's connection.
+/// The maximum number of concurrent calls on a client connection.
 pub(crate) const CLIENT_STREAMS_MAX: u32 = 16_384;
 
-/// Calls at once on a connection to a member. Further calls open another connection.
+/// The maximum number of concurrent calls on a connection to a member. Additional calls open
+/// another connection.
 pub(crate) const MEMBER_STREAMS_MAX: usize = 4_096;
 
-/// For the TLS and HTTP handshakes of a client.
+/// The timeout for a client's TLS and HTTP handshakes.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For a client to send a request, and to read anything of the responses that wait for it.
+/// How long a client may take to send a request, or go without reading any of its pending
+/// responses.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// For a connection to a member, until its first response.
+/// The timeout for connecting to a member and receiving its first response.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For a member to respond to a blocking query whose time is up.
+/// How long a member may take to respond to a blocking query after its wait time has elapsed.
 pub(crate) const BLOCKING_GRACE: Duration = Duration::from_secs(5);
 
-/// Renewals of one keep-alive stream that are under way at once.
+/// The maximum number of concurrent lease renewals per keep-alive stream.
 pub(crate) const RENEWALS_MAX: usize = 64;
 
-/// Responses that a shared watch keeps for its slowest subscriber.
+/// The number of responses that a shared watch buffers for its slowest subscriber.
 pub(crate) const FEED_UPDATES_MAX: usize = 64;
 
-/// A watch whose client does not read for this long gives up its upstream, and resumes when the client reads again.
+/// If a client stops reading for this long, its watch releases the upstream watch, and resumes once
+/// the client reads again.
 pub(crate) const WATCH_STALL_TIME: Duration = Duration::from_secs(1);
 
-/// The memory of one header, beside its name and value, in the call and in its copy for the member.
+/// The memory overhead of one header in addition to its name and value, including the copy that is
+/// sent to the member.
 pub(crate) const HEADER_BYTES: usize = 160;
 
-/// What a client may send on one stream, and on one connection, before the proxy has read it.
+/// The HTTP/2 flow control windows for a client's streams and connection.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;

@@ -1,4 +1,5 @@
-//! Divides memory and connections among clients with the budgets of `ingress`, as the server does (decision 0042).
+//! Shares memory and connections fairly among clients, using the same `ingress` budgets as the
+//! server (decision 0042).
 
 use ingress::budget::{Budget, Limit, Meter, Owner, Pool};
 use proto::cause::Cause;
@@ -7,22 +8,22 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use tonic::Status;
 
-/// The error for a charge beyond an account's share.
-pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection or its address has used up its share of \
-    --buffer-bytes: read the responses, or ask for less at once";
+/// The error message for a charge that exceeds an account's share of the budget.
+pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection or its address has used up its share of --buffer-bytes; \
+     read the pending responses or send fewer concurrent requests";
 
-/// What one connection holds.
+/// The resources charged to one connection.
 pub(crate) type Account = Pool<Progress>;
 
-/// A part of a budget, released on drop.
+/// A reservation from a budget, released on drop.
 pub(crate) type Charge = ingress::budget::Charge<Progress>;
 
-/// How a client reads its responses.
+/// Tracks a client's progress in reading its responses.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// The messages that wait for it.
+    /// The number of messages waiting to be sent to the client.
     pub(crate) unsent: AtomicUsize,
-    /// The bytes that it has taken so far.
+    /// The total number of bytes written to the client.
     pub(crate) written: AtomicUsize,
 }
 
@@ -34,12 +35,13 @@ impl Owner for Progress {
     }
 }
 
-/// A budget of which one connection gets a fifth.
+/// Creates a budget in which a single connection can use at most one fifth of `total`.
 pub(crate) fn budget(total: usize) -> Arc<Budget> {
     Budget::new(Limit { total, connection: total / 5 }, Meter::default())
 }
 
-/// Opens the account of a connection. The proxy knows no users.
+/// Opens the account for a connection. Accounts are grouped by address only, since the proxy does
+/// not authenticate users.
 pub(crate) fn account(budget: &Arc<Budget>, address: IpAddr, allowance: usize) -> Arc<Account> {
     Pool::new(budget.address_account(address), allowance)
 }

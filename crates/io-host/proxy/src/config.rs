@@ -8,40 +8,45 @@ use tls::Security;
 /// The settings of a proxy.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Client URLs of members, with `http://` or `https://`. Further members are discovered.
+    /// The client URLs of one or more members, starting with `http://` or `https://`. The other
+    /// members are discovered automatically.
     pub endpoints: Vec<String>,
     /// The certificates for `https://` endpoints.
     pub upstream_tls: Option<Arc<Security>>,
-    /// The certificates for clients; `None` is plain text.
+    /// The certificates for serving clients. If `None`, clients connect without TLS.
     pub client_tls: Option<Arc<Security>>,
-    /// The keyspace of calls that name none.
+    /// The keyspace for calls that do not specify one.
     pub keyspace: Option<String>,
-    /// The levels of reads that name none.
+    /// The consistency levels for reads that do not specify any.
     pub consistency: Consistency,
-    /// The policy for all calls on keys. Without one, only weak reads are spread, by the default policy.
+    /// The load-balancing policy for all key-value calls. If `None`, only weak reads are balanced,
+    /// using the default policy.
     pub policy: Option<Policy>,
-    /// The memory for the messages of all clients, in bytes.
+    /// The memory budget for the messages of all clients, in bytes.
     pub buffer_bytes: usize,
-    /// The most client connections.
+    /// The maximum number of client connections.
     pub connections_max: usize,
 }
 
-/// Why a proxy cannot start.
+/// A configuration error that prevents the proxy from starting.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// This endpoint is not a URL of a member.
-    #[error("endpoint {0:?} is not http://HOST:PORT or https://HOST:PORT")]
+    /// The endpoint is not a valid member URL.
+    #[error("invalid endpoint {0:?}: expected http://HOST:PORT or https://HOST:PORT")]
     BadEndpoint(String),
-    /// This endpoint is the address that the proxy listens on.
-    #[error("endpoint {0} is the proxy itself: give the client addresses of the cluster's members")]
+    /// The endpoint is the proxy's own listen address.
+    #[error(
+        "endpoint {0} is the proxy's own address; specify the client URLs of the cluster \
+         members instead"
+    )]
     Loop(String),
-    /// This name cannot be sent as metadata.
+    /// The keyspace name cannot be sent as gRPC metadata.
     #[error("{0:?} is not a valid keyspace name")]
     BadKeyspace(String),
 }
 
 impl Config {
-    /// The defaults, without TLS.
+    /// Creates the default configuration, without TLS.
     #[must_use]
     pub const fn new(endpoints: Vec<String>) -> Self {
         Self {

@@ -1,9 +1,11 @@
-//! A proxy that gives unmodified clients of etcd load balancing, failover and retries that take effect once
+//! A proxy that adds load balancing, failover and exactly-once retries to unmodified etcd clients
 //! (decision 0050).
 //!
-//! The agent of a host (`agent`, decision 0079) uses the same listener and the same way to the members for Consul's clients.
+//! The host agent (`agent`, decision 0079) reuses the same listener and upstream connections to
+//! serve Consul clients.
 //!
-//! The proxy forwards messages as bytes. Of a call on keys it reads only the first key, and it decodes only watches.
+//! The proxy forwards messages as raw bytes. It extracts only the first key from key-value calls,
+//! and fully decodes only watches.
 
 mod agent;
 mod bounds;

@@ -1,11 +1,11 @@
-//! Defines the proxy's counters.
+//! Defines the proxy's metrics.
 
 use client_core::ExtraAttempts;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// The counters of a proxy.
+/// The metrics of a proxy.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) calls: Counter,
@@ -16,25 +16,41 @@ pub(crate) struct Metrics {
     pub(crate) upstream_watches: Gauge,
 }
 
-/// Adds one to a gauge until it is dropped.
+/// A guard that increments a gauge, and decrements it again on drop.
 #[derive(Debug)]
 pub(crate) struct Counted(Gauge);
 
 impl Metrics {
     pub(crate) fn register(&self, registry: &mut Registry, extra: ExtraAttempts) {
         for (name, help, count) in [
-            ("calls", "Calls of clients", self.calls.get()),
-            ("errors", "Calls that ended with an error", self.errors.get()),
-            ("retries", "Attempts after a failed one", extra.retries),
-            ("hedges", "Attempts beside a late one", extra.hedges),
-            ("throttled", "Attempts that the retry budget delayed", extra.throttled),
-            ("writers", "Writers that were registered to number writes", self.writers.get()),
-            ("watch_resumptions", "Watches that were opened again", self.resumptions.get()),
+            ("calls", "Number of calls received from clients", self.calls.get()),
+            ("errors", "Number of client calls that failed or were cancelled", self.errors.get()),
+            ("retries", "Number of attempts made to retry a failed attempt", extra.retries),
+            (
+                "hedges",
+                "Number of hedged attempts started while a slow attempt was still in flight",
+                extra.hedges,
+            ),
+            ("throttled", "Number of attempts delayed by the retry budget", extra.throttled),
+            (
+                "writers",
+                "Number of client IDs registered for idempotent writes",
+                self.writers.get(),
+            ),
+            (
+                "watch_resumptions",
+                "Number of times a watch was reopened on a member",
+                self.resumptions.get(),
+            ),
         ] {
             registry.register(name, help, ConstCounter::new(count));
         }
-        registry.register("watches", "Watches of clients", self.watches.clone());
-        registry.register("upstream_watches", "Watches at members", self.upstream_watches.clone());
+        registry.register("watches", "Number of open client watches", self.watches.clone());
+        registry.register(
+            "upstream_watches",
+            "Number of watches that the proxy has open on members",
+            self.upstream_watches.clone(),
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! Wraps a socket for the HTTP libraries. For a client it replays the bytes that told its protocol, and rewrites
-//! `:authority`.
+//! Wraps a socket for use by the HTTP libraries. On client connections, it replays the bytes that
+//! were read to detect the protocol, and rewrites `:authority`.
 
 use ingress::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
@@ -16,12 +16,12 @@ use tokio_util::either::Either;
 pub(crate) struct Socket {
     stream: Either<Stream, DuplexStream>,
     start: SniffedPrefix,
-    /// Set for a client that speaks HTTP/2.
+    /// Set if the client uses HTTP/2.
     authority: Option<AuthorityRewriter>,
 }
 
 impl Socket {
-    /// A client's connection, and its protocol.
+    /// Accepts a client connection and detects its protocol.
     pub(crate) async fn accept(
         security: Option<&Security>,
         socket: TcpStream,
@@ -33,17 +33,17 @@ impl Socket {
         Ok((Self { stream: Either::Left(stream), start, authority }, protocol))
     }
 
-    /// A connection to a member.
+    /// Wraps a connection to a member.
     pub(crate) fn dialed(stream: Stream) -> Self {
         Self { stream: Either::Left(stream), start: SniffedPrefix::default(), authority: None }
     }
 
-    /// A connection from the JSON gateway.
+    /// Wraps an in-memory connection from the JSON gateway.
     pub(crate) fn in_memory(stream: DuplexStream) -> Self {
         Self { stream: Either::Right(stream), start: SniffedPrefix::default(), authority: None }
     }
 
-    /// The other side's identity, if it presented a certificate.
+    /// Returns the peer's identity, if it presented a certificate.
     pub(crate) const fn peer(&self) -> Option<&Peer> {
         match &self.stream {
             Either::Left(stream) => stream.peer(),
@@ -59,7 +59,8 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        // The rewriter may hold back all that was read, and an empty read would mean the end.
+        // The rewriter may buffer everything that was read. Keep reading in that case, because an
+        // empty read would signal EOF.
         while buffer.filled().len() == before {
             if self.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {
                 break;
@@ -78,7 +79,8 @@ impl AsyncRead for Socket {
     }
 }
 
-/// It has no vectored writes: with them, the library sends each message above 256 bytes in a system call of its own.
+/// Vectored writes are deliberately not supported. With them, the library makes a separate system
+/// call for every message larger than 256 bytes.
 impl AsyncWrite for Socket {
     fn poll_write(
         mut self: Pin<&mut Self>,

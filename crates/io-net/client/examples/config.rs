@@ -1,4 +1,5 @@
-//! Configuration that reloads itself: keeps a copy of the keys below `config/`, and prints it after each change.
+//! Live configuration reload: keeps a local copy of the keys under `config/`, and prints it after
+//! each change.
 //!
 //! ```text
 //! cargo run -p trimaran-client --example config
@@ -16,7 +17,7 @@ async fn main() -> Result<(), Error> {
     let client = Client::new([endpoints])?;
     loop {
         match follow(&client).await {
-            // This program was away for longer than the cluster keeps history, so it loads everything again.
+            // The watch fell behind and the history it needs was compacted, so reload everything.
             Err(Error::Compacted { .. }) => {}
             outcome => return outcome,
         }
@@ -27,7 +28,7 @@ async fn follow(client: &Client) -> Result<(), Error> {
     let loaded = client.get(PREFIX).prefix().await?;
     let mut config: BTreeMap<String, String> =
         loaded.entries.iter().map(|entry| (entry.key_text(), entry.value_text())).collect();
-    // The watch continues exactly where the get ended.
+    // Start the watch at the revision of the read, so that no change is missed.
     let mut changes = client.watch(PREFIX).prefix().after(loaded.revision).await?;
     loop {
         println!("{config:?}");

@@ -1,5 +1,6 @@
-//! Leader election: of all running copies, one leads. Stop the leader with Ctrl-C, and the next one takes over at once.
-//! Kill it, and the next one takes over after the TTL.
+//! Leader election: one of the running instances becomes the leader. If you stop the leader with
+//! Ctrl-C, the next instance takes over immediately. If you kill it, the next instance takes over
+//! when the TTL expires.
 //!
 //! ```text
 //! cargo run -p trimaran-client --example election alice
@@ -25,9 +26,10 @@ async fn main() -> Result<(), Error> {
         let campaign = client.campaign(ELECTION, &name).ttl(Duration::from_secs(5));
         let Some(leadership) = campaign.until(&mut stop).await? else { return Ok(()) };
         println!("{name} leads");
-        // The leader's work goes here, as one more branch, so that it ends with the leadership.
+        // Add the leader's work as another branch here, so that it is cancelled when leadership is
+        // lost.
         tokio::select! {
-            () = leadership.lost() => println!("{name} has lost the leadership"),
+            () = leadership.lost() => println!("{name} has lost leadership"),
             _ = &mut stop => return leadership.release().await,
         }
     }

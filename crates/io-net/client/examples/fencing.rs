@@ -1,5 +1,6 @@
-//! A lock with a fencing token. The first holder loses the lock without noticing, as in a long pause. Its late writes
-//! are rejected: by the store because of a condition, and by another resource because of the token.
+//! A lock with a fencing token. The first holder loses the lock without noticing, as it would
+//! during a long pause. Its later writes are rejected: the store checks a transaction condition,
+//! and an external resource checks the token.
 //!
 //! ```text
 //! cargo run -p trimaran-client --example fencing
@@ -15,7 +16,8 @@ struct Storage {
 }
 
 impl Storage {
-    /// Accepts a write unless a later holder has been here.
+    /// Accepts a write unless a higher fencing token has been seen. Returns true if the write was
+    /// accepted.
     fn write(&mut self, fence: i64) -> bool {
         self.highest_fence = self.highest_fence.max(fence);
         fence == self.highest_fence
@@ -31,7 +33,7 @@ async fn main() -> Result<(), Error> {
     let alice = client.lock("locks/report").await?;
     write(&client, &mut storage, "alice", &alice).await?;
 
-    // The cluster does this when a holder is silent for the TTL.
+    // Simulate an expiry. The cluster revokes a lease that has not been renewed within its TTL.
     client.send(LeaseRevokeRequest { id: alice.lease().id() }).await?;
 
     let bob = client.lock("locks/report").await?;

@@ -1,10 +1,10 @@
-//! The first program of the README. A test checks that both are the same.
+//! The first example from the README. A test checks that the two stay in sync.
 
 use trimaran_client::{Client, Error};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    // Any nodes of the cluster, as a list or separated by commas.
+    // One or more cluster members, as a list or a comma-separated string.
     let endpoints = std::env::var("TRIMARAN_ENDPOINTS").unwrap_or("127.0.0.1:2379".into());
     let client = Client::new([endpoints])?;
 

@@ -1,5 +1,6 @@
-//! A service registry: each instance registers its address with a lease, and prints the live instances whenever they
-//! change. One that is stopped with Ctrl-C disappears at once, and one that is killed after the TTL.
+//! A service registry: each instance registers its address under a lease, and prints the live
+//! instances whenever they change. An instance that is stopped with Ctrl-C disappears immediately.
+//! An instance that is killed disappears when its TTL expires.
 //!
 //! ```text
 //! cargo run -p trimaran-client --example registry 10.0.0.1:80

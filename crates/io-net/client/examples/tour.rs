@@ -1,4 +1,4 @@
-//! Runs the code of the README. A test checks that both are the same.
+//! Runs the examples from the README. A test checks that the two stay in sync.
 
 #![allow(clippy::indexing_slicing, reason = "the assertions may panic")]
 
@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     coordination(&client).await?;
     levels(&client, &other).await?;
     errors(&client).await;
-    // It needs the three files in the working directory.
+    // This fails unless the three TLS files exist in the working directory.
     println!("settings: {:?}", settings().map(drop));
     Ok(())
 }
@@ -27,7 +27,7 @@ async fn keys(client: &Client) -> Result<(), Error> {
 
     let found = client.get("fruit/").prefix().await?;
     for entry in &found.entries {
-        // `entry.key` and `entry.value` are the bytes.
+        // `entry.key` and `entry.value` hold the raw bytes.
         println!("{} = {}", entry.key_text(), entry.value_text());
     }
     assert_eq!(found.entries[0].mod_revision, revision);
@@ -42,7 +42,7 @@ async fn transactions(client: &Client) -> Result<(), Error> {
     let swap = client.put("state", "busy").when(Condition::value("state", "idle")).await?;
     assert!(swap.succeeded);
 
-    // Read, modify and write; repeat if another client was faster.
+    // Read-modify-write, retried if another client changes the key first.
     loop {
         let found = client.get("visits").await?;
         let visits: u64 = found.value_text().and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -52,7 +52,7 @@ async fn transactions(client: &Client) -> Result<(), Error> {
         }
     }
 
-    // Any number of conditions and operations, atomically.
+    // A transaction runs any number of conditions and operations atomically.
     let outcome = client
         .txn()
         .when(Condition::absent("state"))
@@ -84,13 +84,13 @@ async fn coordination(client: &Client) -> Result<(), Error> {
     lease.revoke().await?;
     assert!(client.get("workers/1").await?.entries.is_empty());
 
-    // Waits until the lock is free. Give the fencing token to the resource that the lock protects.
+    // Wait for the lock, then pass its fencing token to the resource that it protects.
     let lock = client.lock("locks/backup").await?;
     let token: i64 = lock.fence();
     let write = client.put("backup/token", token.to_string()).when(lock.held()).await?;
     assert!(write.succeeded);
 
-    // Waits for a limited time.
+    // Give up if the lock is not acquired in time.
     let limit = tokio::time::sleep(Duration::from_millis(100));
     assert!(client.lock("locks/backup").until(limit).await?.is_none());
     lock.release().await?;
@@ -114,7 +114,7 @@ async fn levels(client: &Client, other: &Client) -> Result<(), Box<dyn std::erro
     let adaptive: Consistency = "linearizable<20ms,session<5ms,eventual".parse()?;
     println!("got {}", client.get("cart").consistency(adaptive).await?.served.level);
 
-    // Another process continues the session, with a token from a cookie for example.
+    // Another process can continue the session, for example with a token stored in a cookie.
     let other = other.new_session();
     if let Some(cookie) = client.session_token().map(|token| token.to_string()) {
         other.resume_session(cookie.parse::<SessionToken>()?);
@@ -126,12 +126,12 @@ async fn levels(client: &Client, other: &Client) -> Result<(), Box<dyn std::erro
 
 fn settings() -> Result<Client, Error> {
     Client::builder(["db1:2379", "db2:2379", "db3:2379"])
-        .ca_file("ca.crt") // turns TLS on; `https://` alone uses the system's CAs
-        .certificate("app.crt", "app.key") // if the cluster asks for a client certificate
+        .ca_file("ca.crt") // enables TLS; without this, `https://` uses the system's CAs
+        .certificate("app.crt", "app.key") // if the cluster requires client certificates
         .user("app", "secret")
         .keyspace("shop") // default: `default`
-        .timeout(Duration::from_secs(2)) // of each call, retries included; default: 5 s
-        .consistency(Level::Session) // of gets; default: linearizable
+        .timeout(Duration::from_secs(2)) // per call, including retries; default: 5 s
+        .consistency(Level::Session) // for gets; default: linearizable
         .policy(Policy::Nearest) // default: the leader, and `TwoChoices` for weaker reads
         .build()
 }
@@ -139,7 +139,7 @@ fn settings() -> Result<Client, Error> {
 async fn errors(client: &Client) {
     match client.put("order/17", "paid").await {
         Ok(_) => println!("written"),
-        Err(Error::UnknownOutcome { .. }) => println!("it may have happened, or may still happen"),
+        Err(Error::UnknownOutcome { .. }) => println!("the write may or may not have been applied"),
         Err(Error::Unreachable { .. } | Error::Unavailable { .. }) => println!("try again later"),
         Err(error) => println!("not written: {error}"),
     }

@@ -1,4 +1,4 @@
-//! Collects the settings of a [`Client`] and constructs it.
+//! Configures and constructs a [`Client`].
 
 use crate::client::{Client, KeyspaceContext};
 use crate::driver::SharedMembers;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tls::{Files, KeyPair, Options, Security};
 
-/// The settings of a [`Client`], from [`Client::builder`].
+/// A builder for configuring a [`Client`], created by [`Client::builder`].
 #[derive(Clone, Default)]
 #[must_use = "call `build` to get the client"]
 pub struct Builder {
@@ -33,13 +33,16 @@ pub struct Builder {
 }
 
 impl Client {
-    /// A client with the default settings; see [`Client::builder`].
+    /// Creates a client with the default settings. See [`Client::builder`] for the endpoint format.
     pub fn new(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
         Self::builder(endpoints).build()
     }
 
-    /// Begins the settings of a client. `endpoints` are some nodes of one cluster: `host:port`, with or without
-    /// `http://` or `https://`. One item may hold several, separated by commas.
+    /// Returns a builder for a client that connects to `endpoints`.
+    ///
+    /// The endpoints are the addresses of one or more members of the same cluster. Each has the
+    /// form `host:port`, optionally prefixed with `http://` or `https://`. A single item may
+    /// contain several endpoints separated by commas.
     pub fn builder(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
         let mut builder = Builder::default();
         for item in endpoints {
@@ -50,77 +53,82 @@ impl Client {
 }
 
 impl Builder {
-    /// Verifies servers with the CA certificates in this PEM file, in place of the system's. Endpoints without a
-    /// scheme then use TLS.
+    /// Verifies server certificates against the CA certificates in this PEM file instead of the
+    /// system's trust store. This also enables TLS for endpoints that have no scheme.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.files.authorities = Some(path.into());
         self
     }
 
-    /// Presents the client certificate in these PEM files, which are read again for each new connection. Endpoints
-    /// without a scheme then use TLS.
+    /// Sets the PEM files that contain the client certificate and its private key. The files are
+    /// reloaded for each new connection. This also enables TLS for endpoints that have no scheme.
     pub fn certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.files.own = Some(KeyPair { certificate: certificate.into(), key: key.into() });
         self
     }
 
-    /// Takes TLS settings that are already loaded, for programs that also use them for other connections.
+    /// Uses TLS settings that have already been loaded, for programs that share them with other
+    /// connections.
     #[doc(hidden)]
     pub fn transport(mut self, transport: Transport) -> Self {
         self.transport = transport;
         self
     }
 
-    /// Authenticates as this user. The client logs in on the first call, and again when its token expires.
+    /// Authenticates with a user name and password. The client logs in on the first call, and again
+    /// whenever its token expires.
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.user = Some((name.into(), password.into()));
         self
     }
 
-    /// Authenticates with a token that was issued elsewhere, in place of a [user](Self::user). Calls fail once it has
-    /// expired.
+    /// Authenticates with an existing auth token instead of a [user name and password](Self::user).
+    /// The client cannot renew the token, so calls fail once it expires.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(token.into());
         self
     }
 
-    /// Uses this keyspace in place of `default`. It must exist.
+    /// Uses the given keyspace instead of `default`. The keyspace must already exist.
     pub fn keyspace(mut self, name: impl Into<String>) -> Self {
         self.keyspace = Some(name.into());
         self
     }
 
-    /// Sets the deadline of each call, retries included. The default is 5 s.
+    /// Sets the timeout for each call, including retries. The default is 5 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout.min(TIMEOUT_MAX));
         self
     }
 
-    /// Sets how long one connection may take to open. The default is two fifths of the timeout.
+    /// Sets the timeout for opening a connection. The default is 40% of the call timeout.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = Some(timeout.min(TIMEOUT_MAX));
         self
     }
 
-    /// Sets the levels that a get accepts unless it names others: a [`Level`](crate::Level) or a [`Consistency`]. The
-    /// default is linearizable. Transactions, locks and elections do not use it.
+    /// Sets the default consistency for gets, as either a single [`Level`](crate::Level) or a
+    /// [`Consistency`]. The default is linearizable. This setting does not affect transactions,
+    /// locks or elections.
     pub fn consistency(mut self, consistency: impl Into<Consistency>) -> Self {
         self.consistency = consistency.into();
         self
     }
 
-    /// Spreads all calls on keys over the nodes by this policy. Without one, writes and linearizable reads go to the
-    /// leader, and weaker reads are spread by [`Policy::TwoChoices`].
+    /// Sets the load-balancing policy for all key-value calls. By default, writes and linearizable
+    /// reads are sent to the leader, and weaker reads are balanced with [`Policy::TwoChoices`].
     pub fn policy(mut self, policy: Policy) -> Self {
         self.policy = Some(policy);
         self
     }
 
-    /// Checks the settings and reads the TLS files. Connections are opened when they are first needed.
+    /// Validates the settings, loads the TLS files and creates the client. Connections are opened
+    /// lazily, on first use.
     ///
     /// # Errors
     ///
-    /// [`Error::BadEndpoint`] or [`Error::BadSetting`].
+    /// Returns [`Error::BadEndpoint`] if the endpoint list is empty or an endpoint is malformed,
+    /// and [`Error::BadSetting`] if a TLS file, the token or the keyspace name is invalid.
     pub fn build(self) -> Result<Client, Error> {
         let mut transport = self.transport;
         if self.files != Files::default() {
@@ -131,13 +139,14 @@ impl Builder {
         let command = self.timeout.unwrap_or(Timeouts::default().command);
         let timeouts = Timeouts { command, dial: self.connect_timeout.unwrap_or(command * 2 / 5) };
         if self.endpoints.is_empty() {
-            let why = "no endpoint was given".to_owned();
+            let why = "at least one endpoint is required".to_owned();
             return Err(Error::BadEndpoint { endpoint: String::new(), why });
         }
         let slots =
             self.endpoints.iter().map(|it| MemberSlot::new(it.trim(), &timeouts, &transport));
         let slots = slots.collect::<Result<_, _>>()?;
-        let bad = |_| Error::BadSetting { text: "the token has invalid characters".to_owned() };
+        let bad =
+            |_| Error::BadSetting { text: "the auth token contains invalid characters".to_owned() };
         let login = match (self.token, self.user) {
             (Some(token), _) => SharedLogin::of_token(Some(token.parse().map_err(bad)?)),
             (None, Some((name, password))) => SharedLogin::new(name, password),
@@ -161,7 +170,7 @@ impl Builder {
     }
 }
 
-/// Leaves the password out.
+/// Omits the password and the token.
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder").field("endpoints", &self.endpoints).finish_non_exhaustive()

@@ -1,10 +1,11 @@
-//! Classifies client errors by their effect on the store.
+//! Defines the client's errors, classified by their effect on the store.
 
 use client_core::CallFailure;
 use proto::cause::{CallEffect, Cause, RetryAdvice};
 use tonic::{Code as Grpc, Status};
 
-/// Why a server rejected a call: the status codes of gRPC that mean that nothing was changed.
+/// The reason a server rejected a call. These are the gRPC status codes that guarantee that nothing
+/// was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Code {
@@ -12,115 +13,125 @@ pub enum Code {
     InvalidArgument,
     /// A lease, member or keyspace does not exist.
     NotFound,
-    /// It exists already.
+    /// The object to be created already exists.
     AlreadyExists,
-    /// The user lacks a permission.
+    /// The user does not have the required permission.
     PermissionDenied,
-    /// The store is full, or the node is overloaded.
+    /// The store is full, or the member is overloaded.
     ResourceExhausted,
-    /// The state of the cluster does not allow the call.
+    /// The call is not allowed in the current state of the cluster.
     FailedPrecondition,
-    /// A revision is compacted or in the future, or a TTL is too long.
+    /// A revision has been compacted or is in the future, or a TTL is too long.
     OutOfRange,
-    /// The server does not have this call.
+    /// The server does not implement this call.
     Unimplemented,
-    /// The caller's token is not valid.
+    /// The auth token is invalid.
     Unauthenticated,
 }
 
-/// Why a call failed. After every error but [`Error::UnknownOutcome`], no key was changed.
+/// An error returned by the client.
+///
+/// [`Error::UnknownOutcome`] means that a write may have been applied. All other errors guarantee
+/// that no keys were changed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The address of a member cannot be used. Nothing was sent.
-    #[error("endpoint {endpoint:?}: {why}")]
+    /// An endpoint is invalid. No request was sent.
+    #[error("invalid endpoint {endpoint:?}: {why}")]
     BadEndpoint {
-        /// What was given.
+        /// The endpoint as it was given.
         endpoint: String,
-        /// What is wrong with it.
+        /// The reason the endpoint is invalid.
         why: String,
     },
-    /// A TLS file or the name of a keyspace cannot be used. Nothing was sent.
+    /// A setting such as a TLS file or keyspace name is invalid. No request was sent.
     #[error("{text}")]
     BadSetting {
-        /// What is wrong.
+        /// A description of the problem.
         text: String,
     },
-    /// No member could be connected to. Nothing was sent.
+    /// The client could not connect to any member. No request was sent.
     #[error("no endpoint can be reached: {tried}")]
     Unreachable {
-        /// Each endpoint with what happened there.
+        /// The endpoints that were tried, each with its error.
         tried: String,
-        /// Whether the TLS handshake with one of them failed, usually for a certificate.
+        /// Whether the TLS handshake failed with at least one endpoint, usually because of a
+        /// certificate problem.
         has_tls_failure: bool,
     },
     /// The server rejected the call. Nothing was changed.
     #[error("{text}")]
     Rejected {
-        /// The kind of rejection.
+        /// The gRPC status code.
         code: Code,
-        /// The reason, for programs.
+        /// The machine-readable reason.
         cause: Cause,
-        /// The server's message.
+        /// The error message from the server.
         text: String,
     },
     /// Authentication failed. Nothing was changed.
     #[error("{text}")]
     Login {
-        /// The server's message.
+        /// The error message from the server.
         text: String,
     },
-    /// The call timed out or got only retryable errors, and changed nothing.
+    /// The call timed out or kept failing with retryable errors. Nothing was changed.
     #[error("{text}")]
     Unavailable {
         /// The cause of the last error.
         cause: Cause,
-        /// The last error.
+        /// The message of the last error.
         text: String,
     },
-    /// A read got none of the levels that it accepts in time.
+    /// A read could not be served in time at any of the requested consistency levels.
     #[error("{text}")]
     ConsistencyNotMet {
-        /// The server's message.
+        /// The error message from the server.
         text: String,
     },
-    /// A write was sent and no answer came: it may have happened or may yet
-    /// happen. Read before you write again.
-    #[error("unknown outcome: the write was sent to {endpoint} and may have happened ({text})")]
+    /// A write was sent, but its result is unknown. It may have been applied, or may still be
+    /// applied later. Read the key before retrying the write.
+    #[error("unknown outcome: the write was sent to {endpoint} and may have been applied ({text})")]
     UnknownOutcome {
-        /// Where it was sent.
+        /// The endpoint that the write was sent to.
         endpoint: String,
-        /// The error that occurred.
+        /// The message of the underlying error.
         text: String,
     },
-    /// A lease has ended, or may have because no renewal succeeded for a whole TTL.
+    /// A lease has expired or was revoked, or may have expired because no renewal succeeded within
+    /// its TTL.
     #[error("the lease has expired or was revoked")]
     LeaseLost,
-    /// The keys of a lock or election span several shards, which have no common order. Nothing was queued.
-    #[error("a lock or election needs all keys below its name in one shard")]
+    /// The keys of a lock or election span multiple shards, so they cannot be ordered. The client
+    /// did not join the queue.
+    #[error("all keys of a lock or election must be in the same shard")]
     Scattered,
-    /// A watch over shards cannot begin where it was told to. Nothing was watched.
+    /// A multi-shard watch cannot start from the requested position.
     #[error("cannot resume the watch: {why}")]
     BadWatchToken {
-        /// What is wrong with the token.
+        /// The reason the position is invalid.
         why: &'static str,
     },
-    /// A watch asked for history that is no longer kept.
-    #[error("etcdserver: mvcc: required revision has been compacted (kept from {oldest} on)")]
+    /// A watch needs a revision that has been compacted.
+    #[error(
+        "etcdserver: mvcc: required revision has been compacted (the oldest available revision \
+         is {oldest})"
+    )]
     Compacted {
-        /// The oldest revision that is kept.
+        /// The oldest revision that is still available.
         oldest: i64,
     },
 }
 
 impl Error {
-    /// Whether the call was rejected, or was unavailable, with this cause.
+    /// Returns true if this is an [`Error::Rejected`] or [`Error::Unavailable`] with the given
+    /// cause.
     #[must_use]
     pub fn has_cause(&self, wanted: Cause) -> bool {
         matches!(self, Self::Rejected { cause, .. } | Self::Unavailable { cause, .. } if *cause == wanted)
     }
 
-    /// The cause by which the client core decides about another call.
+    /// Returns the cause that `client_core` uses to decide whether to retry the call.
     #[doc(hidden)]
     #[must_use]
     pub const fn call_cause(&self) -> Cause {
@@ -142,18 +153,18 @@ impl Error {
         if self.has_cause(Cause::LeaseNotFound) { Self::LeaseLost } else { self }
     }
 
-    /// A read or watch has failed in the client itself.
+    /// Creates an error for a read or watch that failed on the client side.
     pub(crate) fn unavailable(text: impl Into<String>) -> Self {
         Self::Unavailable { cause: Cause::Failed, text: text.into() }
     }
 
-    /// Whether the member does not implement the call.
+    /// Returns true if the server does not implement the call.
     #[must_use]
     pub fn unimplemented(&self) -> bool {
         matches!(self, Self::Rejected { code: Code::Unimplemented, .. })
     }
 
-    /// Whether authentication or authorization failed.
+    /// Returns true if authentication or authorization failed.
     #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(self, Self::Login { .. } | Self::Rejected { code: Code::PermissionDenied, .. })
@@ -161,7 +172,7 @@ impl Error {
     }
 }
 
-/// Whether the request certainly never left: the connection could not be opened.
+/// Returns true if the request was definitely not sent, because the connection could not be opened.
 pub(crate) fn never_sent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -173,12 +184,12 @@ pub(crate) fn never_sent(status: &Status) -> bool {
     false
 }
 
-/// Whether another member, or the same one later, may answer.
+/// Returns true if the call may succeed on another member, or on the same member later.
 pub(crate) fn try_elsewhere(status: &Status) -> bool {
     Cause::of(status).retry() == RetryAdvice::Elsewhere
 }
 
-/// Whether the server rejected the request without applying it.
+/// Returns true if the server rejected the request without applying it.
 pub(crate) fn is_rejection(status: &Status) -> bool {
     Cause::of(status).effect() == CallEffect::None && !try_elsewhere(status)
 }
@@ -194,7 +205,7 @@ fn rejection(status: &Status) -> Option<Code> {
         Grpc::OutOfRange => Code::OutOfRange,
         Grpc::Unimplemented => Code::Unimplemented,
         Grpc::Unauthenticated => Code::Unauthenticated,
-        // etcd refuses a change of members that would lose the quorum with the code `Unavailable`.
+        // etcd uses the `Unavailable` code to reject a membership change that would break quorum.
         _ if is_rejection(status) => Code::FailedPrecondition,
         _ => return None,
     })
@@ -215,7 +226,7 @@ impl From<CallFailure<Status>> for Error {
 }
 
 impl Error {
-    /// For a call that changes nothing, or whose refusal is certain.
+    /// Converts the status of a call that is known to have had no effect.
     pub(crate) fn of(status: Status) -> Self {
         let text = status.message().to_owned();
         let cause = Cause::of(&status);

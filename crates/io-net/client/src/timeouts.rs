@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-/// Longer timeouts are cut to a year, so that a deadline cannot overflow.
+/// The maximum timeout. Timeouts are capped at one year so that deadlines cannot overflow.
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// How long a caller waits.
+/// The timeouts of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// For a connection.
+    /// The timeout for opening a connection.
     pub dial: Duration,
-    /// For the answer to one command, retries included.
+    /// The timeout for one call, including retries.
     pub command: Duration,
 }
 
 impl Default for Timeouts {
-    /// The defaults of etcdctl.
+    /// Returns the same defaults as etcdctl.
     fn default() -> Self {
         Self { dial: Duration::from_secs(2), command: Duration::from_secs(5) }
     }

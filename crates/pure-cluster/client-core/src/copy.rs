@@ -1,35 +1,39 @@
-//! Chooses the holders from which a backup takes its shards.
+//! Chooses the member from which a backup copies each shard.
 //!
-//! Unlike a [`Call`](crate::Call), a backup prefers a late result to a stale one, and can do without a shard. It asks
-//! for a copy that may lack writes only after every holder has failed to give a complete one. It gives up a member that
-//! hangs, or each of a thousand shards would wait for it.
+//! Unlike a [`Call`](crate::Call), a backup would rather wait than get stale data, and it can skip
+//! a shard entirely. It therefore requests a partial copy, which may be missing writes, only after
+//! every holder has failed to provide a complete one. A member that hangs is skipped for the rest
+//! of the backup, because otherwise each of a thousand shards would wait for it.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::{string::String, vec::Vec};
 use proto::cause::Cause;
 
-/// After this many failed connections in a row, a member is skipped. A frozen one fails by a timeout.
+/// The number of consecutive connection failures after which a member is skipped. A connection to a
+/// frozen member fails by timing out.
 const CONNECTS_MAX: u32 = 2;
 
-/// One request for a copy of a shard.
+/// A request for a copy of a shard.
 #[derive(Debug)]
 pub struct CopyAttempt {
-    /// The URL of the member.
+    /// The URL of the member to copy from.
     pub holder: String,
-    /// Whether the member may send its own state if it reaches no majority.
+    /// Whether the member may send its local state if it cannot reach a quorum.
     pub accepts_partial: bool,
 }
 
-/// The search of one backup for its shards, one after the other.
+/// Picks a source member for each shard of a backup, one shard at a time.
 #[derive(Debug, Default)]
 pub struct CopySearch {
-    /// Every member that has failed in any way, with its failed connections since its last copy.
+    /// The members that have failed for any reason, each with the number of connection failures
+    /// since its last successful copy.
     failed: BTreeMap<String, u32>,
     untried: VecDeque<CopyAttempt>,
 }
 
 impl CopySearch {
-    /// Begins the next shard. `has_quorum` says whether the metadata had one.
+    /// Starts the search for the next shard. `has_quorum` is true if the metadata group had a
+    /// quorum.
     pub fn begin(&mut self, mut holders: Vec<String>, has_quorum: bool) {
         holders.retain(|it| self.failed.get(it) < Some(&CONNECTS_MAX));
         holders.sort_by_key(|it| self.failed.contains_key(it));
@@ -37,25 +41,26 @@ impl CopySearch {
             holders.iter().map(move |it| CopyAttempt { holder: it.clone(), accepts_partial })
         };
         self.untried.clear();
-        // A holder waits some seconds for a leader before it refuses. That is worth it only if another one could do better.
+        // A holder waits several seconds for a leader before it rejects the request. The wait is
+        // only worthwhile if another holder might have a complete copy.
         if has_quorum && holders.len() > 1 {
             self.untried.extend(round(false));
         }
         self.untried.extend(round(true));
     }
 
-    /// The request to make; `None` if the backup goes on without this shard.
+    /// Returns the next request to send, or `None` if the backup must skip this shard.
     pub fn next_attempt(&mut self) -> Option<CopyAttempt> {
         self.untried.retain(|it| self.failed.get(&it.holder) < Some(&CONNECTS_MAX));
         self.untried.pop_front()
     }
 
-    /// Records that a member has sent a whole copy.
+    /// Records that a member sent an entire copy.
     pub fn on_served(&mut self, holder: String) {
         self.failed.entry(holder).and_modify(|connects| *connects = 0);
     }
 
-    /// Records that it has not.
+    /// Records that a member failed to send a copy.
     pub fn on_failed(&mut self, holder: String, cause: Cause) {
         *self.failed.entry(holder).or_default() += u32::from(cause == Cause::Unreachable);
     }
@@ -65,7 +70,8 @@ impl CopySearch {
 mod tests {
     use super::*;
 
-    /// The attempts for a shard that nobody provides, with `?` if a partial copy would do. `a` is unreachable.
+    /// Returns the attempts made for a shard that no member can provide. `?` marks attempts that
+    /// accept a partial copy. Member `a` is unreachable.
     fn attempts(search: &mut CopySearch, has_quorum: bool) -> String {
         search.begin(vec!["a".into(), "b".into()], has_quorum);
         let mut transcript = Vec::new();

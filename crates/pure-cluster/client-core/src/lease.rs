@@ -1,58 +1,60 @@
-//! Decides when a lease is renewed, and when its holder must take it for lost.
+//! Decides when to renew a lease, and when its holder must consider it lost.
 //!
-//! A holder must never count on a lease for longer than the cluster keeps it. All times therefore count from a request:
-//! the cluster starts counting later.
+//! A holder must never rely on a lease for longer than the cluster keeps it. All times are
+//! therefore measured from the moment the request was sent, which is always before the cluster
+//! starts its own countdown.
 
 use crate::call::outage::RETRY_PAUSE;
 use base::Time;
 use core::time::Duration;
 
-/// Renewals per TTL. All but one may be lost.
+/// The number of renewals per TTL. The lease survives as long as one of them succeeds.
 const RENEWALS: u32 = 3;
 
-/// The period for which a lease is certainly valid.
+/// The period during which a lease is guaranteed to be valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseValidity {
-    /// The TTL that the cluster has granted.
+    /// The TTL granted by the cluster.
     pub length: Duration,
-    /// Its end.
+    /// The earliest time at which the lease may expire.
     pub until: Time,
 }
 
-/// What happens to a [`Renewal`].
+/// An input to a [`Renewal`].
 #[derive(Clone, Copy, Debug)]
 pub enum RenewalEvent {
-    /// Its deadline has come.
+    /// The deadline has been reached.
     Tick,
-    /// The call has returned this TTL in seconds, which is 0 if the lease is gone.
+    /// The keep-alive call returned this TTL in seconds. 0 means that the lease no longer exists.
     Renewed(i64),
-    /// The call has failed.
+    /// The keep-alive call failed.
     Failed,
 }
 
-/// What the driver of a [`Renewal`] does.
+/// An action for the driver of a [`Renewal`] to perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RenewalAction {
-    /// Renew the lease, by a call.
+    /// Send a keep-alive call.
     Renew,
     /// Wait for the next event.
     Wait,
-    /// Tell the holder that the lease has expired, or may have.
+    /// Notify the holder that the lease has expired or may have expired.
     Lost,
 }
 
-/// Keeps one lease alive.
+/// A state machine that keeps one lease alive.
 #[derive(Debug)]
 pub struct Renewal {
-    /// What the holder may count on.
+    /// The period during which the holder can rely on the lease.
     pub validity: LeaseValidity,
     requested_at: Time,
-    /// `None` while a call is under way.
+    /// The time of the next renewal, or `None` while a call is in flight.
     next_at: Option<Time>,
 }
 
 impl Renewal {
-    /// For a lease that was requested at this time, and granted for so many seconds.
+    /// Creates the state machine for a lease that was requested at `requested_at` and granted with
+    /// a TTL of `seconds`.
     #[must_use]
     pub fn new(requested_at: Time, seconds: i64) -> Self {
         let length = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
@@ -60,13 +62,13 @@ impl Renewal {
         Self { validity, requested_at, next_at: Some(requested_at + length / RENEWALS) }
     }
 
-    /// When it needs a tick, also during a call.
+    /// Returns the time of the next tick. The tick is required even while a call is in flight.
     #[must_use]
     pub fn deadline(&self) -> Time {
         self.next_at.map_or(self.validity.until, |at| at.min(self.validity.until))
     }
 
-    /// Takes one event.
+    /// Processes an event and returns the next action.
     pub fn step(&mut self, now: Time, event: RenewalEvent) -> RenewalAction {
         match event {
             RenewalEvent::Tick => {}
@@ -93,9 +95,10 @@ mod tests {
         Time::ZERO + Duration::from_millis(ms)
     }
 
-    /// The pause began with the response, so two slow renewals in a row lost a lock.
+    /// Regression test: the renewal interval was measured from the response, so two consecutive
+    /// slow renewals lost a lock.
     #[test]
-    fn the_next_renewal_counts_from_the_request() {
+    fn the_renewal_interval_is_measured_from_the_request() {
         let mut renewal = Renewal::new(at(0), 9);
         assert_eq!(renewal.step(at(3_000), Tick), Renew);
         assert_eq!(renewal.step(at(5_000), Renewed(9)), Wait);

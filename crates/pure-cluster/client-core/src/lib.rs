@@ -1,12 +1,15 @@
-//! Decides for the library, the commands, the proxy and the agent where a call goes, and what follows a failure
+//! Routing, retry and failover logic shared by the client library, the CLI, the proxy and the agent
 //! (docs/decisions/0096-client-core.md).
 //!
-//! While a majority serves, no lease, lock or watch may end. That depends on timers, failures and changes of members in
-//! every order, so nothing here has a socket, a clock or a lock, and the simulator can run it.
+//! A client must not lose a lease, lock or watch as long as the cluster has a quorum. This has to
+//! hold for every interleaving of timers, failures and membership changes. The crate therefore uses
+//! no sockets, clocks or locks, which lets the simulator run it deterministically. A *driver*
+//! performs the I/O and feeds the results back in as events.
 //!
-//! [`Members`], [`Login`] and [`Writers`] are what the activities of one client share. Each activity is a state machine
-//! that borrows them for one `step`: a [`Call`], a [`Discovery`], a [`NumberedWrite`], a [`ResumingWatch`] or a
-//! [`Renewal`]. A machine with a `deadline` must get a tick at that time.
+//! [`Members`], [`Login`] and [`Writers`] hold the state that is shared across a client. Each
+//! activity is a state machine that borrows this state for the duration of one `step`: a [`Call`],
+//! a [`Discovery`], a [`NumberedWrite`], a [`ResumingWatch`] or a [`Renewal`]. If a state machine
+//! has a `deadline`, the driver must deliver a tick at that time.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

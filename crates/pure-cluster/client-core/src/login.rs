@@ -1,99 +1,107 @@
-//! Decides when a client logs in: before its first call, and again when a member refuses its token.
+//! Decides when a client logs in: before its first call, and again whenever a member rejects its
+//! token.
 //!
-//! A member checks few passwords a second, and the watches of a thousand shards resume together. Each token therefore
-//! has a generation, and only a refusal of the newest one leads to a login.
+//! A member can verify only a few passwords per second, but the watches of a thousand shards may
+//! all resume at once. To avoid a storm of logins, each token has a generation number, and only a
+//! rejection of the newest token triggers a login.
 
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
 use core::time::Duration;
 use proto::cause::{Cause, RetryAdvice};
 
-/// The first pause while a member catches up with a change of users. It doubles with each refusal.
+/// The initial backoff while a member catches up with a change to the users. It doubles with each
+/// rejection.
 const AUTH_BACKOFF: Duration = Duration::from_millis(10);
 
-/// Refusals in a row after which a call or a watch fails.
+/// The number of consecutive token rejections after which a call or watch fails.
 const REFUSALS_MAX: u32 = 4;
 
-/// The auth token that the calls of a client share.
+/// The auth token shared by all calls of a client.
 ///
-/// One login runs at a time at each member. An attempt never waits for a login at another member: if that one
-/// hung, the attempt would time out, and its healthy member would be blamed.
+/// At most one login is in progress per member. An attempt never waits for a login on a different
+/// member: if that login hung, the attempt would time out and its own, healthy member would be
+/// blamed.
 #[derive(Debug)]
 pub struct Login<T> {
     token: Option<T>,
-    /// Counts the successful logins.
+    /// The number of successful logins.
     generation: u64,
     state: LoginState,
-    /// The URLs of the members at which a login runs, while its [`LoginTurn`] exists.
+    /// The URLs of the members with a login in progress. An entry is live until its [`LoginTurn`]
+    /// is dropped.
     running: Vec<Weak<str>>,
 }
 
-/// What an attempt does once it has a connection.
+/// The next step for an attempt that has connected to a member.
 #[derive(Debug)]
 pub enum LoginAction {
-    /// Send the request with the token, and report a refusal with this generation.
+    /// Send the request with the current token. If the token is rejected, report the error with
+    /// this generation.
     Send(u64),
     /// Log in, record the result, and then drop the turn.
     LogIn(LoginTurn),
-    /// Ask again when a turn has been dropped.
+    /// Wait until a [`LoginTurn`] is dropped, then call [`Login::on_connected`] again.
     Wait,
 }
 
-/// The right to log in at one member. It ends when it is dropped, so a cancelled attempt blocks no other.
+/// A guard that grants the exclusive right to log in on one member. It is released on drop, so a
+/// cancelled attempt cannot block other attempts.
 #[derive(Debug)]
 pub struct LoginTurn(Arc<str>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LoginState {
-    /// The client has no token, or one that was issued elsewhere.
+    /// The client cannot log in. It has either no token or an externally issued one.
     NoPassword,
-    /// The next attempt begins with a login.
+    /// The next attempt must log in first.
     Due,
-    /// Calls use the token of the last successful login, if that gave one.
+    /// Calls use the token from the last successful login, if it returned one.
     Done,
 }
 
-/// Counts the refusals of one attempt or watch.
+/// Tracks the token rejections of one attempt or watch.
 #[derive(Debug, Default)]
 pub struct Relogin {
     refusals: u32,
-    /// The generation that was refused last.
+    /// The generation of the most recently rejected token.
     refused: Option<u64>,
 }
 
 impl<T> Login<T> {
-    /// For a user with a password.
+    /// Creates the login state for a client with a user name and password.
     #[must_use]
     pub const fn with_password() -> Self {
         Self { token: None, generation: 0, state: LoginState::Due, running: Vec::new() }
     }
 
-    /// For a client that cannot log in.
+    /// Creates the login state for a client that has no password and therefore cannot log in.
     pub const fn without_password(token: Option<T>) -> Self {
         Self { token, generation: 0, state: LoginState::NoPassword, running: Vec::new() }
     }
 
-    /// The token to send.
+    /// Returns the token to send with requests, if any.
     pub const fn token(&self) -> Option<&T> {
         self.token.as_ref()
     }
 
-    /// The generation of that token; `None` if the driver must log in first.
+    /// Returns the generation of the current token, or `None` if the driver must log in first.
     pub fn generation(&self) -> Option<u64> {
         (self.state != LoginState::Due).then_some(self.generation)
     }
 
-    /// Decides how an attempt at the member with this URL goes on.
+    /// Returns the next step for an attempt that has connected to the member at `url`.
     ///
-    /// A unary request that has not been refused yet `may_use_former_token` while another attempt replaces it: a login
-    /// at a member that hangs must hold up only the calls that were refused.
+    /// Set `may_use_former_token` for a unary request that has not been rejected yet. Such a
+    /// request can use the previous token while another attempt replaces it, so a login on a hung
+    /// member delays only the calls whose token was rejected.
     pub fn on_connected(&mut self, url: &str, may_use_former_token: bool) -> LoginAction {
         if let Some(generation) = self.generation() {
             return LoginAction::Send(generation);
         }
         self.running.retain(|turn| turn.strong_count() > 0);
         if may_use_former_token && self.token.is_some() && !self.running.is_empty() {
-            // No login has this generation, so a refusal leads to no further one.
+            // No login ever has generation 0, so a rejection will not trigger another login.
             return LoginAction::Send(0);
         }
         if self.running.iter().any(|turn| turn.upgrade().as_deref() == Some(url)) {
@@ -104,7 +112,8 @@ impl<T> Login<T> {
         LoginAction::LogIn(turn)
     }
 
-    /// Records a login, which gives no token while authentication is disabled. Returns the new generation.
+    /// Records a successful login and returns the new generation. `token` is `None` if
+    /// authentication is disabled.
     pub fn on_logged_in(&mut self, token: Option<T>) -> u64 {
         self.token = token;
         self.generation += 1;
@@ -112,18 +121,20 @@ impl<T> Login<T> {
         self.generation
     }
 
-    /// Records a failed login. Its attempt fails too, as [`Failure::of_login`](crate::Failure::of_login) says.
+    /// Records a failed login. The attempt that needed it fails too; see
+    /// [`Failure::of_login`](crate::Failure::of_login).
     pub const fn on_failed(&mut self) {
         if self.generation > 0 {
-            // Other members may still accept the former token.
+            // Other members may still accept the previous token.
             self.state = LoginState::Done;
         }
     }
 }
 
 impl Relogin {
-    /// Takes the error of a request that had the token of this generation. Returns the pause after which to send it
-    /// again, if a login may help. The request then had no effect.
+    /// Handles the error of a request that was sent with the token of `generation`. If a new login
+    /// may help, returns how long to wait before resending. In that case, the request had no
+    /// effect.
     pub fn on_error<T>(
         &mut self,
         cause: Cause,
@@ -131,9 +142,10 @@ impl Relogin {
         login: &mut Login<T>,
     ) -> Option<Duration> {
         let may_help = match cause {
-            // The node's copy of the users was behind that of its shard.
+            // The node's copy of the users was older than the version that its shard requires.
             _ if login.state == LoginState::NoPassword => cause == Cause::RightsChanged,
-            // Authentication was enabled since the login, and the certificate is not this user's.
+            // Authentication may have been enabled since the login, in which case the request was
+            // checked against a client certificate that belongs to another user.
             Cause::PermissionDenied | Cause::Closed => {
                 login.token.is_none() || generation < login.generation
             }
@@ -143,7 +155,8 @@ impl Relogin {
             return None;
         }
         let pause = AUTH_BACKOFF * (1 << self.refusals);
-        // While logins fail, as during an election, a refusal says nothing about a new token.
+        // Count each token only once. While logins are failing, for example during an election,
+        // repeated rejections of the old token do not mean that a new one would be rejected.
         let is_counted = self.refused.replace(generation) != Some(generation);
         self.refusals += u32::from(is_counted || login.state == LoginState::NoPassword);
         if login.state != LoginState::NoPassword && generation == login.generation {
@@ -158,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_that_are_refused_together_share_one_login() {
+    fn calls_that_are_rejected_together_share_one_login() {
         let mut login = Login::with_password();
         let old = login.on_logged_in(Some("old"));
         assert!(Relogin::default().on_error(Cause::InvalidToken, old, &mut login).is_some());
@@ -169,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_holds_up_only_refused_calls_at_its_member() {
+    fn a_login_blocks_only_rejected_calls_to_the_same_member() {
         let mut login = Login::with_password();
         let old = login.on_logged_in(Some(()));
         Relogin::default().on_error(Cause::InvalidToken, old, &mut login);
@@ -183,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn only_refusals_of_new_tokens_end_a_request() {
+    fn only_rejections_of_new_tokens_fail_a_request() {
         let mut login = Login::with_password();
         let mut relogin = Relogin::default();
         let old = login.on_logged_in(Some(()));
@@ -199,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_from_elsewhere_is_not_renewed() {
+    fn an_externally_issued_token_is_not_renewed() {
         let mut login = Login::without_password(Some(()));
         assert_eq!(Relogin::default().on_error(Cause::InvalidToken, 0, &mut login), None);
     }

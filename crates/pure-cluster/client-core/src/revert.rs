@@ -1,7 +1,8 @@
-//! Decides what undoing a mistake does to each key (docs/guides/revert.md).
+//! Decides how to revert each key when undoing a mistake (docs/guides/revert.md).
 //!
-//! The mistake is a span of revisions. A key that was last written outside that span, or deleted after it, is left as it is. The
-//! writes of a revert come after the span, so a repetition needs no record of its progress.
+//! A mistake is a range of revisions. A key is left alone if it was last written outside that range
+//! or deleted after it. The writes made by a revert also come after the range, so an interrupted
+//! revert can simply be run again without tracking its progress.
 
 use alloc::collections::BTreeSet;
 use base::checksum::hash64;
@@ -11,67 +12,72 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use proto::mvccpb::KeyValue;
 
-/// The limit on remembered deletions, which then take about 60 MiB.
+/// The maximum number of deletions to track, which takes about 60 MiB.
 const DELETIONS_MAX: usize = 4_000_000;
 
-/// What is to be undone.
+/// The range of revisions to undo.
 #[derive(Debug)]
 pub struct Mistake {
-    /// The revision before it. `None` if that is unknown: the mistake may then have begun at any time since the source
-    /// was backed up.
+    /// The last revision before the mistake. If `None`, the mistake may have started at any time
+    /// after the source was backed up.
     pub last_good: Option<i64>,
-    /// Its last revision. With 0, every key that exists counts as written later.
+    /// The last revision of the mistake. If 0, every existing key is treated as written after the
+    /// mistake.
     pub through: i64,
-    /// The hashes of the keys that were deleted after the mistake. A missing key has no revision, so only the history
-    /// tells when it was deleted.
+    /// The hashes of the keys that were deleted after the mistake. A missing key has no revision,
+    /// so the time of its deletion is only available from the history.
     later_deletions: BTreeSet<u64>,
 }
 
-/// What happens to a key that is not as it was.
+/// How a revert handles a key that differs from its state before the mistake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum KeyOutcome {
-    /// The mistake has deleted it.
+    /// The key is restored, because the mistake deleted it.
     Restore,
-    /// The mistake has changed its value or its lease.
+    /// The key is overwritten, because the mistake changed its value or lease.
     Replace,
-    /// The mistake has created it.
+    /// The key is deleted, because the mistake created it.
     Delete,
-    /// It stays, because it was written after the mistake.
+    /// The key is skipped, because it was written after the mistake.
     WrittenLater,
-    /// It stays missing, because it was deleted after the mistake.
+    /// The key is not restored, because it was deleted after the mistake.
     DeletedLater,
-    /// It stays, because it was written between the backup and the mistake.
+    /// The key is skipped, because it was written between the backup and the mistake.
     WrittenEarlier,
-    /// It stays as it is. The mistake has overwritten it, but the source lacks its former value.
+    /// The key is skipped. The mistake overwrote it, but the source does not have its previous
+    /// value.
     NotInSource,
-    /// It stays, because a live client holds it and may have written it before the mistake. That client would keep
-    /// renewing its lease without noticing the change.
+    /// The key is skipped, because it is attached to the lease of a live client that may have
+    /// written it before the mistake. The client would keep renewing its lease without noticing the
+    /// change.
     Leased,
-    /// It stays as it is, because its former lease has ended.
+    /// The key is skipped, because its previous lease no longer exists.
     LeaseGone,
-    /// It stays as it is, because its former value does not fit in a transaction.
+    /// The key is skipped, because its previous value does not fit in a transaction.
     TooLarge,
 }
 
-/// A key that is not as it was.
+/// The planned revert of a key that differs from its state before the mistake.
 #[derive(Debug)]
 pub struct KeyRevert {
-    /// What is to happen.
+    /// How the key is handled.
     pub outcome: KeyOutcome,
-    /// The key, with its former value and lease if it had them.
+    /// The key, with its previous value and lease if it had any.
     pub former: PutRequest,
-    /// The revision of its last write; 0 if it is missing.
+    /// The revision of the last write to the key, or 0 if the key does not exist.
     mod_revision: i64,
 }
 
 impl Mistake {
-    /// A mistake that consists of the revisions after `last_good`, up to and including `through`.
+    /// Creates a mistake that covers the revisions after `last_good`, up to and including
+    /// `through`.
     #[must_use]
     pub const fn new(last_good: Option<i64>, through: i64) -> Self {
         Self { last_good, through, later_deletions: BTreeSet::new() }
     }
 
-    /// Records that a key was deleted after the mistake. Returns false if there are too many such keys to remember.
+    /// Records that a key was deleted after the mistake. Returns false if too many deletions have
+    /// been recorded already.
     #[must_use]
     pub fn maybe_note_deletion(&mut self, key: &[u8]) -> bool {
         let has_space = self.later_deletions.len() < DELETIONS_MAX;
@@ -81,19 +87,20 @@ impl Mistake {
         has_space
     }
 
-    /// The first revision that is known to belong to the mistake or to follow it. A source in which a key was written then or
-    /// later is too new to undo it.
+    /// Returns the first revision that is known to be part of the mistake or later. A source that
+    /// contains a write at or after this revision is too recent to undo the mistake.
     #[must_use]
     pub fn first_bad_revision(&self) -> Option<i64> {
         self.last_good.map(|it| it + 1).or(Some(self.through).filter(|it| *it > 0))
     }
 
-    /// Whether a revision is known to precede the mistake.
+    /// Returns true if `revision` is known to precede the mistake.
     fn is_earlier(&self, revision: i64) -> bool {
         self.last_good.is_some_and(|last_good| revision <= last_good)
     }
 
-    /// What happens to a key that exists now, and that the source has with other contents or not at all.
+    /// Returns the outcome for a key that currently exists, and is either different in the source
+    /// or missing from it.
     fn judge_existing(&self, now: &KeyValue, is_in_source: bool) -> KeyOutcome {
         let may_be_earlier = self.last_good.is_none() && now.mod_revision < self.through;
         if now.mod_revision > self.through {
@@ -111,7 +118,8 @@ impl Mistake {
         }
     }
 
-    /// Compares one key before the mistake and now. `None` if it is as it was.
+    /// Compares the state of a key before the mistake with its current state. Returns `None` if the
+    /// key is unchanged.
     #[must_use]
     pub fn judge(&self, before: Option<&KeyValue>, now: Option<&KeyValue>) -> Option<KeyRevert> {
         let key = &before.or(now)?.key;
@@ -123,7 +131,7 @@ impl Mistake {
             (_, None) if self.later_deletions.contains(&hash64(key)) => KeyOutcome::DeletedLater,
             (_, None) => KeyOutcome::Restore,
         };
-        // A slice would keep its whole response in memory.
+        // Copy the bytes, because a slice would keep the entire response in memory.
         let mut former = PutRequest { key: Bytes::copy_from_slice(key), ..PutRequest::default() };
         if let Some(before) = before {
             former.value = Bytes::copy_from_slice(&before.value);
@@ -134,7 +142,7 @@ impl Mistake {
 }
 
 impl KeyOutcome {
-    /// Whether the key becomes as it was.
+    /// Returns true if this outcome writes or deletes the key.
     #[must_use]
     pub const fn is_write(self) -> bool {
         matches!(self, Self::Restore | Self::Replace | Self::Delete)
@@ -142,12 +150,13 @@ impl KeyOutcome {
 }
 
 impl KeyRevert {
-    /// Makes all these keys as they were, or none if one has changed since it was judged.
+    /// Builds a transaction that reverts all of `keys`. It has no effect if any of them has changed
+    /// since [`Mistake::judge`] examined it.
     #[must_use]
     pub fn transaction(keys: &[Self]) -> TxnRequest {
         let mut txn = TxnRequest::default();
         for revert in keys {
-            assert!(revert.outcome.is_write(), "a later change is never overwritten");
+            assert!(revert.outcome.is_write(), "a revert must not overwrite a skipped key");
             let key = revert.former.key.clone();
             txn.compare.push(Compare {
                 result: CompareResult::Equal.into(),

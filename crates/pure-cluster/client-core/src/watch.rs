@@ -1,7 +1,7 @@
-//! Resumes a watch at another member, without a gap or a duplicate.
+//! Resumes a watch on another member without missing or duplicating events.
 //!
-//! The next member may be ahead of the last one or behind it, and may refuse a token that expired while the watch was
-//! idle. None of that ends a watch that was once created.
+//! The new member may be ahead of or behind the previous one, and it may reject a token that
+//! expired while the watch was idle. Once a watch has been created, it survives all of these cases.
 
 use crate::login::{Login, Relogin};
 use base::{Time, mutant};
@@ -9,52 +9,56 @@ use core::time::Duration;
 use proto::cause::{Cause, RetryAdvice};
 use proto::etcdserverpb::WatchResponse;
 
-/// The pause after every member has failed to open the watch.
+/// How long to wait before retrying after every member has failed to open the watch.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
-/// The same for the watch of one shard among many, and while a member throttles logins.
+/// The longer retry delay, used for per-shard watches and while a member is throttling logins.
 const LONG_REOPEN_PAUSE: Duration = Duration::from_millis(500);
 
-/// How far a watch has come.
+/// The position of a watch in the revision history.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchCursor {
-    /// The first revision that the responses so far do not cover. The watch resumes there.
+    /// The first revision not covered by the responses so far. The watch resumes from this
+    /// revision.
     pub next: i64,
-    /// No progress below this revision may be reported any more.
+    /// The highest revision reported so far. Progress notifications below it are dropped.
     reported: i64,
     is_created: bool,
 }
 
-/// What happens to a [`ResumingWatch`].
+/// An input to a [`ResumingWatch`].
 #[derive(Clone, Copy, Debug)]
 pub enum WatchInput<'a> {
-    /// A response has arrived.
+    /// A response was received.
     Response(&'a WatchResponse),
-    /// The stream has ended, or a member has refused to open it. An end without an error is [`Cause::Transport`].
+    /// The stream ended, or a member rejected the request to open it. A stream that ends without an
+    /// error is reported as [`Cause::Transport`].
     Ended(Cause),
-    /// No member has opened the stream.
+    /// The stream could not be opened on any member.
     Unreachable,
 }
 
-/// What the driver of a [`ResumingWatch`] does.
+/// An action for the driver of a [`ResumingWatch`] to perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatchAction {
-    /// Give the response to the caller.
+    /// Deliver the response to the caller.
     Deliver,
     /// Drop the response.
     Skip,
-    /// Close the stream, and open another at the deadline.
+    /// Close the stream, and open a new one at the deadline.
     Reopen,
-    /// The same, after closing the connection and calling [`Members::on_stream_broken`](crate::Members::on_stream_broken).
+    /// Close the connection, call [`Members::on_stream_broken`](crate::Members::on_stream_broken),
+    /// and then proceed as for `Reopen`.
     Leave,
-    /// Give the error to the caller.
+    /// Return the error to the caller.
     Fail,
 }
 
-/// One watch of a library. Its driver opens each stream by a call with [`Repeat::Stream`](crate::Repeat::Stream).
+/// The state machine for one watch in the client library. The driver opens each stream with a call
+/// that uses [`Repeat::Stream`](crate::Repeat::Stream).
 #[derive(Debug)]
 pub struct ResumingWatch {
-    /// Where the next stream begins.
+    /// The position from which the next stream starts.
     pub cursor: WatchCursor,
     relogin: Relogin,
     pause: Duration,
@@ -62,13 +66,14 @@ pub struct ResumingWatch {
 }
 
 impl WatchCursor {
-    /// For a watch with this start revision, where 0 is "from now on".
+    /// Creates a cursor at the start revision `next`. 0 means "from now on".
     #[must_use]
     pub const fn new(next: i64) -> Self {
         Self { next, reported: 0, is_created: false }
     }
 
-    /// The revision up to which a watch is complete with this response. The header of events may be ahead of that.
+    /// Returns the revision up to which the watch is complete after `response`. If the response has
+    /// events, its header may be ahead of this revision.
     #[must_use]
     pub fn revision(response: &WatchResponse) -> i64 {
         match response.events.last() {
@@ -77,11 +82,13 @@ impl WatchCursor {
         }
     }
 
-    /// Moves past a response that is no cancellation. Returns whether it has anything new.
+    /// Advances the cursor past `response`, which must not be a cancellation. Returns true if the
+    /// response contains anything new.
     pub fn advance(&mut self, response: &WatchResponse) -> bool {
         let revision = Self::revision(response);
         if response.created {
-            // "From now on" becomes a revision, so that resuming skips no events.
+            // Resolve "from now on" to a concrete revision, so that no events are skipped when the
+            // watch resumes.
             if self.next == 0 {
                 self.reported = revision;
                 self.next = revision.saturating_add(1);
@@ -92,14 +99,14 @@ impl WatchCursor {
             return false;
         }
         self.reported = revision;
-        // The next fragment may continue this revision.
+        // The next fragment may contain more events for this revision.
         self.next = self.next.max(revision.saturating_add((!response.fragment).into()));
         true
     }
 }
 
 impl ResumingWatch {
-    /// `is_of_shard` says that the client has such a watch for each shard.
+    /// Creates a watch. Set `is_of_shard` if the client runs one such watch for every shard.
     #[must_use]
     pub fn new(start_revision: i64, is_of_shard: bool) -> Self {
         let pause = if is_of_shard { LONG_REOPEN_PAUSE } else { REOPEN_PAUSE };
@@ -107,13 +114,13 @@ impl ResumingWatch {
         Self { cursor, relogin: Relogin::default(), pause, open_at: Time::ZERO }
     }
 
-    /// When to open a stream, if the watch has none.
+    /// Returns the time at which to open a stream, if none is open.
     #[must_use]
     pub const fn deadline(&self) -> Time {
         self.open_at
     }
 
-    /// Takes one event of a stream that was opened with the token of this generation.
+    /// Processes an input from a stream that was opened with the token of `generation`.
     pub fn step<T>(
         &mut self,
         now: Time,
@@ -174,18 +181,22 @@ mod tests {
     fn a_watch_resumes_after_the_last_delivered_revision() {
         let mut cursor = WatchCursor::new(0);
         let mut next = |response| cursor.advance(&response).then_some(cursor.next);
-        assert_eq!(next(response(7, true, &[])), Some(8), "from now on has become a number");
+        assert_eq!(next(response(7, true, &[])), Some(8), "start revision 0 is resolved");
         assert_eq!(next(response(9, false, &[8, 9])), Some(10));
-        assert_eq!(next(response(20, true, &[])), None, "the next member is ahead");
-        assert_eq!(next(response(20, false, &[12])), Some(13), "so is its header");
-        assert_eq!(next(response(25, false, &[])), Some(26), "progress counts");
-        assert_eq!(next(response(24, false, &[])), None, "the next member is behind");
+        assert_eq!(next(response(20, true, &[])), None, "the new member is ahead");
+        assert_eq!(next(response(20, false, &[12])), Some(13), "the header is ahead of the events");
+        assert_eq!(
+            next(response(25, false, &[])),
+            Some(26),
+            "a progress notification advances the cursor"
+        );
+        assert_eq!(next(response(24, false, &[])), None, "the new member is behind");
         assert_eq!(next(WatchResponse { fragment: true, ..response(27, false, &[27]) }), Some(27));
         assert_eq!(next(response(27, false, &[27])), Some(28));
     }
 
     #[test]
-    fn a_created_watch_outlives_outages_and_tokens_but_not_a_compaction() {
+    fn a_created_watch_survives_outages_and_token_expiry_but_not_compaction() {
         let mut login = Login::with_password();
         let generation = login.on_logged_in(Some(()));
         let mut watch = ResumingWatch::new(3, false);
@@ -202,7 +213,7 @@ mod tests {
         ] {
             assert_eq!(watch.step(Time::ZERO, input, generation, &mut login), action, "{input:?}");
         }
-        assert_eq!(watch.cursor.next, 3, "an explicit start revision stays");
+        assert_eq!(watch.cursor.next, 3, "an explicit start revision is kept");
         assert_eq!(login.generation(), None);
     }
 }

@@ -1,10 +1,13 @@
-//! Numbers writes, so that a retried write takes effect once (decision 0031).
+//! Makes writes idempotent by assigning sequence numbers, so that a retried write is applied only
+//! once (decision 0031).
 //!
-//! The cluster remembers the last write and response of each *writer* in each shard. A writer has one write in flight,
-//! and is used again only if it is certain which of its numbers are used up.
+//! A *writer* is a client ID with a sequence counter. Each shard remembers the last write and
+//! response of every writer. A writer has at most one write in flight, and is reused only if the
+//! client knows for certain which of its sequence numbers have been consumed.
 //!
-//! The cluster evicts the longest-idle writers, and after an eviction only the first number could be applied twice. That
-//! number therefore goes to a write that changes nothing.
+//! The cluster evicts the writers that have been idle the longest. After an eviction, only a write
+//! with the first sequence number could be applied twice, so that number is spent on a no-op write
+//! that registers the writer.
 
 use alloc::collections::BTreeMap;
 use alloc::{vec, vec::Vec};
@@ -18,16 +21,16 @@ use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
 use proto::metadata::Number;
 
-/// The most idle writers that one caller keeps for a shard.
+/// The maximum number of idle writers per caller and shard.
 const IDLE_WRITERS_MAX: usize = 256;
 
-/// Pairs of caller and shard that have idle writers.
+/// The maximum number of (caller, shard) pairs with idle writers.
 const WRITER_POOLS_MAX: usize = 4_096;
 
-/// How long a caller whose writes cannot be numbered is not tried again.
+/// How long to wait before trying idempotent writes again for a caller that could not use them.
 const UNNUMBERED_TIME: Duration = Duration::from_secs(60);
 
-/// The idle writers. An owner `K` is a caller and a shard.
+/// The pools of idle writers, keyed by an owner `K` that identifies a caller and a shard.
 #[derive(Debug)]
 pub struct Writers<K> {
     pools: BTreeMap<K, WriterPool>,
@@ -37,16 +40,18 @@ pub struct Writers<K> {
 
 #[derive(Debug, Default)]
 struct WriterPool {
-    /// Each with the number of its last write.
+    /// The idle writers, each represented by the number of its last write.
     idle: Vec<Number>,
-    /// Writes get no number before this time: their user may not read, or the server is etcd.
+    /// Writes are sent without a sequence number until this time, because the user has no read
+    /// permission or the server is etcd.
     unnumbered_until: Time,
 }
 
-/// The call that the driver of a [`NumberedWrite`] makes next.
+/// The next call for the driver of a [`NumberedWrite`] to make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteAction {
-    /// Send [`no_op_write`] with this number. If the write ends with this call, it was not sent.
+    /// Send [`no_op_write`] with this number. If the state machine finishes after this call, the
+    /// actual write was never sent.
     Register(Number),
     /// Send the write with this number, as [`Repeat::Numbered`](crate::Repeat::Numbered).
     Send(Number),
@@ -54,42 +59,45 @@ pub enum WriteAction {
     SendOnce,
 }
 
-/// The result of that call.
+/// The result of the call requested by a [`WriteAction`].
 #[derive(Clone, Copy, Debug)]
 pub enum WriteEvent {
-    /// It has succeeded.
+    /// The call succeeded.
     Served {
-        /// Whether the response repeats the number.
+        /// Whether the response echoed the sequence number.
         is_echoed: bool,
-        /// How many attempts it has made.
+        /// The number of attempts that the call made.
         attempts: u32,
     },
-    /// It has failed. The cause must be [`Cause::OutcomeUnknown`] if any attempt may have had its effect.
+    /// The call failed. The cause must be [`Cause::OutcomeUnknown`] if any attempt may have been
+    /// applied.
     Failed(Cause),
 }
 
-/// One write.
+/// The state machine for one idempotent write.
 #[derive(Debug)]
 pub struct NumberedWrite<K> {
     owner: K,
-    /// The call to make.
+    /// The next call to make.
     pub action: WriteAction,
     has_registered: bool,
-    /// A number was refused, although the server deduplicates.
+    /// Whether a sequence number was rejected even though the server supports deduplication.
     was_denied: bool,
 }
 
 impl<K: Ord> Writers<K> {
-    /// The seed gives the ids of writers, so each client needs its own.
+    /// Creates empty pools. Writer IDs are derived from `seed`, so each client needs a different
+    /// one.
     ///
-    /// A user who may not read a key cannot register a writer there. With `remembers_denials`, its next writes to the
-    /// shard do not try, which saves a call for each and costs their retries.
+    /// A user without read permission on a key cannot register a writer for it. If
+    /// `remembers_denials` is set, that user's next writes to the shard skip the registration. This
+    /// saves one call per write, but those writes cannot be retried.
     #[must_use]
     pub fn new(seed: u64, remembers_denials: bool) -> Self {
         Self { pools: BTreeMap::new(), prng: Prng::new(seed), remembers_denials }
     }
 
-    /// Begins a write.
+    /// Starts a write for `owner`.
     pub fn begin(&mut self, now: Time, owner: K) -> NumberedWrite<K> {
         let pool = self.pools.get_mut(&owner);
         let is_unnumbered = pool.as_ref().is_some_and(|it| now < it.unnumbered_until);
@@ -114,7 +122,8 @@ impl<K: Ord> Writers<K> {
 }
 
 impl<K: Ord> NumberedWrite<K> {
-    /// Takes the result of its call. `None` if that is the result of the write.
+    /// Processes the result of the last call. Returns `None` if the write is finished, in which
+    /// case that result is final.
     pub fn step(mut self, now: Time, event: WriteEvent, writers: &mut Writers<K>) -> Option<Self> {
         use {
             WriteAction::{Register, Send, SendOnce},
@@ -128,13 +137,16 @@ impl<K: Ord> NumberedWrite<K> {
                 self.was_denied = true;
                 SendOnce
             }
-            // The write was not applied. The writers that were idle for longer have been evicted too.
+            // The write was not applied, because its writer was evicted. All writers that were idle
+            // for longer have been evicted too.
             (Send(_), Failed(Cause::SequenceGap)) => {
                 writers.pools.remove(&self.owner);
                 self.was_denied = true;
                 if self.has_registered { SendOnce } else { writers.register() }
             }
-            // Without an echo it needed no entry in the log, like a transaction of reads. Another attempt may have.
+            // No echo means that the request needed no log entry (a read-only transaction, for
+            // example), so the number was not consumed. After a retry this is uncertain, because
+            // another attempt may have consumed it.
             (Send(number), Served { is_echoed, attempts }) if is_echoed || attempts == 1 => {
                 let idle = &mut writers.pool(self.owner).idle;
                 if idle.len() < IDLE_WRITERS_MAX {
@@ -151,7 +163,7 @@ impl<K: Ord> NumberedWrite<K> {
                 }
                 return None;
             }
-            // A writer is dropped: its number may or may not be used up.
+            // Discard the writer, since its sequence number may or may not have been consumed.
             _ => return None,
         };
         Some(self)
@@ -162,7 +174,8 @@ const fn send_after(last: Number) -> WriteAction {
     WriteAction::Send(Number { sequence: last.sequence + 1, ..last })
 }
 
-/// A write to the shard of `key` that changes nothing: no key has a version below 0.
+/// Builds a write to the shard of `key` that has no effect. Its condition is a version below 0,
+/// which no key has.
 #[must_use]
 pub fn no_op_write(key: &[u8]) -> TxnRequest {
     let key = Bytes::copy_from_slice(key);
@@ -186,12 +199,12 @@ mod tests {
     const NO_ECHO: WriteEvent = WriteEvent::Served { is_echoed: false, attempts: 1 };
     const GAP: WriteEvent = WriteEvent::Failed(Cause::SequenceGap);
 
-    /// The sequence number of each call of one write, or 0 if it has none.
+    /// Returns the sequence number of each call made for one write, or 0 for a call without one.
     fn sequences(writers: &mut Writers<()>, events: &[WriteEvent]) -> Vec<u64> {
         let mut next = Some(writers.begin(Time::ZERO, ()));
         let mut sequences = Vec::new();
         for event in events {
-            let write = next.expect("the write goes on");
+            let write = next.expect("the write is not finished yet");
             sequences.push(match write.action {
                 WriteAction::Register(number) | WriteAction::Send(number) => number.sequence,
                 WriteAction::SendOnce => 0,
@@ -203,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_is_used_again_only_if_its_last_number_is_certain() {
+    fn a_writer_is_reused_only_if_its_last_sequence_number_is_known() {
         let writers = &mut Writers::new(1, false);
         assert_eq!(sequences(writers, &[ECHO, ECHO]), [1, 2]);
         assert_eq!(sequences(writers, &[NO_ECHO]), [3]);

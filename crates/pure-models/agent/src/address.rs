@@ -1,4 +1,4 @@
-//! Decides which address a host should advertise, and notices when it has lost the one that it advertises.
+//! Chooses the address that a host advertises, and detects when the host loses that address.
 
 use crate::definition::{CheckDefinition, Runner};
 use alloc::format;
@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use consul::{Check, Health};
 use core::net::IpAddr;
 
-/// The ID of the critical node check that exists while the host does not have its advertised address.
+/// The ID of the critical node check that is registered while the host is missing its advertised
+/// address.
 pub const ADDRESS_CHECK: &str = "_node_address";
 
-/// What the operating system currently reports about the host's network.
+/// The host's network addresses, as currently reported by the operating system.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct HostAddresses {
     /// The addresses of all interfaces.
@@ -20,19 +21,20 @@ pub struct HostAddresses {
     pub only_private: Option<IpAddr>,
 }
 
-/// Chooses the address that a host advertises, if the operator has configured none.
+/// Chooses the address that a host advertises when the operator has not configured one.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct AddressTracker {
-    /// The last advertised address from which the host was seen to reach a server.
+    /// The last advertised address from which the host successfully reached a server.
     confirmed: Option<IpAddr>,
 }
 
 impl AddressTracker {
-    /// The address that should replace `current`, if any. `is_in_contact` says whether the servers answer heartbeats; a
-    /// route alone proves nothing, because a default route leads everywhere.
+    /// Returns the address that should replace `current`, if any. Set `is_in_contact` if the
+    /// servers are responding to heartbeats. A route alone proves nothing, because a default route
+    /// matches every destination.
     ///
-    /// An address that has once led to the servers stays for as long as the host has it. A new route, such as that of a VPN,
-    /// does not make it wrong.
+    /// An address that has worked once is kept for as long as the host has it, even if a new route
+    /// appears, for example through a VPN.
     pub fn observe(
         &mut self,
         current: IpAddr,
@@ -50,11 +52,12 @@ impl AddressTracker {
 }
 
 impl HostAddresses {
-    /// The address that should replace `current`, if any. Only call this for an address that was detected: a
-    /// configured one must never be replaced.
+    /// Returns the address that should replace `current`, if any. Only call this for an
+    /// auto-detected address, since a configured address must never be replaced.
     ///
-    /// The route to the servers is the best evidence of what other hosts can reach. An address stays for as long as any
-    /// server is reached from it, so that a host with several interfaces does not alternate between them.
+    /// The route to the servers is the best indication of which address other hosts can reach. An
+    /// address is kept as long as it is the source address for any server, so that a host with
+    /// several interfaces does not flap between them.
     #[must_use]
     pub fn replacement_for(&self, current: IpAddr) -> Option<IpAddr> {
         let routable = || self.towards_servers.iter().copied().filter(|it| !it.is_loopback());
@@ -69,19 +72,20 @@ impl HostAddresses {
     }
 }
 
-/// Whether the host has the address that its agent advertises.
+/// Whether the advertised address is assigned to one of the host's interfaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Assignment {
-    /// No interface has had it since the agent started. That is normal behind NAT, and for a host name.
+    /// No interface has had the address since the agent started. This is normal behind NAT, or if
+    /// the address is a host name.
     Unknown,
     /// An interface has this address.
     Assigned(IpAddr),
-    /// An interface had this address, and none has it now.
+    /// An interface had this address, but no longer does.
     Lost(IpAddr),
 }
 
 impl Assignment {
-    /// The next state, given the advertised address and the addresses of all interfaces.
+    /// Returns the next state, given the advertised address and the addresses of all interfaces.
     pub(crate) fn next(self, advertised: &str, assigned: &[IpAddr]) -> Self {
         let Ok(address) = advertised.parse() else { return Self::Unknown };
         match self {
@@ -91,14 +95,16 @@ impl Assignment {
         }
     }
 
-    /// The check that takes the node out of DNS. Sessions do not depend on it, so the host keeps its locks.
+    /// Returns a critical check that removes the node from DNS if its address was lost. Sessions do
+    /// not depend on this check, so the host keeps its locks.
     pub(crate) fn check(self) -> Option<CheckDefinition> {
         let Self::Lost(address) = self else { return None };
         let check = Check {
             id: ADDRESS_CHECK.into(),
             name: "Advertised Address".into(),
             notes: format!(
-                "This host no longer has its advertised address {address}. Restore the address, or restart with the new one."
+                "This host no longer has its advertised address {address}. Restore the address, \
+                 or restart the agent with the new address."
             ),
             status: Health::Critical,
             ..Check::default()

@@ -1,4 +1,5 @@
-//! The state machine. A driver passes it what happens, and then calls [`Agent::poll`] for what to do.
+//! The agent state machine. A driver feeds it events, and then calls [`Agent::poll`] to get the
+//! actions to perform.
 
 use crate::address::{ADDRESS_CHECK, Assignment};
 use crate::call::{Call, CallError, CallId};
@@ -21,60 +22,63 @@ use consul::{
 use core::net::IpAddr;
 use core::time::Duration;
 
-/// See [`Agent::is_cut_off`]. In intervals of heartbeats.
+/// The number of heartbeat intervals without a response after which the agent is cut off. See
+/// [`Agent::is_cut_off`].
 const CUT_OFF_INTERVALS: u32 = 10;
 
-/// How an agent begins.
+/// The initial settings of an agent.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Its node. It sends no heartbeat while the address is empty.
+    /// The agent's node. No heartbeats are sent while its address is empty.
     pub node: Node,
-    /// The Unix time of its start, in milliseconds.
+    /// The time at which the agent started, in Unix milliseconds.
     pub started_ms: u64,
     /// The ID of the host's current boot, or `None` if it cannot be read.
     pub boot_id: Option<Uuid>,
-    /// The time between heartbeats, which the servers must know too.
+    /// The heartbeat interval. The servers must be configured with the same value.
     pub interval: Duration,
-    /// The limit on the checks that it runs. Each may have a socket open.
+    /// The maximum number of checks that the agent runs itself. Each one may have a socket open.
     pub probes_max: usize,
 }
 
-/// What the driver has to do.
+/// An action for the driver to perform.
 #[derive(Debug)]
-#[allow(missing_docs, reason = "the variants describe their fields")]
+#[allow(missing_docs, reason = "the fields are documented on the variants")]
 pub enum Output {
-    /// Send a call with the rights of `owner`. Pass its result to [`Agent::on_result`], also after a time limit.
+    /// Send a call with the permissions of `owner`. Pass the result to [`Agent::on_result`], even
+    /// if the call times out.
     Call { id: CallId, owner: Owner, call: Call },
-    /// Make an attempt; then [`Agent::on_outcome`].
+    /// Run one attempt of a check, and pass the result to [`Agent::on_outcome`].
     Probe { attempt: AttemptId, owner: Owner, probe: Box<Probe> },
-    /// End an attempt.
+    /// Cancel a running attempt.
     Cancel(AttemptId),
-    /// Make the change [`Change::Reap`].
+    /// Apply [`Change::Reap`].
     Reap,
-    /// A status has changed, so [`Agent::statuses`] should be saved soon.
+    /// A check's status has changed, so [`Agent::statuses`] should be saved soon.
     StatusChanged,
-    /// Tell the operator that the contact has changed.
+    /// Log that the agent has gained or lost contact with the servers.
     Contact(Contact),
-    /// Tell the operator that the servers refuse a service, or with an empty id the checks of the node.
+    /// Log that the servers rejected a service. An empty `service` refers to the node's own checks.
     Refused { service: String, why: String },
 }
 
-/// What became of the last heartbeat.
+/// The result of the last heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Contact {
-    /// It has no result yet.
+    /// No result has been received yet.
     Unknown,
-    /// The servers have taken it.
+    /// The servers accepted the heartbeat.
     Alive,
-    /// They have not.
+    /// The heartbeat failed or was rejected.
     Lost(CallError),
 }
 
-/// Numbers the changes of an agent: see [`Agent::settled`].
+/// The sequence number of a local change, used to wait until it reaches the catalog. See
+/// [`Agent::settled`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct Ticket(u64);
 
-/// The services and checks that a caller may see, ascending by id.
+/// The services and checks visible to a caller, sorted by ID.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[allow(missing_docs, reason = "described above")]
 pub struct View {
@@ -82,20 +86,20 @@ pub struct View {
     pub checks: Vec<Check>,
 }
 
-/// Counts of an agent.
+/// Statistics about an agent, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figures {
-    /// Its services.
+    /// The number of registered services.
     pub services: usize,
-    /// Its checks.
+    /// The number of registered checks.
     pub checks: usize,
-    /// The services that wait to be stored in the catalog, or removed from it.
+    /// The number of services waiting to be written to or removed from the catalog.
     pub waiting: usize,
-    /// Those that the servers have refused.
+    /// The number of services that the servers have rejected.
     pub refused: usize,
 }
 
-/// What a call in flight is for.
+/// The purpose of a call in flight.
 #[derive(Debug)]
 enum Purpose {
     Heartbeat,
@@ -103,7 +107,7 @@ enum Purpose {
     Alias(AttemptId),
 }
 
-/// The agent of one host.
+/// The state machine for the agent of one host.
 #[derive(Debug)]
 pub struct Agent {
     options: Options,
@@ -111,11 +115,12 @@ pub struct Agent {
     monitors: Monitors,
     reconciler: Reconciler,
     contact: Contact,
-    /// When the next heartbeat is due; `None` once the agent leaves.
+    /// When the next heartbeat is due, or `None` once the agent has started to leave.
     heartbeat_at: Option<Time>,
-    /// The newest heartbeat that has a result.
+    /// The most recent heartbeat whose result has been received.
     last_heartbeat: CallId,
-    /// When a server has last answered one, also with a refusal; or else when the first was sent.
+    /// When a server last responded to a heartbeat, even if it rejected it. Initially, the time of
+    /// the first heartbeat.
     answered_at: Option<Time>,
     /// See [`HeartbeatContext::seen_revision`].
     seen_revision: Revision,
@@ -130,7 +135,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// An agent without services. Install its definitions before the first [`Self::poll`], or it removes them from the catalog.
+    /// Creates an agent with no services. Install its definitions before the first [`Self::poll`],
+    /// or it will remove them from the catalog.
     #[must_use]
     pub fn new(options: Options) -> Self {
         Self {
@@ -152,13 +158,13 @@ impl Agent {
         }
     }
 
-    /// Its node.
+    /// Returns the agent's node.
     #[must_use]
     pub const fn node(&self) -> &Node {
         &self.options.node
     }
 
-    /// Changes its node, but for the name.
+    /// Updates the agent's node. The name cannot be changed.
     pub fn set_node(&mut self, node: Node) {
         let node = Node { name: self.options.node.name.clone(), ..node };
         if node != self.options.node {
@@ -167,11 +173,12 @@ impl Agent {
         }
     }
 
-    /// Takes the addresses of the host's interfaces. While the host has lost the address of its node, the node has a
-    /// critical check, [`ADDRESS_CHECK`].
+    /// Updates the addresses of the host's interfaces. While the node's address is missing from
+    /// them, the node has the critical check [`ADDRESS_CHECK`].
     pub fn on_interfaces(&mut self, assigned: &[IpAddr], now: Time) {
         let old = self.assignment;
-        // The node may have got its address since the last call, and lost it again before this one.
+        // Check the previous interfaces too, since the node may have switched to its address after
+        // the last call and already lost it.
         let address = &self.options.node.address;
         self.assignment = old.next(address, &self.interfaces).next(address, assigned);
         self.interfaces = assigned.to_vec();
@@ -180,20 +187,23 @@ impl Agent {
         }
     }
 
-    /// Whether the servers have accepted a heartbeat of this run. Until then the host must not create sessions: if it has
-    /// rebooted, its first heartbeat will end them together with those of the previous boot.
+    /// Returns true if the servers have accepted a heartbeat since the agent started.
+    ///
+    /// The host must not create sessions before then. If it has rebooted, its first heartbeat would
+    /// invalidate them along with the sessions from the previous boot.
     #[must_use]
     pub const fn has_enrolled(&self) -> bool {
         self.has_enrolled
     }
 
-    /// What became of the last heartbeat.
+    /// Returns the result of the last heartbeat.
     #[must_use]
     pub const fn contact(&self) -> &Contact {
         &self.contact
     }
 
-    /// Whether it has lost the servers for longer than an election takes, so that its sessions are about to end.
+    /// Returns true if the servers have been unreachable for longer than an election takes, which
+    /// means that the host's sessions are about to expire.
     #[must_use]
     pub fn is_cut_off(&self, now: Time) -> bool {
         let has_failed = matches!(&self.contact, Contact::Lost(CallError::Unavailable(_)));
@@ -203,7 +213,8 @@ impl Agent {
                 .is_some_and(|at| at + self.options.interval * CUT_OFF_INTERVALS <= now)
     }
 
-    /// Tries now what has failed, because a token or the servers have changed.
+    /// Immediately retries the heartbeat and any rejected updates. Call this after a token or the
+    /// server list has changed.
     pub fn hurry(&mut self) {
         self.heartbeat_at = self.heartbeat_at.map(|_| Time::ZERO);
         if self.contact != Contact::Alive {
@@ -213,11 +224,11 @@ impl Agent {
         self.reconciler.retry_refused();
     }
 
-    /// The definitions after a change, for the driver to save and then to [`Self::install`]. It must plan no other
-    /// change in between.
+    /// Computes the definitions that result from a change. The driver saves them and then passes
+    /// them to [`Self::install`], and must not plan another change in between.
     ///
     /// # Errors
-    /// The change is not allowed.
+    /// Returns an error if the change is not allowed.
     pub fn plan(&self, change: &Change, caller: &Caller, now: Time) -> Result<Registry, Refused> {
         let mut new = self.plan_from(self.registry.clone(), change, caller)?;
         if *change == Change::Reap {
@@ -226,10 +237,10 @@ impl Agent {
         Ok(new)
     }
 
-    /// The same, from other definitions than its own, such as saved ones.
+    /// Like [`Self::plan`], but starts from the given definitions, such as those loaded from disk.
     ///
     /// # Errors
-    /// The change is not allowed.
+    /// Returns an error if the change is not allowed.
     pub fn plan_from(
         &self,
         registry: Registry,
@@ -242,9 +253,10 @@ impl Agent {
         Ok(draft.registry)
     }
 
-    /// Takes new definitions.
+    /// Replaces the agent's definitions, and returns the ticket for the change.
     pub fn install(&mut self, mut registry: Registry, now: Time) -> Ticket {
-        // The plan may be older than the last change of the assignment, or a client may have removed the check.
+        // Recompute the address check. The plan may predate the last address change, or a client
+        // may have removed the check.
         registry.checks.remove(ADDRESS_CHECK);
         if let Some(check) = self.assignment.check() {
             registry.add_own_check(check);
@@ -255,10 +267,11 @@ impl Agent {
         Ticket(self.reconciler.last_ticket())
     }
 
-    /// Takes a client's update of a check with a TTL.
+    /// Applies a client's update to a TTL check.
     ///
     /// # Errors
-    /// There is no such check, or the caller may not write it.
+    /// Returns an error if the check does not exist, has no TTL, or the caller has no write
+    /// permission.
     pub fn update(
         &mut self,
         id: &str,
@@ -277,13 +290,14 @@ impl Agent {
         Ok(if has_news { Ticket(self.reconciler.last_ticket()) } else { Ticket::default() })
     }
 
-    /// The status of a check, if there is one with this id.
+    /// Returns the status of the check with this ID, if it exists.
     #[must_use]
     pub fn status(&self, id: &str) -> Option<Health> {
         self.monitors.get(id).map(|it| it.status)
     }
 
-    /// The changes up to this one need not be waited for: they are in the catalog, were refused there, or cannot be sent now.
+    /// Returns the latest ticket that callers no longer need to wait for. All changes up to it have
+    /// been written to the catalog, were rejected, or cannot be sent right now.
     #[must_use]
     pub fn settled(&self) -> Ticket {
         Ticket(match self.contact {
@@ -292,7 +306,7 @@ impl Agent {
         })
     }
 
-    /// What it holds, and what the catalog lacks of that.
+    /// Returns the agent's statistics.
     #[must_use]
     pub fn figures(&self) -> Figures {
         Figures {
@@ -303,7 +317,8 @@ impl Agent {
         }
     }
 
-    /// What a caller may see of the services that are `wanted`, and of the node's own checks.
+    /// Returns the services that match `wanted`, their checks, and the node's own checks, limited
+    /// to what the caller may read.
     #[must_use]
     pub fn view(&self, permit: &Permit, wanted: &dyn Fn(&Service) -> bool) -> View {
         let is_shown = |it: &Service| wanted(it) && permit.reads(Resource::Service, &it.name);
@@ -326,29 +341,31 @@ impl Agent {
         }
     }
 
-    /// The statuses to keep over a restart. `wall_ms` is the Unix time at `now`.
+    /// Returns the check statuses to persist across a restart. `wall_ms` is the Unix time at `now`.
     #[must_use]
     pub fn statuses(&self, now: Time, wall_ms: u64) -> Vec<SavedStatus> {
         self.monitors.saved(now, wall_ms)
     }
 
-    /// Takes those of an earlier run, after its definitions are installed.
+    /// Restores the check statuses from a previous run. Call this after the definitions have been
+    /// installed.
     pub fn restore_statuses(&mut self, all: Vec<SavedStatus>, now: Time, wall_ms: u64) {
         self.monitors.restore(all, now, wall_ms);
     }
 
-    /// Stops talking to the servers. Returns the call that removes its node.
+    /// Stops all communication with the servers, and returns the call that removes the agent's
+    /// node.
     pub fn leave(&mut self) -> Call {
         self.heartbeat_at = None;
         Call::Leave(self.run())
     }
 
-    /// Takes the result of an [`Output::Probe`].
+    /// Handles the result of an [`Output::Probe`].
     pub fn on_outcome(&mut self, attempt: AttemptId, outcome: Outcome, now: Time) {
         self.monitors.on_outcome(attempt, Some(outcome), self.options.interval, now);
     }
 
-    /// Takes the result of an [`Output::Call`].
+    /// Handles the result of an [`Output::Call`].
     pub fn on_result(&mut self, id: CallId, result: Result<Response, CallError>, now: Time) {
         match self.calls.remove(&id) {
             Some(Purpose::Heartbeat) if id > self.last_heartbeat => {
@@ -378,7 +395,8 @@ impl Agent {
         if let Ok(response) = &result {
             let previous = core::mem::replace(&mut self.seen_revision, response.revision);
             if response.refusal().is_some() {
-                // The servers could not tell it from a delayed heartbeat. The next one proves that it is recent.
+                // The servers could not rule out that this heartbeat was delayed. Send another one
+                // with the new revision to prove that it is recent.
                 if previous < response.revision {
                     self.heartbeat_at = self.heartbeat_at.map(|_| Time::ZERO);
                 }
@@ -394,7 +412,7 @@ impl Agent {
         }
     }
 
-    /// Does what is due, and returns what the driver has to do.
+    /// Performs any work that is due, and returns the actions for the driver.
     pub fn poll(&mut self, now: Time) -> Vec<Output> {
         self.outputs.extend(self.monitors.take_cancelled().into_iter().map(Output::Cancel));
         let was_due = self.monitors.deadline().is_some_and(|due| due <= now);
@@ -420,7 +438,7 @@ impl Agent {
         core::mem::take(&mut self.outputs)
     }
 
-    /// When [`Self::poll`] must be called again at the latest.
+    /// Returns the latest time at which [`Self::poll`] must be called again.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         let reconciliation = self.reconciler.deadline().filter(|_| self.may_reconcile());
@@ -438,7 +456,7 @@ impl Agent {
         self.outputs.push(Output::Call { id, owner, call });
     }
 
-    /// Returns whether the catalog is about to get some.
+    /// Passes check results to the reconciler. Returns true if they triggered a catalog update.
     fn take_news(&mut self, now: Time) -> bool {
         let news = self.monitors.take_news();
         if news == News::Status {
@@ -449,7 +467,8 @@ impl Agent {
         before < self.reconciler.last_ticket()
     }
 
-    /// An agent that has not got its name must not touch the rows of the one that has.
+    /// Returns true if the agent may update the catalog. An agent whose node name is held by
+    /// another agent must not modify that agent's rows.
     fn may_reconcile(&self) -> bool {
         self.contact == Contact::Alive && self.heartbeat_at.is_some()
     }

@@ -1,4 +1,4 @@
-//! What an agent asks of the servers.
+//! The calls that an agent makes to the servers.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -7,48 +7,54 @@ use base::codec::{self, Format, Reader};
 use base::variants;
 use consul::{AgentRun, HeartbeatContext, Node, Read, Update};
 
-/// The most checks, reports or ids in one [`Update`].
+/// The maximum number of checks, reports or IDs in one [`Update`].
 pub const UPDATE_ITEMS_MAX: usize = 64;
 
-/// A request. Its result is a [`consul::Response`] without failures, or a [`CallError`].
+/// A request to the servers. The result is either a [`consul::Response`] without failures, or a
+/// [`CallError`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the variants describe their fields")]
+#[allow(missing_docs, reason = "the fields are documented on the variants")]
 pub enum Call {
-    /// Keeps the agent alive. The index of its response is that of the node's rows, or a later one if it has needed an entry.
+    /// Keeps the agent alive. The response contains the index of the node's rows, or a later index
+    /// if the heartbeat required a log entry.
     ///
-    /// This is the only call whose response can have a failure: [`consul::Refusal::Stale`] asks the agent to repeat it with
-    /// the revision of that response. An agent of release 0.2 sends no `context`, and never gets such a response.
+    /// This is the only call whose response can contain a failure: [`consul::Refusal::Stale`] tells
+    /// the agent to retry with the revision from that response. A 0.2 agent sends no `context`, and
+    /// never receives this failure.
     Heartbeat { node: Box<Node>, started_ms: u64, context: Option<HeartbeatContext> },
-    /// [`consul::Action::Reconcile`].
+    /// Updates the catalog. See [`consul::Action::Reconcile`].
     Reconcile { agent: AgentRun, sequence: u64, update: Update },
-    /// [`consul::Action::Leave`].
+    /// Removes the agent's node. See [`consul::Action::Leave`].
     Leave(AgentRun),
-    /// Asks for the client URLs of the members, with the right to write this node. Returns `Servers`, not a
-    /// `consul::Response`.
+    /// Requests the client URLs of the members, which requires write permission on `node`. Returns
+    /// `Servers` rather than a `consul::Response`.
     Servers { node: String },
-    /// A read of the catalog or of a caller's rights. Any member may answer one that `is_stale` from its own copy.
+    /// Reads the catalog or a caller's permissions. If `is_stale` is set, any member may serve the
+    /// read from its local replica.
     Read { read: Read, is_stale: bool },
 }
 
-/// Names a call that an agent has made.
+/// Identifies a call made by an agent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct CallId(pub(crate) u64);
 
-/// Why a call has failed. The texts are for people.
+/// The reason a call failed. The strings are human-readable messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CallError {
-    /// Its token is unknown, or lacks a right.
+    /// The token is unknown or does not have the required permission.
     Denied(String),
-    /// It had no effect, and a repetition would have none either.
+    /// The call was rejected and had no effect. Retrying it will not help.
     Refused(String),
-    /// It may have had its effect, and may succeed later.
+    /// The call may have taken effect, and may succeed if it is retried later.
     Unavailable(String),
-    /// The server that runs this agent has no keyspace for the call yet, which is no outage.
+    /// The server that embeds this agent does not have the Consul keyspace yet. This is not an
+    /// outage.
     NoKeyspace,
 }
 
-/// Leaves a field out of the encoding. Servers of release 0.2 reject a body with extra bytes but ignore unknown query
-/// parameters, so the context of a heartbeat travels in those.
+/// A format that omits a field from the encoded body. 0.2 servers reject a body with extra bytes
+/// but ignore unknown query parameters, so the heartbeat context is sent as query parameters
+/// instead.
 struct InQuery;
 
 impl Format<Option<HeartbeatContext>> for InQuery {
@@ -68,7 +74,7 @@ variants! { Call {
 } }
 
 impl CallError {
-    /// The reason.
+    /// Returns the error message.
     #[must_use]
     pub fn text(&self) -> &str {
         match self {

@@ -1,4 +1,4 @@
-//! What clients and files tell the agent to hold and to run.
+//! The service and check definitions that clients and configuration files register with the agent.
 
 use crate::probe::Probe;
 use alloc::boxed::Box;
@@ -9,57 +9,61 @@ use base::{record, variants};
 use consul::{Check, Service};
 use core::fmt;
 
-/// With whose rights something is put into the catalog.
+/// The identity whose permissions are used to write a definition to the catalog.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Owner {
-    /// Those of the agent itself.
+    /// The agent's own token.
     #[default]
     Agent,
-    /// Those for files without a token: of the agent's default token if it has one, and else its own.
+    /// A configuration file that specifies no token. Uses the agent's default token if there is
+    /// one, and the agent's own token otherwise.
     Files,
-    /// Those of the token with this secret. An empty one stands for the agent's default token.
+    /// The token with this secret. An empty secret selects the agent's default token.
     Token(String),
 }
 
-/// A service with its checks, or checks alone.
+/// A service with its checks, or a set of standalone checks.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Registration {
-    /// Its field `node` is ignored.
+    /// The service to register, if any. Its `node` field is ignored.
     pub service: Option<Service>,
-    /// Each names its service.
+    /// The checks to register. Each one identifies its service.
     pub checks: Vec<CheckDefinition>,
-    /// Whether the other checks of the service are removed.
+    /// Whether to remove the service's other checks.
     pub replaces_checks: bool,
 }
 
-/// A check.
+/// The definition of a health check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckDefinition {
-    /// What the catalog shows, with the status that it starts in.
+    /// The check as it appears in the catalog, with its initial status.
     pub check: Check,
-    /// What changes that status.
+    /// How the check's status is updated.
     pub runner: Runner,
-    /// Its service is removed when it has been critical for so long; 0 is never.
+    /// The service is deregistered after the check has been critical for this many milliseconds. 0
+    /// disables this.
     pub deregister_after_ms: u64,
 }
 
-/// What changes the status of a check.
+/// How the status of a check is updated.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the variants describe their fields")]
+#[allow(missing_docs, reason = "the fields are documented on the variants")]
 pub enum Runner {
-    /// Nothing does.
+    /// The status never changes.
     Fixed,
-    /// Clients do, and it turns critical after so many milliseconds without an update.
+    /// Clients update the status. The check becomes critical after this many milliseconds without
+    /// an update.
     Ttl(u64),
-    /// A probe, with this pause after each attempt.
+    /// The agent runs a probe, and waits `interval_ms` after each attempt.
     Probe { probe: Box<Probe>, interval_ms: u64, thresholds: Thresholds },
-    /// The checks of a node, and of one of its services unless `service` is empty. An empty `node` is the agent's.
+    /// The status mirrors the checks of a node, plus those of `service` if it is not empty. An
+    /// empty `node` means the agent's own node.
     Alias { node: String, service: String },
 }
 
-/// So many results in a row are needed before a check changes its status. 0 means 1.
+/// The number of consecutive results required before a check changes its status. 0 is treated as 1.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "named after the Consul API fields")]
 pub struct Thresholds {
     pub successes_before_passing: u64,
     pub failures_before_warning: u64,
@@ -74,7 +78,7 @@ record!(CheckDefinition { check, runner, deregister_after_ms });
 record!(Thresholds { successes_before_passing, failures_before_warning, failures_before_critical });
 
 impl Owner {
-    /// A number that stands for it where resources are shared.
+    /// Returns a number that identifies the owner for per-owner resource limits.
     #[must_use]
     pub fn number(&self) -> u64 {
         match self {

@@ -1,9 +1,10 @@
-//! The agent of a host: it owns the host's services and health checks, and keeps the catalog equal to them
-//! (docs/decisions/0079-agent.md).
+//! The per-host agent, which owns the host's services and health checks and keeps the catalog in
+//! sync with them (docs/decisions/0079-agent.md).
 //!
-//! [`Agent`] is a state machine without input or output of its own. A `registry` has the definitions, `monitors` the status of
-//! each check, and the `reconciler` finds what the catalog lacks. `call` is what it asks of the servers, and
-//! `address` decides what to do when the addresses of the host change.
+//! [`Agent`] is a state machine that performs no I/O. The `registry` holds the definitions,
+//! `monitors` tracks the status of each check, and the `reconciler` computes the updates that the
+//! catalog needs. `call` defines the requests to the servers, and `address` handles changes to the
+//! host's addresses.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,4 +1,4 @@
-//! The status of each check, and when it is due to run or to expire.
+//! Tracks the status of each check, and when it is next due to run or expire.
 
 use crate::definition::{CheckDefinition, Runner, Thresholds};
 use crate::probe::Outcome;
@@ -14,24 +14,26 @@ use base::{Time, record};
 use consul::{Check, Health};
 use core::time::Duration;
 
-/// A new check begins up to so many milliseconds late, so that those which were registered together do not run together.
+/// The maximum delay before the first attempt of a new check, in milliseconds. It keeps checks that
+/// were registered together from running at the same time.
 const STAGGER_MS: u64 = 1000;
 
-/// An alias of another node is critical after so many reads in a row have failed.
+/// An alias of another node becomes critical after this many consecutive failed reads.
 const UNANSWERED_MAX: u64 = 5;
 
-/// Names one attempt of a check.
+/// Identifies one attempt of a check.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AttemptId(pub(crate) u64);
 
-/// The status of a check, as it is kept over a restart.
+/// The status of a check, in the form that is persisted across a restart.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SavedStatus {
     id: String,
     status: Health,
-    /// Only that of a check with a TTL. A probe soon has a new one.
+    /// The output of a TTL check. It is empty for other checks, since a probe soon produces new
+    /// output.
     output: String,
-    /// The Unix time in milliseconds until which it holds.
+    /// The time until which the status is valid, in Unix milliseconds.
     until_ms: u64,
 }
 
@@ -43,26 +45,26 @@ pub(crate) struct Monitor {
     pub(crate) entry: Arc<Entry<CheckDefinition>>,
     pub(crate) status: Health,
     pub(crate) output: String,
-    /// Whether the output is the agent's notice of an expired TTL, and no result.
+    /// Whether the output is the agent's TTL expiry message rather than an actual result.
     has_expired: bool,
-    /// The end of its TTL, or the beginning of its next attempt.
+    /// When the TTL expires, or when the next attempt starts.
     due: Option<Time>,
     attempt: Option<AttemptId>,
     streak: Streak,
-    /// When its service is to be removed.
+    /// When the check's service will be deregistered.
     reap_at: Option<Time>,
-    /// Until when its status holds without a new result.
+    /// The time until which the status remains valid without a new result.
     valid_until: Time,
 }
 
-/// How many of the last results were alike.
+/// A run of consecutive successes or failures.
 #[derive(Default, Debug)]
 struct Streak {
     fails: bool,
     length: u64,
 }
 
-/// What has changed since [`Monitors::take_news`].
+/// The most significant change since the last call to [`Monitors::take_news`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(crate) enum News {
     #[default]
@@ -75,12 +77,12 @@ pub(crate) enum News {
 #[derive(Default, Debug)]
 pub(crate) struct Monitors {
     all: BTreeMap<String, Monitor>,
-    /// The check of each attempt that is under way.
+    /// The check ID for each running attempt.
     attempts: BTreeMap<AttemptId, String>,
     last_attempt: u64,
-    /// The attempts whose checks were removed or changed.
+    /// The running attempts whose checks have been removed or changed.
     cancelled: Vec<AttemptId>,
-    /// Nothing is due before this.
+    /// The earliest time at which any monitor may be due.
     due: Option<Time>,
     news: News,
 }
@@ -90,7 +92,8 @@ const fn millis(count: u64) -> Duration {
 }
 
 impl Streak {
-    /// What `status` becomes after this result, unless too few were like it. A failure never makes it better.
+    /// Records a result and returns the new status, or `None` if the threshold has not been
+    /// reached. A failure never improves the status.
     fn add(&mut self, seen: Health, status: Health, thresholds: Thresholds) -> Option<Health> {
         let fails = seen == Health::Critical;
         let length = if fails == self.fails { self.length.saturating_add(1) } else { 1 };
@@ -133,7 +136,8 @@ impl Monitor {
         &self.entry.value.check
     }
 
-    /// The check as it is now, without the name and the tags of its service.
+    /// Returns the check with its current status and output, but without the name and tags of its
+    /// service.
     pub(crate) fn check(&self) -> Check {
         Check { status: self.status, output: self.output.clone(), ..self.definition().clone() }
     }
@@ -188,8 +192,10 @@ impl Monitors {
         core::mem::take(&mut self.cancelled)
     }
 
-    /// Follows new definitions. A check that is registered again keeps its status, and restarts its TTL and its
-    /// deregistration timer. If its probe is the same, that keeps its rhythm and its counts.
+    /// Updates the monitors to match new definitions.
+    ///
+    /// A re-registered check keeps its status, but restarts its TTL and deregistration timer. If
+    /// its probe is unchanged, it also keeps its schedule and its streak.
     pub(crate) fn follow(&mut self, registry: &Registry, now: Time) {
         let mut before = core::mem::take(&mut self.all);
         for (id, entry) in &registry.checks {
@@ -236,7 +242,7 @@ impl Monitors {
         self.cancelled.extend(attempt.filter(|it| self.attempts.remove(it).is_some()));
     }
 
-    /// Lets TTLs expire. Returns the attempts to begin, with the ids of their checks.
+    /// Expires the TTLs that are due, and returns the attempts to start along with their check IDs.
     pub(crate) fn advance(&mut self, now: Time) -> Vec<(AttemptId, String)> {
         let mut begun = Vec::new();
         if self.due.is_none_or(|due| now < due) {
@@ -265,19 +271,22 @@ impl Monitors {
         begun
     }
 
-    /// The services that have been critical for too long.
+    /// Returns the IDs of the services that have been critical for too long.
     pub(crate) fn overdue(&self, now: Time) -> impl Iterator<Item = &str> {
         let overdue = self.iter().filter(move |it| it.reap_at.is_some_and(|at| at <= now));
         overdue.map(|it| it.definition().service_id.as_str())
     }
 
-    /// The check of an attempt that is under way.
+    /// Returns the monitor that a running attempt belongs to.
     pub(crate) fn of_attempt(&self, attempt: AttemptId) -> Option<&Monitor> {
         self.all.get(self.attempts.get(&attempt)?)
     }
 
-    /// Takes the result of an attempt. An alias has no interval of its own, and pauses for `alias_pause`. Without a result,
-    /// because the servers did not answer, it turns critical only after some attempts.
+    /// Records the result of an attempt.
+    ///
+    /// An alias check has no interval of its own, and waits `alias_pause` instead. `outcome` is
+    /// `None` if the servers did not respond, which makes the check critical only after several
+    /// attempts.
     pub(crate) fn on_outcome(
         &mut self,
         attempt: AttemptId,
@@ -297,7 +306,7 @@ impl Monitors {
         };
         let outcome = outcome.unwrap_or_else(|| {
             thresholds.failures_before_critical = UNANSWERED_MAX;
-            Outcome { status: Health::Critical, output: "The aliased node cannot be read.".into() }
+            Outcome { status: Health::Critical, output: "Failed to read the aliased node.".into() }
         });
         monitor.attempt = None;
         monitor.due = Some(now + pause);
@@ -310,7 +319,7 @@ impl Monitors {
         self.due = earliest(self.due, earliest(monitor.due, monitor.reap_at));
     }
 
-    /// Takes a client's update of a check. Returns false if it has no TTL.
+    /// Applies a client's update to a check. Returns false if it is not a TTL check.
     pub(crate) fn on_update(&mut self, id: &str, outcome: Outcome, now: Time) -> bool {
         let Some(monitor) = self.all.get_mut(id) else { return false };
         let Runner::Ttl(ms) = monitor.entry.value.runner else { return false };
@@ -321,7 +330,8 @@ impl Monitors {
         true
     }
 
-    /// The statuses that a result has set, and that still hold. `wall_ms` is the Unix time at `now`.
+    /// Returns the statuses that were set by a result and are still valid. `wall_ms` is the Unix
+    /// time at `now`.
     pub(crate) fn saved(&self, now: Time, wall_ms: u64) -> Vec<SavedStatus> {
         let saved = |it: &Monitor| {
             let has_ttl = matches!(it.entry.value.runner, Runner::Ttl(_));
@@ -335,7 +345,7 @@ impl Monitors {
         self.iter().filter(|it| now < it.valid_until).map(saved).collect()
     }
 
-    /// Takes the statuses of an earlier run, as far as they still hold.
+    /// Restores the statuses from a previous run that are still valid.
     pub(crate) fn restore(&mut self, all: Vec<SavedStatus>, now: Time, wall_ms: u64) {
         for saved in all.into_iter().filter(|it| wall_ms < it.until_ms) {
             let Some(monitor) = self.all.get_mut(&saved.id) else { continue };
@@ -353,8 +363,9 @@ impl Monitors {
     }
 }
 
-/// The status of an alias of a node's checks and of those of its `service`, which may be empty. It does not show their
-/// outputs, which its readers may have no right to.
+/// Computes the result of an alias check from a node's checks, plus those of `service` if it is not
+/// empty. The outputs of those checks are omitted, because readers of the alias may not have
+/// permission to see them.
 pub(crate) fn alias_of<'a>(
     checks: impl Iterator<Item = (&'a Check, Health)>,
     service: &str,

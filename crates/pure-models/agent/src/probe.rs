@@ -1,4 +1,4 @@
-//! What the agent does to find out the status of a check.
+//! Describes the probes that the agent runs to determine the status of a check.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -6,28 +6,29 @@ use alloc::vec::Vec;
 use base::{record, variants};
 use consul::Health;
 
-/// One attempt of a check, which the agent repeats.
+/// The definition of a probe that the agent runs periodically.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probe {
-    /// What it tries.
+    /// The target to probe.
     pub target: ProbeTarget,
-    /// The time limit of an attempt.
+    /// The timeout for one attempt, in milliseconds.
     pub timeout_ms: u64,
-    /// Whether any certificate is accepted.
+    /// Whether to skip TLS certificate verification.
     pub skips_verification: bool,
-    /// The name to expect in the certificate; empty is the target's host.
+    /// The name to expect in the target's certificate. If empty, the target's host is used.
     pub server_name: String,
-    /// The most bytes of output that are kept, at least 1.
+    /// The maximum number of output bytes to keep. At least 1.
     pub output_bytes_max: u64,
-    /// Whether a caller on another host has registered it. It may then reach neither loopback nor a link-local address.
+    /// Whether the check was registered by a caller on another host. If so, it may not connect to
+    /// loopback or link-local addresses.
     pub is_remote: bool,
 }
 
-/// What a probe tries.
+/// The kind and target of a probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "named after the Consul API fields")]
 pub enum ProbeTarget {
-    /// 2xx passes, 429 warns.
+    /// An HTTP request. A 2xx status passes, and 429 is a warning.
     Http {
         url: String,
         method: String,
@@ -35,20 +36,20 @@ pub enum ProbeTarget {
         body: String,
         follows_redirects: bool,
     },
-    /// `host:port`. An empty host is loopback.
+    /// A TCP connection to `host:port`. An empty host means loopback.
     Tcp { address: String, uses_tls: bool },
-    /// `host:port`, optionally followed by `/service`: gRPC's health protocol.
+    /// A gRPC health check against `host:port`, optionally followed by `/service`.
     Grpc { address: String, uses_tls: bool },
-    /// A program and its arguments. The exit code 0 passes, and 1 warns.
+    /// A command and its arguments. Exit code 0 passes, and 1 is a warning.
     Script { args: Vec<String> },
 }
 
 /// The result of one attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// What it has seen.
+    /// The observed status.
     pub status: Health,
-    /// For people.
+    /// The human-readable output.
     pub output: String,
 }
 

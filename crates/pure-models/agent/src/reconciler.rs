@@ -1,7 +1,8 @@
-//! Finds what the catalog has to change to be equal to what the agent holds, one update at a time.
+//! Brings the catalog in line with the agent's local state, one update at a time.
 //!
-//! It keeps a copy of its node's rows, and applies its own updates to that. It reads the rows again when a heartbeat shows
-//! another index, when the outcome of an update is unknown, and once a minute.
+//! The reconciler keeps a copy of its node's catalog rows, and applies its own updates to that
+//! copy. It rereads the rows when a heartbeat reports a different index, when the outcome of an
+//! update is unknown, and once a minute.
 
 use crate::call::{CallError, UPDATE_ITEMS_MAX};
 use crate::definition::Owner;
@@ -17,35 +18,38 @@ use consul::{Check, Health, MEMBERS, NODE_CHECK, Report, Response, Service, Upda
 use core::cmp::Reverse;
 use core::time::Duration;
 
-/// In intervals of heartbeats: how often the rows are read although their index is the same, how often outputs are sent
-/// without a new status, and the longest pause before a refused definition is sent again.
+/// Three periods, measured in heartbeat intervals: how often the rows are reread even if their
+/// index is unchanged, how often check outputs are sent without a status change, and the maximum
+/// backoff before a rejected definition is retried.
 const READ_INTERVALS: u32 = 60;
 const OUTPUT_INTERVALS: u32 = 10;
 const BACKOFF_INTERVALS_MAX: u32 = 8;
 
-/// What the agent holds.
+/// The agent's local state.
 #[derive(Clone, Copy)]
 pub(crate) struct Local<'a> {
     pub(crate) registry: &'a Registry,
     pub(crate) monitors: &'a Monitors,
 }
 
-/// The next request.
+/// The next request to send to the servers.
 pub(crate) enum Step {
     Read,
     Update(Owner, Update),
 }
 
-/// The rows of the node that are the agent's business.
+/// A copy of the node's catalog rows that are managed by the agent.
 #[derive(Default, Debug)]
 struct Remote {
     services: BTreeMap<String, Service>,
     checks: BTreeMap<String, Check>,
-    /// `None` after an update that has raised it: a restore may bring the old one back.
+    /// The index of the rows. It is reset to `None` by an update that advances it, because a
+    /// restore could bring the old index back.
     index: Option<Revision>,
 }
 
-/// A service with its checks, or with an empty id the checks of the node, that may differ since the change `ticket`.
+/// A service and its checks that may have differed from the catalog since change number `ticket`.
+/// An empty `service` refers to the node's own checks.
 #[derive(Debug)]
 struct Work {
     service: String,
@@ -55,43 +59,46 @@ struct Work {
 #[derive(Debug)]
 struct Backoff {
     intervals: u32,
-    /// `None` once it is queued again.
+    /// When to retry, or `None` once the service has been queued again.
     until: Option<Time>,
 }
 
 #[derive(Debug)]
 enum InFlight {
     Read,
-    /// For the first of the queue.
+    /// An update for the service at the front of the queue.
     Work(Update),
-    /// With the ticket of its oldest status, if any.
+    /// A status report, with the ticket of the oldest status change in it, if any.
     Report(Update, Option<u64>),
 }
 
-/// The state of the reconciliation.
+/// The state of the anti-entropy sync between the agent and the catalog.
 #[derive(Default, Debug)]
 pub(crate) struct Reconciler {
     interval: Duration,
     remote: Remote,
-    /// When the rows must be read again.
+    /// When the rows are next due to be read.
     read_at: Time,
-    /// The servers have refused the last read, so another index does not hasten the next one.
+    /// Whether the servers rejected the last read. If so, an index change does not trigger an early
+    /// read.
     is_unreadable: bool,
-    /// Nothing is sent before this.
+    /// No request is sent before this time.
     retry_at: Time,
     in_flight: Option<InFlight>,
-    /// Ascending by ticket.
+    /// The services to sync, in ticket order.
     queue: VecDeque<Work>,
-    /// The services whose definitions the servers have refused.
+    /// The services whose definitions the servers have rejected.
     refused: BTreeMap<String, Backoff>,
-    /// The services that were registered since they were last stored. Their tags win even with `EnableTagOverride`.
+    /// The services that have been registered again since they were last written to the catalog.
+    /// Their local tags take precedence even with `EnableTagOverride`.
     registered: BTreeSet<String>,
-    /// The oldest change of a status that was not sent.
+    /// The ticket of the oldest status change that has not been sent.
     unreported: Option<u64>,
-    /// Whether some output may differ, and when such ones may be sent again.
+    /// Whether any check output may differ from the catalog, and the earliest time at which outputs
+    /// may be sent again.
     has_outputs: bool,
     outputs_at: Time,
-    /// Reports and other updates take turns.
+    /// Whether the last request was a report. Reports alternate with other updates.
     has_just_reported: bool,
     last_ticket: u64,
 }
@@ -150,12 +157,12 @@ impl Reconciler {
         Self { interval, ..Self::default() }
     }
 
-    /// The number of the last change.
+    /// Returns the ticket of the most recent change.
     pub(crate) const fn last_ticket(&self) -> u64 {
         self.last_ticket
     }
 
-    /// The number up to which all changes are in the catalog, or were refused.
+    /// Returns the ticket up to which all changes have been written to the catalog or rejected.
     pub(crate) fn settled(&self) -> u64 {
         let reported =
             if let Some(InFlight::Report(_, ticket)) = self.in_flight { ticket } else { None };
@@ -171,7 +178,8 @@ impl Reconciler {
         self.refused.len()
     }
 
-    /// The first of the queue may be in flight with what was there before, and so is queued again.
+    /// Queues services for syncing, unless they are already queued. The service at the front is
+    /// queued again, because an outdated update for it may be in flight.
     fn enqueue<'a>(&mut self, services: impl IntoIterator<Item = &'a str>) {
         let mut new: BTreeSet<&str> = services.into_iter().collect();
         self.queue.iter().skip(1).for_each(|it| _ = new.remove(it.service.as_str()));
@@ -181,7 +189,7 @@ impl Reconciler {
         }
     }
 
-    /// Takes note of new definitions.
+    /// Queues the services affected by a change in the definitions.
     pub(crate) fn on_installed(&mut self, old: &Registry, new: &Registry) {
         let mut changed = BTreeSet::new();
         for (one, other) in [(new, old), (old, new)] {
@@ -204,7 +212,7 @@ impl Reconciler {
         self.enqueue(changed);
     }
 
-    /// Takes note of results of checks.
+    /// Records that check statuses or outputs have changed.
     pub(crate) fn on_news(&mut self, news: News, now: Time) {
         self.has_outputs |= news != News::Nothing;
         if news == News::Status || news == News::Output && self.outputs_at <= now {
@@ -213,14 +221,14 @@ impl Reconciler {
         }
     }
 
-    /// Takes the index that a heartbeat has found.
+    /// Schedules a read if the index reported by a heartbeat differs from that of the local copy.
     pub(crate) fn on_index(&mut self, index: Revision) {
         if Some(index) != self.remote.index && !self.is_unreadable {
             self.read_at = Time::ZERO;
         }
     }
 
-    /// Sends again what was refused, because a token may have changed.
+    /// Retries all rejected definitions, because a token may have changed.
     pub(crate) fn retry_refused(&mut self) {
         let refused = core::mem::take(&mut self.refused);
         self.enqueue(refused.keys().map(String::as_str));
@@ -235,7 +243,7 @@ impl Reconciler {
         due.filter(|_| self.in_flight.is_none()).map(|it| it.max(self.retry_at))
     }
 
-    /// The next request, if one is due. Its result goes to [`Self::on_result`].
+    /// Returns the next request, if one is due. Pass its result to [`Self::on_result`].
     pub(crate) fn next(&mut self, local: Local, now: Time) -> Option<Step> {
         if self.in_flight.is_some() || now < self.retry_at {
             return None;
@@ -311,7 +319,8 @@ impl Reconciler {
         None
     }
 
-    /// The service as the catalog should have it, if it has another or none.
+    /// Returns the service as it should appear in the catalog, or `None` if the catalog is already
+    /// up to date.
     fn missing_service(&self, local: &Service) -> Option<Service> {
         let mut wanted = local.clone();
         let stored = self.remote.services.get(&local.id);
@@ -324,7 +333,8 @@ impl Reconciler {
         (stored != Some(&wanted)).then_some(wanted)
     }
 
-    /// A service goes together with its worst checks, so that it never seems healthier than it is.
+    /// Builds the update that defines a service. It includes the service's least healthy checks
+    /// first, so that the service never appears healthier than it is.
     fn definitions(&self, local: Local, service: &str) -> Option<(Owner, Update)> {
         let entry = local.registry.services.get(service);
         let missing = entry.and_then(|it| self.missing_service(&it.value));
@@ -340,8 +350,9 @@ impl Reconciler {
         Some((owner, Update::Define { service: missing.map(Into::into), checks }))
     }
 
-    /// What is possible without the refused definitions. Old rows may be what stands in their way, and a service whose
-    /// failing check cannot be stored must not pass.
+    /// Returns an update that can be made while a service's definitions are being rejected.
+    /// Obsolete rows are removed, since they may be the reason for the rejection. If a failing
+    /// check cannot be stored, its service is removed so that it does not appear healthy.
     fn while_refused(&self, local: Local, service: &str) -> Option<(Owner, Update)> {
         let own = local.monitors.iter().filter(|it| it.definition().service_id == service);
         let lacking: Vec<&Monitor> = own.filter(|it| self.remote.lacks(it)).collect();
@@ -364,7 +375,7 @@ impl Reconciler {
         if let Some(update) = moved.or_else(|| self.removals(local, service)) {
             return Some((Owner::Agent, update));
         }
-        // It needs no space.
+        // A maintenance check needs no free space, so it can still be written.
         let is_listed = service.is_empty() || self.remote.services.contains_key(service);
         let maintenance =
             lacking.iter().find(|it| is_listed && it.definition().is_maintenance())?;
@@ -390,8 +401,8 @@ impl Reconciler {
         (!checks.is_empty()).then_some(Update::Remove { services: Vec::new(), checks })
     }
 
-    /// Takes the result of the last step. Returns the id of a service whose definition was refused for the first time, or an
-    /// empty one for the node's checks and for the read.
+    /// Handles the result of the last request. If a service's definition was rejected for the first
+    /// time, returns its ID. The ID is empty for the node's own checks and for a rejected read.
     pub(crate) fn on_result(
         &mut self,
         result: &Result<Response, CallError>,
@@ -417,7 +428,8 @@ impl Reconciler {
                 self.refused.insert(service.clone(), Backoff { intervals, until });
                 return last.is_none().then_some(service);
             }
-            // Others have put more on the node than can be listed. The old copy must do: statuses have to be reported.
+            // Other clients have added more rows to the node than a read can return. Keep using the
+            // old copy, because statuses must still be reported.
             (InFlight::Read, Err(CallError::Refused(_))) => {
                 self.read_at = now + self.interval * READ_INTERVALS;
                 self.on_news(News::Status, now);
@@ -433,7 +445,8 @@ impl Reconciler {
 
     fn on_stored(&mut self, update: Update, local: Local, now: Time) {
         if let Update::Remove { services, .. } = &update {
-            // A check may have moved from there to another service, whose turn may be over.
+            // A check may have moved from the removed service to another one that has already been
+            // synced.
             let lost = self.remote.checks.values().filter(|it| services.contains(&it.service_id));
             let moved = lost.filter_map(|it| local.monitors.get(&it.id));
             let moved: Vec<&str> = moved.map(|it| it.definition().service_id.as_str()).collect();
@@ -449,7 +462,7 @@ impl Reconciler {
             self.on_news(News::Status, now);
         }
         self.remote.apply(update);
-        // One service that changes all the time must not keep the others waiting.
+        // A service that changes constantly must not starve the others.
         let first = self.queue.front().map(|it| &it.service);
         if self.queue.iter().skip(1).any(|it| Some(&it.service) == first) {
             self.queue.pop_front();

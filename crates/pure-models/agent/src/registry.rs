@@ -1,4 +1,4 @@
-//! The services and checks of a host, who may change them, and their limits.
+//! Stores a host's services and checks, and enforces their permissions and limits.
 
 use crate::definition::{CheckDefinition, Owner, Registration, Runner};
 use alloc::boxed::Box;
@@ -13,82 +13,85 @@ use consul::{
     SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_room,
 };
 
-/// The limit on the memory of all definitions, with room for the outputs of their checks. The servers can list that much.
+/// The memory limit for all definitions, including the space reserved for check outputs. The
+/// servers can return this much in one read.
 pub const REGISTRY_BYTES_MAX: usize = 32 << 20;
-/// The limit on the number of services and checks together.
+/// The maximum combined number of services and checks.
 const ITEMS_MAX: usize = 16_384;
-/// The limit on aliases, each of which looks at all checks.
+/// The maximum number of alias checks. Each one scans all other checks.
 const ALIASES_MAX: usize = 256;
-/// The room for the output of a check.
+/// The space reserved for the output of one check.
 const OUTPUT_BYTES: usize = 4096;
 
-/// A change of the definitions.
+/// A change to the definitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the variants describe their fields")]
+#[allow(missing_docs, reason = "the fields are documented on the variants")]
 pub enum Change {
     Register(Box<Registration>),
     DeregisterService(String),
     DeregisterCheck(String),
-    /// Begins the maintenance of a service, or with an empty id of the node. Without a reason it ends it.
+    /// Puts a service into maintenance mode, or the node if `service` is empty. A `reason` of
+    /// `None` ends maintenance mode.
     Maintenance {
         service: String,
         reason: Option<String>,
     },
-    /// Replaces all that files have defined.
+    /// Replaces all definitions that came from configuration files.
     Files(Vec<(Registration, Owner)>),
     /// Removes the services that have been critical for too long.
     Reap,
 }
 
-/// Who asks for a change.
+/// The caller that requests a change.
 #[derive(Default, Debug)]
 pub struct Caller {
-    /// What it may do. The default is everything.
+    /// The caller's permissions. The default allows everything.
     pub permit: Permit,
-    /// The owner of what it registers.
+    /// The owner of any definitions that the caller registers.
     pub owner: Owner,
 }
 
-/// Why the agent refuses a request. Nothing was changed.
+/// The reason the agent rejected a request. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// The caller lacks a right.
+    /// The caller does not have the required permission.
     Denied,
-    /// The agent has no service with this id.
+    /// The agent has no service with this ID.
     UnknownService(String),
-    /// The same for a check.
+    /// The agent has no check with this ID.
     UnknownCheck(String),
-    /// The request contradicts what the agent holds, in the way that the text says.
+    /// The request conflicts with the agent's definitions. Contains an error message.
     Invalid(String),
-    /// The agent or the caller has reached the limit that the text names.
+    /// The agent or the caller has reached a limit. Contains an error message.
     Full(String),
 }
 
-/// A definition with its origin.
+/// A definition together with its owner and origin.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Entry<T> {
     pub(crate) value: T,
     pub(crate) owner: Owner,
-    /// It is not saved: the files define it again at each start.
+    /// Whether the definition came from a configuration file. Such definitions are not saved,
+    /// because they are reloaded at every start.
     is_from_file: bool,
     bytes: usize,
 }
 
-/// The definitions of a host. A clone shares them.
+/// The service and check definitions of a host. Clones share the individual entries.
 #[derive(Clone, Default, Debug)]
 pub struct Registry {
     pub(crate) services: BTreeMap<String, Arc<Entry<Service>>>,
     pub(crate) checks: BTreeMap<String, Arc<Entry<CheckDefinition>>>,
 }
 
-/// A change that is being made on a copy.
+/// A copy of the registry to which a change is being applied.
 pub(crate) struct Draft<'a> {
     pub(crate) registry: Registry,
     pub(crate) node: &'a str,
     pub(crate) caller: &'a Caller,
 }
 
-/// What some definitions take of each limit.
+/// The resources that a set of definitions counts against each limit.
 #[derive(Clone, Copy, Default)]
 struct Usage {
     items: usize,
@@ -125,7 +128,7 @@ fn take_entries<T: Codec>(
     Ok(entries)
 }
 
-/// It leaves out what files have defined. Apply [`Change::Files`] to a decoded one.
+/// The encoding omits definitions from configuration files. Apply [`Change::Files`] after decoding.
 impl Codec for Registry {
     fn put(&self, out: &mut Vec<u8>) {
         put_entries(&self.services, out);
@@ -136,7 +139,7 @@ impl Codec for Registry {
         Ok(Self {
             services: take_entries(reader, |it: &mut Service| it.id.clone())?,
             checks: take_entries(reader, |it: &mut CheckDefinition| {
-                // The status of its registration says nothing about now.
+                // The initial status from the registration is out of date by now.
                 it.check.status = Health::Critical;
                 it.check.id.clone()
             })?,
@@ -145,13 +148,15 @@ impl Codec for Registry {
 }
 
 impl Registry {
-    /// Adds a check of the node that the agent itself defines. Like the checks in files, it is not saved.
+    /// Adds a node check defined by the agent itself. Like checks from configuration files, it is
+    /// not saved.
     pub(crate) fn add_own_check(&mut self, definition: CheckDefinition) {
         self.checks
             .insert(definition.check.id.clone(), Entry::new(definition, &Owner::Agent, true));
     }
 
-    /// How many checks each service has, and under the empty id the node. One place is kept for `serfHealth`.
+    /// Returns the number of checks per service. Node checks are counted under the empty ID, with
+    /// one slot reserved for `serfHealth`.
     fn check_counts(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::from([(String::new(), 1)]);
         for entry in self.checks.values() {
@@ -160,7 +165,7 @@ impl Registry {
         counts
     }
 
-    /// Whether the catalog can store so many checks of a service.
+    /// Returns true if the catalog can store `count` checks for this service.
     fn has_room(&self, service: &str, count: u64) -> bool {
         has_room(
             count,
@@ -175,12 +180,13 @@ impl Registry {
             return Ok(());
         };
         Err(Refused::Invalid(format!(
-            "A node or a service can have at most {CHECKS_MAX} checks, and {TAG_BYTES_MAX} bytes of tags in all its checks; \
-             {service:?} would have more"
+            "Too many checks for {service:?}: a node or service can have at most {CHECKS_MAX} \
+             checks, with at most {TAG_BYTES_MAX} bytes of tags across all of them"
         )))
     }
 
-    /// What the rules must allow for a check of this service, or with an empty id of this node.
+    /// Returns the ACL resource that controls access to a check of `service`, or of the node if
+    /// `service` is empty.
     pub(crate) fn guard<'a>(
         &'a self,
         node: &'a str,
@@ -213,8 +219,11 @@ impl Registry {
         usage
     }
 
-    /// Refuses growth beyond the limits, or beyond half of them for one token. No probe ever waits for another, so
-    /// their number is bounded here. What clients have registered does not count against files: those must always load.
+    /// Rejects a change that grows the registry beyond its limits, or a single token's share beyond
+    /// half of them.
+    ///
+    /// Probes are never queued, so their number has to be bounded here. Definitions registered by
+    /// clients do not count against those from configuration files, which must always load.
     pub(crate) fn require_limits(
         &self,
         before: &Self,
@@ -223,7 +232,7 @@ impl Registry {
         probes_max: usize,
     ) -> Result<(), Refused> {
         let has_share = matches!(owner, Owner::Token(secret) if !secret.is_empty());
-        for (whose, part) in [("An agent", 1), ("One token", 2)] {
+        for (whose, part) in [("An agent", 1), ("A single token", 2)] {
             let counts = |it: &Owner, is_from_file| {
                 (part == 1 || has_share && it == owner)
                     && (is_from_file || !matches!(change, Change::Files(_)))
@@ -233,7 +242,7 @@ impl Registry {
             for (new, old, most, what) in [
                 (new.items, old.items, ITEMS_MAX, "services and checks"),
                 (new.bytes, old.bytes, REGISTRY_BYTES_MAX, "bytes of definitions"),
-                (new.probes, old.probes, probes_max, "checks that the agent runs"),
+                (new.probes, old.probes, probes_max, "HTTP, TCP, gRPC and script checks"),
                 (new.aliases, old.aliases, ALIASES_MAX, "alias checks"),
             ] {
                 if new > (most / part).max(old) {
@@ -249,7 +258,8 @@ impl Registry {
 }
 
 impl Draft<'_> {
-    /// [`Change::Reap`] needs the status of the checks, and does nothing here.
+    /// Applies a change to the draft. [`Change::Reap`] has no effect here, because it depends on
+    /// the check statuses.
     pub(crate) fn apply(&mut self, change: &Change) -> Result<(), Refused> {
         match change {
             Change::Register(registration) => {
@@ -328,7 +338,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Maintenance is a critical check. It keeps its first reason.
+    /// Enables or disables maintenance mode, which is represented by a critical check. Enabling it
+    /// again keeps the original reason.
     fn set_maintenance(&mut self, service: &str, reason: Option<&str>) -> Result<(), Refused> {
         self.require_right(service)?;
         let (id, name) = match service {
@@ -354,7 +365,8 @@ impl Draft<'_> {
         self.add_check(definition, &self.caller.owner, false)
     }
 
-    /// A check that a client has added to the service of a file stays for as long as that service does, and has room for it.
+    /// Replaces the definitions from configuration files. A check that a client added to such a
+    /// service is kept as long as the service still exists and has capacity for it.
     fn replace_files(&mut self, all: &[(Registration, Owner)]) -> Result<(), Refused> {
         let old = self.registry.clone();
         self.registry.services.retain(|_, it| !it.is_from_file);
@@ -379,7 +391,8 @@ impl Draft<'_> {
     }
 }
 
-/// A definition that a reload has not changed does not count as registered again.
+/// Reuses the old entries for unchanged definitions, so that a reload does not count as registering
+/// them again.
 fn keep_unchanged<T: PartialEq>(
     new: &mut BTreeMap<String, Arc<Entry<T>>>,
     old: &BTreeMap<String, Arc<Entry<T>>>,

@@ -1,5 +1,5 @@
-//! What only a service with ordered connections needs: batches of pipelined writes, sessions that a connection holds,
-//! and watches that a read sets. So far that is ZooKeeper alone.
+//! Support for services with ordered connections: batching of pipelined writes, sessions tied to a
+//! connection, and watches set by reads. Currently, only ZooKeeper needs this.
 
 use crate::request::{Change, Command, Filter, Query, ServiceResponse};
 use alloc::vec::Vec;
@@ -9,21 +9,22 @@ use model::session::ConnectionId;
 pub use zookeeper::{Notice, WatchReport};
 use zookeeper::{Outcome, Response};
 
-/// The session that a connection holds.
+/// A session that is tied to a connection.
 #[derive(Clone, Debug)]
 pub struct HeldSession {
-    /// It ends no sooner than this after a renewal.
+    /// The session lasts at least this long after each renewal.
     pub timeout: Duration,
-    /// The query that renews it. The response is not ok if the session has ended.
+    /// The query that renews the session. It returns an error if the session has ended.
     pub renewal: Query,
 }
 
-/// The watches of a node's connections to one keyspace; see [`zookeeper::Watches`].
+/// The watches that a node's connections have set on one keyspace. See [`zookeeper::Watches`].
 #[derive(Default, Debug)]
 pub struct Subscriptions(zookeeper::Watches);
 
 impl Command {
-    /// Appends the leading commands of `later` that can share a log entry with this one. Returns how many.
+    /// Appends the leading commands of `later` that can share a log entry with this one. Returns
+    /// the number of commands appended.
     pub fn append<'a>(&mut self, later: impl Iterator<Item = &'a Self>) -> usize {
         match self {
             Self::ZooKeeper(command) => command.append(later.map_while(|it| it.try_into().ok())),
@@ -33,14 +34,14 @@ impl Command {
 }
 
 impl Query {
-    /// Whether it may set a watch of its connection.
+    /// Returns true if the query may set a watch on its connection.
     #[must_use]
     pub fn sets_watches(&self) -> bool {
         matches!(self, Self::ZooKeeper(query) if query.sets_watches())
     }
 
-    /// If it has parts that fail separately, makes those fail that need something which `allows` refuses. Returns whether
-    /// there was one.
+    /// For a query whose parts can fail independently, fails each part that needs a permission
+    /// denied by `allows`. Returns true if any part was denied.
     pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
         match self {
             Self::ZooKeeper(query) => query.deny_reads(allows),
@@ -50,7 +51,7 @@ impl Query {
 }
 
 impl ServiceResponse {
-    /// The responses to the commands that [`Command::append`] has joined.
+    /// Splits the response to a batch built by [`Command::append`] into one response per command.
     #[must_use]
     pub fn split(self) -> Vec<Self> {
         match self {
@@ -61,7 +62,7 @@ impl ServiceResponse {
         }
     }
 
-    /// The session that the connection holds after this response.
+    /// Returns the session that this response establishes for the connection, if any.
     #[must_use]
     pub fn held_session(&self) -> Option<HeldSession> {
         let response: &Response = self.try_into().ok()?;
@@ -74,13 +75,13 @@ impl ServiceResponse {
 }
 
 impl Subscriptions {
-    /// The filter for the changes that they need.
+    /// Returns the filter that selects the changes needed by these watches.
     #[must_use]
     pub fn filter(&self) -> Filter {
         zookeeper::WatchFilter.into()
     }
 
-    /// Handles the response to a query, or to a command if there is none.
+    /// Handles the response to `query`, or to a command if `query` is `None`.
     pub fn on_response(
         &mut self,
         id: ConnectionId,
@@ -120,13 +121,13 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a connection has any watch.
+    /// Returns true if the connection has any watches.
     #[must_use]
     pub fn has(&self, id: ConnectionId) -> bool {
         self.0.has(id)
     }
 
-    /// The number of watches.
+    /// Returns the number of watches.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.count()
@@ -143,7 +144,7 @@ impl Subscriptions {
         self.0.validate();
     }
 
-    /// Forgets a connection.
+    /// Removes a connection and its watches.
     pub fn remove(&mut self, id: ConnectionId) {
         self.0.remove(id);
     }

@@ -1,5 +1,5 @@
-//! A minimal service: a counter that clients add to and watch. It is an example and a test of [`model::contract`]; no
-//! client API exposes it.
+//! A minimal service: a counter that clients can add to and watch. It serves as an example and a
+//! test of [`model::contract`], and is not exposed by any client API.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -15,32 +15,33 @@ use model::contract::{
 };
 use model::{AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
 
-/// The number of recent changes that can be watched.
+/// The number of recent changes retained for watches.
 const HISTORY_MAX: usize = 256;
 
-/// Changes the counter.
+/// A command that modifies the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// Adds to it.
+    /// Adds the given amount to the counter.
     Add(i64),
-    /// Sets it to zero. In the tests of upgrades, this is the kind of entry that the next release introduces.
+    /// Resets the counter to zero. The upgrade tests use this as an entry kind introduced by the
+    /// next release.
     Reset,
 }
 
-/// Reads the counter.
+/// A query that reads the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Query;
 
-/// Watches every change.
+/// A watch filter that matches every change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchFilter;
 
 /// The value of the counter at one revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Count {
-    /// It grows by one with every change.
+    /// The revision, which is incremented by every change.
     pub revision: Revision,
-    /// The sum of all that was added.
+    /// The current value of the counter.
     pub sum: i64,
 }
 
@@ -48,11 +49,11 @@ pub struct Count {
 #[derive(Clone, Debug, Default)]
 pub struct Data {
     now: Count,
-    /// The newest changes, oldest first.
+    /// The most recent changes, oldest first.
     history: VecDeque<Count>,
 }
 
-/// A counter needs no housekeeping.
+/// The housekeeping policy. It does nothing, since a counter needs no housekeeping.
 #[derive(Debug)]
 pub struct Policy;
 
@@ -161,7 +162,7 @@ impl DataModel for Data {
     }
 }
 
-/// The whole state fits in the first chunk.
+/// The entire state fits in the first chunk.
 impl Checkpoint for Data {
     type Cursor = ();
     type Partial = Self;
@@ -195,7 +196,7 @@ impl Checkpoint for Data {
     }
 }
 
-/// The sum is the only item, and there are no sessions.
+/// The sum is the only item to transfer, and there are no sessions.
 impl Transfer for Data {
     fn export_sessions(&self, _: i64, _: &mut PageBuilder) -> bool {
         true

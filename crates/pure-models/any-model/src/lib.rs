@@ -1,9 +1,12 @@
-//! The list of data models that nodes replicate, and the only interface through which `node` knows them.
+//! The set of data models that nodes can replicate. This is the only interface through which `node`
+//! accesses them.
 //!
-//! Each type here is an enum with one variant for each service. It implements the same trait of [`model::contract`] as
-//! its variants do, or has the same methods. To add a service, name it in `list`; the compiler says what it lacks. ARCHITECTURE.md lists
+//! Each type in this crate is an enum with one variant per service. It implements the same
+//! [`model::contract`] trait as its variants, or has the same methods.
+//!
+//! To add a service, start by reading [`counter`], which is the smallest one. Then add the new
+//! service to `list`, and let the compiler point out what is missing. ARCHITECTURE.md describes
 //! what its API needs.
-//! [`counter`] is the smallest one: read it first.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

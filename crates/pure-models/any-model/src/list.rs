@@ -1,29 +1,31 @@
-//! The services. A new one needs a line wherever `Counter` stands in this file, and its cases in `sharding`.
+//! The list of services. To add one, add a line everywhere that `Counter` appears in this file, and
+//! handle the new variant in `sharding`.
 //!
-//! The module of every service exports the same names: `Data`, `Machine`, `Policy`, `Command`, `Query`, `Response`,
-//! `WatchFilter`, `Change` and `Events`.
+//! Every service module exports the same names: `Data`, `Machine`, `Policy`, `Command`, `Query`,
+//! `Response`, `WatchFilter`, `Change` and `Events`.
 
 use base::codec::{Read, Reader, invalid};
 use base::limits::{SHARD_BYTES_MAX, STATE_BYTES_MAX};
 use model::contract::DataModel;
 
-/// The service that a keyspace runs. Its number is stored in the metadata, in log entries, checkpoints and backups.
+/// The service that a keyspace runs. The discriminant is stored in the metadata, log entries,
+/// checkpoints and backups.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[repr(u8)]
 pub enum ServiceKind {
-    /// etcd's data model. The keyspace `default` has it.
+    /// The etcd data model, which is used by the `default` keyspace.
     #[default]
     Etcd = etcd::Data::SERVICE,
-    /// A counter.
+    /// The example counter.
     Counter = crate::counter::Data::SERVICE,
-    /// ZooKeeper's data model.
+    /// The ZooKeeper data model.
     ZooKeeper = zookeeper::Data::SERVICE,
-    /// Consul's data model.
+    /// The Consul data model.
     Consul = consul::Data::SERVICE,
 }
 
 impl ServiceKind {
-    /// The kind with this number.
+    /// Returns the service with this number, if any.
     #[must_use]
     pub fn from_u8(number: u8) -> Option<Self> {
         [Self::Etcd, Self::Counter, Self::ZooKeeper, Self::Consul]
@@ -31,15 +33,15 @@ impl ServiceKind {
             .find(|kind| *kind as u8 == number)
     }
 
-    /// Decodes its number.
+    /// Decodes a service from its number.
     pub fn take(reader: &mut Reader) -> Read<Self> {
         let number = reader.u8()?;
         Self::from_u8(number).map_or_else(|| invalid("service", number), Ok)
     }
 }
 
-/// Declares an enum with a variant for each service, which holds that service's `$name`, or a `$wrapper` of its
-/// `Data`.
+/// Declares an enum with one variant per service. Each variant holds either the service's `$name`
+/// type or its `Data` wrapped in `$wrapper`.
 macro_rules! per_service {
     ($(#[$attribute:meta])* $enum:ident: $name:ident) => {
         $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name), ZooKeeper(zookeeper::$name), Consul(consul::$name),);
@@ -55,7 +57,7 @@ macro_rules! per_service {
         }
 
         impl $enum {
-            /// The service that it belongs to.
+            /// Returns the service that this value belongs to.
             #[must_use]
             pub const fn service(&self) -> $crate::list::ServiceKind {
                 match self {
@@ -80,8 +82,9 @@ macro_rules! per_service {
     };
 }
 
-/// Evaluates `$body` for whichever service the first value belongs to. Further values must belong to the same one, or
-/// the result is `$mismatch`. In `$body`, `own` is the module of the service.
+/// Evaluates `$body` for the service that the first value belongs to. If any other value belongs to
+/// a different service, the result is `$mismatch`. Within `$body`, `own` refers to the service's
+/// module.
 macro_rules! each {
     ($enum:ident($it:pat) = $value:expr $(, $other:ident($more:pat) = $values:expr)* => $body:expr $(, else $mismatch:expr)?) => {
         match ($value, $($values,)*) {
@@ -110,25 +113,25 @@ macro_rules! each {
 pub(crate) use {each, per_service};
 
 impl ServiceKind {
-    /// Whether its state has tokens of its own, and checks their rights.
+    /// Returns true if the service stores its own tokens and checks their permissions.
     #[must_use]
     pub const fn has_tokens(self) -> bool {
         matches!(self, Self::Consul)
     }
 
-    /// Whether its data model has ACLs of its own.
+    /// Returns true if the service's data model has its own ACLs.
     #[must_use]
     pub const fn has_acls(self) -> bool {
         each!(self => own::Data::HAS_ACLS)
     }
 
-    /// The most that one shard may hold, whatever its quota.
+    /// Returns the maximum size of one shard in bytes, regardless of its quota.
     #[must_use]
     pub const fn shard_bytes_max(self) -> u64 {
         if each!(self => own::Data::HAS_LARGE_VALUES) { SHARD_BYTES_MAX } else { STATE_BYTES_MAX }
     }
 
-    /// Whether its keyspaces may have more than one shard.
+    /// Returns true if the service's keyspaces can have more than one shard.
     #[must_use]
     pub const fn is_sharded(self) -> bool {
         each!(self => own::Data::SHARDED)
@@ -139,13 +142,14 @@ impl ServiceKind {
 mod tests {
     use super::*;
 
-    /// A keyspace of a kind that cannot be read back would stop every node.
+    /// A keyspace whose kind cannot be decoded would crash every node.
     #[test]
     fn every_service_kind_round_trips_through_its_byte() {
         for kind in
             [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper, ServiceKind::Consul]
         {
-            // Does not compile if a kind is missing here: add it above as well.
+            // This pattern fails to compile if a kind is missing. When you add one here, add it to
+            // the list above too.
             let (ServiceKind::Etcd
             | ServiceKind::Counter
             | ServiceKind::ZooKeeper

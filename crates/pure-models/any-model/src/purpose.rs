@@ -1,24 +1,25 @@
-//! Sorts commands and queries by their purpose, which decides who may send them in a closed cluster.
+//! Classifies commands and queries by purpose, which determines who may send them to a closed
+//! cluster.
 
 use crate::{Command, Query, ServiceKind, ServiceResponse};
 use bytes::Bytes;
 use model::KeyRange;
 
-/// What a request is for.
+/// The purpose of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestPurpose {
-    /// It reads the description of the cluster, which has no keys and no users.
+    /// Reads information about the cluster that does not include keys or users.
     Description,
-    /// It uses a data model that checks ACLs of its own.
+    /// Accesses a data model that enforces its own ACLs.
     DataWithAcls,
-    /// It uses keys that only users can protect.
+    /// Accesses keys that can only be protected by user authentication.
     DataWithoutAcls,
-    /// Everything else.
+    /// Any other request.
     Administration,
 }
 
 impl ServiceKind {
-    /// The purpose of its ordinary requests, and of its watches.
+    /// Returns the purpose of the service's regular requests and watches.
     #[must_use]
     pub const fn purpose(self) -> RequestPurpose {
         if self.has_acls() { RequestPurpose::DataWithAcls } else { RequestPurpose::DataWithoutAcls }
@@ -26,7 +27,7 @@ impl ServiceKind {
 }
 
 impl Command {
-    /// What it is for.
+    /// Returns the purpose of the command.
     #[must_use]
     pub const fn purpose(&self) -> RequestPurpose {
         use etcd::Command::{
@@ -43,7 +44,7 @@ impl Command {
 }
 
 impl Query {
-    /// What it is for.
+    /// Returns the purpose of the query.
     #[must_use]
     pub const fn purpose(&self) -> RequestPurpose {
         use etcd::Query::{Alarms, EndedLeases, HashKv, Lease, LeaseKeys, Leases, Range, Txn};
@@ -55,14 +56,14 @@ impl Query {
         }
     }
 
-    /// The query that counts the keys of the keyspace `default`.
+    /// Returns a query that counts the keys in the `default` keyspace.
     #[must_use]
     pub fn key_count() -> Self {
         let all = etcd::RangeQuery::of(KeyRange::From(Bytes::from_static(&[0])));
         etcd::Query::Range(etcd::RangeQuery { count_only: true, ..all }).into()
     }
 
-    /// The query that lists its leases.
+    /// Returns a query that lists the leases in the `default` keyspace.
     #[must_use]
     pub fn leases() -> Self {
         etcd::Query::Leases.into()
@@ -70,7 +71,7 @@ impl Query {
 }
 
 impl ServiceResponse {
-    /// The size of the result of [`Query::leases`].
+    /// Returns the number of leases in a response to [`Query::leases`].
     #[must_use]
     pub const fn lease_count(&self) -> Option<usize> {
         match self {
@@ -81,7 +82,7 @@ impl ServiceResponse {
         }
     }
 
-    /// The result of [`Query::key_count`].
+    /// Returns the number of keys in a response to [`Query::key_count`].
     #[must_use]
     pub const fn key_count(&self) -> Option<u64> {
         match self {

@@ -16,7 +16,7 @@ use model::value::ValueNeeds;
 pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards, Version};
 
 per_service! {
-    /// A change to a service's state: the content of a log entry.
+    /// A command that modifies a service's state. It forms the content of a log entry.
     #[derive(Clone, PartialEq, Eq, Debug)]
     Command: Command
 }
@@ -40,18 +40,20 @@ per_service! {
 }
 
 per_service! {
-    /// One change of a service's state.
+    /// A single change to a service's state.
     #[derive(Clone, PartialEq, Eq, Debug)]
     Change: Change
 }
 
 per_service! {
-    /// A batch of watch events: whole revisions in order, shared by all watches that receive the same batch.
+    /// A batch of watch events, consisting of complete revisions in order. It is shared by all
+    /// watches that receive the same batch.
     #[derive(Clone, PartialEq, Eq, Debug)]
     Events: Events
 }
 
-/// Between nodes, a value is the number of its service and then that service's encoding.
+/// Implements the encoding used between nodes: the service number, followed by the service's own
+/// encoding.
 macro_rules! codec {
     ($($enum:ident: $name:ident),*) => {$(
         impl Codec for $enum {
@@ -70,7 +72,7 @@ macro_rules! codec {
 codec!(Command: Command, Query: Query, ServiceResponse: Response, Filter: WatchFilter, Change: Change);
 
 impl Command {
-    /// The body of the log entry.
+    /// Encodes the command as the body of a log entry.
     #[must_use]
     pub fn encode(&self, envelope: &Envelope) -> Bytes {
         each!(Command(it) = self => entry::encode::<own::Data>(envelope, it))
@@ -164,7 +166,7 @@ impl contract::Command for Command {
 }
 
 impl Query {
-    /// The query for the keys of a session; `None` if the service has no sessions.
+    /// Returns a query for the keys owned by a session, or `None` if the service has no sessions.
     #[must_use]
     pub fn session_keys(service: ServiceKind, id: i64) -> Option<Self> {
         each!(service => own::Data::session_keys_query(id).map(Self::from))
@@ -273,7 +275,7 @@ impl contract::Filter for Filter {
 }
 
 impl Events {
-    /// Whether there is nothing in it.
+    /// Returns true if the batch contains no events.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         each!(Events(it) = self => it.is_empty())

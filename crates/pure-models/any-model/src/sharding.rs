@@ -1,5 +1,5 @@
-//! What only a service with several shards needs: merged responses, and references from one shard to a session in
-//! another. So far that is etcd alone; [`etcd::sharding`] explains both.
+//! Support for sharded services: merging responses, and references from one shard to a session in
+//! another. Currently, only etcd needs this. See [`etcd::sharding`] for details.
 
 use crate::request::{Command, Query, ServiceResponse};
 use crate::state::State;
@@ -8,15 +8,15 @@ use base::GroupId;
 use etcd::sharding as etcd_shards;
 use model::Shards;
 
-/// The responses to a scatter-gather query, merged so far.
+/// The partially merged responses to a scatter-gather query.
 #[derive(Debug)]
 pub struct Merge(etcd_shards::Merge);
 
-/// A node's cache of the references that shards hold, and its progress in verifying them.
+/// A node's cache of the references held by shards, and its progress in verifying them.
 #[derive(Debug, Default)]
 pub struct References(etcd_shards::References);
 
-/// The references that a shard lacks before it can do a write.
+/// The references that must be created in a shard before it can apply a write.
 #[derive(Debug)]
 pub struct MissingReferences(etcd_shards::MissingReferences);
 
@@ -24,7 +24,7 @@ pub struct MissingReferences(etcd_shards::MissingReferences);
 pub type ReferenceStep = etcd_shards::ReferenceStep<Command, ServiceResponse>;
 
 impl Merge {
-    /// Starts a merge; `None` if the service has no queries that span shards.
+    /// Starts a merge. Returns `None` if the service has no cross-shard queries.
     #[must_use]
     pub fn new(query: Query) -> Option<Self> {
         match query {
@@ -33,13 +33,15 @@ impl Merge {
         }
     }
 
-    /// The query for one of the shards. `first` marks the first shard of [`model::Route::Many`].
+    /// Returns the query to send to one of the shards. Set `first` for the first shard of
+    /// [`model::Route::Many`].
     #[must_use]
     pub fn part(&self, first: bool) -> Query {
         self.0.part(first).into()
     }
 
-    /// Adds one shard's response. Returns it if it ends the merge, as an error does.
+    /// Adds one shard's response. If the response ends the merge early, as an error does, it is
+    /// returned.
     pub fn add(&mut self, response: ServiceResponse) -> Option<ServiceResponse> {
         match response {
             ServiceResponse::Etcd(response) => self.0.add(response).map(Into::into),
@@ -49,13 +51,13 @@ impl Merge {
         }
     }
 
-    /// The bytes of the keys and values that it holds.
+    /// Returns the total size of the keys and values merged so far, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.0.bytes()
     }
 
-    /// The merged response, once every shard's has been added.
+    /// Returns the merged response. Call this after the responses of all shards have been added.
     #[must_use]
     pub fn finish(self) -> ServiceResponse {
         self.0.finish().into()
@@ -63,7 +65,8 @@ impl Merge {
 }
 
 impl References {
-    /// The references that a shard, given by its number and its group, may lack for this command.
+    /// Returns the references that `command` needs and that may be missing from the shard with the
+    /// given number and group.
     #[must_use]
     pub fn missing(
         &self,
@@ -80,8 +83,8 @@ impl References {
         }
     }
 
-    /// The queries, by shard number, with which a shard's leader checks whether its references are still valid. Each
-    /// call resumes where the last one stopped.
+    /// Returns the queries that a shard's leader sends to check whether its references are still
+    /// valid, each with its target shard number. Each call resumes where the previous one stopped.
     pub fn verify(
         &mut self,
         shards: &Shards,
@@ -102,7 +105,7 @@ impl References {
 }
 
 impl MissingReferences {
-    /// The next shard to query and the query; `None` when all references exist.
+    /// Returns the next shard to query and the query to send, or `None` once all references exist.
     #[must_use]
     pub fn next(&self) -> Option<(usize, Query)> {
         self.0.next().map(|(shard, query)| (shard, query.into()))
@@ -123,7 +126,8 @@ impl MissingReferences {
     }
 }
 
-/// The commands that delete the references which a [`References::verify`] query reported as invalid.
+/// Returns the commands that delete the references reported as invalid by a [`References::verify`]
+/// query.
 #[must_use]
 pub fn after_verifying(response: &ServiceResponse) -> Vec<Command> {
     match response {

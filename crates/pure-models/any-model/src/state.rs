@@ -1,4 +1,5 @@
-//! The state of a shard of any service. [`Machine`] and [`DataModel`] document each method in full.
+//! The state of a shard, for any service. See [`Machine`] and [`DataModel`] for the full
+//! documentation of each method.
 
 use crate::list::{ServiceKind, each, per_service};
 use crate::request::{Change, Command, Events, Filter, Query, ServiceResponse};
@@ -28,13 +29,13 @@ per_service! {
 }
 
 per_service! {
-    /// What a node does for a shard beside applying its log.
+    /// The housekeeping that a node performs for a shard in addition to applying its log.
     #[derive(Debug)]
     Policy: Policy
 }
 
 per_service! {
-    /// A snapshot of a state, which yields chunks.
+    /// A snapshot of a shard's state that can be read in chunks.
     #[derive(Clone, Debug)]
     StateSnapshot: Frozen<Data>
 }
@@ -46,7 +47,7 @@ per_service! {
 }
 
 impl State {
-    /// The state before the first entry.
+    /// Creates the initial state, before any entry has been applied.
     #[must_use]
     pub fn new(service: ServiceKind, keyspace: KeyspaceId) -> Self {
         each!(service => own::Machine::new(keyspace).into())
@@ -63,8 +64,10 @@ impl State {
         each!(State(it) = self => Ok(it.apply(index, log_time, body, is_awaited)?.map(|it| it.map(Into::into))))
     }
 
-    /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
-    /// query lists those of every service.
+    /// Evaluates a query against the current state. Returns `None` if the query is for a different
+    /// service.
+    ///
+    /// Only the etcd API has alarms, so the etcd alarm query works for every service.
     #[must_use]
     pub fn query(
         &self,
@@ -80,7 +83,7 @@ impl State {
             meter.interrupt_after = interrupt_after;
             let response = it.evaluate(query, &mut meter).into();
             if let Some(most) = interrupt_after.filter(|_| meter.is_interrupted()) {
-                // Some work is charged before it is done.
+                // Cap the reported work, because some work is charged before it is performed.
                 return Some(Metered { value: Err(Unfinished::Interrupted), work: Meter::VISIT + most });
             }
             let work = Meter::VISIT + meter.work();
@@ -89,66 +92,67 @@ impl State {
         }, else None)
     }
 
-    /// A cheap copy that answers every query alike.
+    /// Returns a cheap copy that gives the same result for every query.
     #[must_use]
     pub fn clone_for_reads(&self) -> Self {
         each!(State(it) = self => it.clone_for_reads().into())
     }
 
-    /// The large values that the next entry needs.
+    /// Returns the large values needed to apply the next entry.
     #[must_use]
     pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         each!(State(it) = self => it.needs(body, is_awaited))
     }
 
-    /// Whether an entry has a command whose size bounds its work.
+    /// Returns true if the work of applying an entry is bounded by the size of its command.
     #[must_use]
     pub fn has_bounded_work(&self, body: &Bytes) -> bool {
         each!(State(it) = self => it.has_bounded_work(body))
     }
 
-    /// The part of the state that stays on disk.
+    /// Returns the part of the state that is kept on disk rather than in memory.
     #[must_use]
     pub fn large_values(&self) -> LargeValues {
         each!(State(it) = self => it.large_values())
     }
 
-    /// Sets the size from which a new value stays on disk.
+    /// Sets the size threshold at which new values are kept on disk.
     pub fn set_large_value_bytes(&mut self, bytes: usize) {
         each!(State(it) = self => it.set_large_value_bytes(bytes))
     }
 
-    /// The large value to which another replica gave this name, if it is still kept.
+    /// Returns the large value that another replica refers to by `name`, if it is still retained.
     #[must_use]
     pub fn value_named(&self, name: &[u8]) -> Option<ValueHandle> {
         each!(State(it) = self => it.value_named(name))
     }
 
-    /// That value, in words for an operator.
+    /// Returns a description of the named large value for operators.
     #[must_use]
     pub fn describe_value(&self, name: &[u8]) -> alloc::string::String {
         each!(State(it) = self => it.describe_value(name))
     }
 
-    /// Deletes the data that has that value, which is lost.
+    /// Deletes the data that contains the named large value, after the value has been lost.
     pub fn discard_value(&mut self, name: &[u8]) {
         each!(State(it) = self => it.discard_value(name))
     }
 
-    /// How far a rebuild has come with this shard.
+    /// Returns this shard's progress in a rebuild.
     #[must_use]
     pub const fn rebuild_state(&self) -> &RebuildState {
         each!(State(it) = self => it.rebuild_state())
     }
 
-    /// Whether this shard may not grant the lock that a command could take.
+    /// Returns true if `command` could take a lock and this shard is still in its lock delay.
     #[must_use]
     pub fn delays_lock(&self, command: &Command) -> bool {
         let delayed = Err(Unavailable::LocksDelayed);
         each!(State(it) = self, Command(command) = command => it.check_writable(Some(command)) == delayed, else false)
     }
 
-    /// The items from `from` on, for the shards of a rebuilt keyspace. The error names large values that must be read first.
+    /// Exports the items starting at `from`, for transfer to the shards of a rebuilt keyspace. The
+    /// error lists any large values that must be loaded first.
     pub fn export(
         &self,
         from: &TransferCursor,
@@ -157,26 +161,28 @@ impl State {
         each!(State(it) = self => it.export(from, bytes_max))
     }
 
-    /// What a rebuild must know of this shard.
+    /// Returns the information about this shard that a rebuild needs.
     #[must_use]
     pub fn report(&self) -> ShardReport {
         each!(State(it) = self => it.report())
     }
 
-    /// Whether a new shard has space for so many more bytes.
+    /// Returns true if a new shard has space for `bytes` more bytes.
     #[must_use]
     pub fn has_space_for(&self, bytes: u64, space: &Space) -> bool {
         each!(State(it) = self => it.has_space_for(bytes, space))
     }
 
-    /// The work of the last entry.
+    /// Returns the amount of work that it took to apply the last entry.
     #[must_use]
     pub fn last_work(&self) -> u64 {
         each!(State(it) = self => it.last_work())
     }
 
-    /// The response to a command of another service. There is one only to etcd's command to disarm: the alarms of other
-    /// services clear by themselves, so it succeeds and changes nothing.
+    /// Returns the response to a command for a different service.
+    ///
+    /// Only the etcd command to disarm an alarm gets a response. The alarms of other services clear
+    /// automatically, so the command succeeds without changing anything.
     #[must_use]
     pub fn respond_to_other_service(&self, command: &Command) -> Option<ServiceResponse> {
         let disarms = matches!(command, Command::Etcd(etcd::Command::Alarm(it)) if !it.raise);
@@ -187,37 +193,39 @@ impl State {
         etcd::Response { revision: self.revision(), result: Ok(result) }.into()
     }
 
-    /// The response to a command of this service that needs no log entry, because it is invalid.
+    /// Returns the error response for a command that is invalid and can be rejected without a log
+    /// entry.
     #[must_use]
     pub fn rejection(&self, command: &Command) -> Option<ServiceResponse> {
         each!(State(it) = self, Command(command) = command => it.rejection(command).map(Into::into), else None)
     }
 
-    /// Decides whether a command may be proposed; `None` if it is for another service.
+    /// Decides whether a command may be proposed. Returns `None` if it is for a different service.
     #[must_use]
     pub fn admit(&self, command: &Command, space: &Space, in_flight: u64) -> Option<Admission> {
         each!(State(it) = self, Command(command) = command => Some(it.admit(command, space, in_flight)), else None)
     }
 
-    /// The response to a command that does not fit.
+    /// Returns the response to a command for which there is not enough space.
     #[must_use]
     pub fn no_space(&self) -> ServiceResponse {
         each!(State(it) = self => it.no_space().into())
     }
 
-    /// The bytes that count towards the quota.
+    /// Returns the number of bytes that count toward the quota.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         each!(State(it) = self => it.stored_bytes())
     }
 
-    /// Why the shard refuses to grow, if that ends by itself.
+    /// Returns the reason the shard is rejecting writes that need more space, if the condition will
+    /// clear automatically.
     #[must_use]
     pub fn shortage(&self) -> Option<Shortage> {
         each!(State(it) = self => it.shortage())
     }
 
-    /// Calls `visit` for every change from revision `from` on, in order.
+    /// Calls `visit` for every change starting at revision `from`, in order.
     pub fn each_change(
         &self,
         from: Revision,
@@ -227,13 +235,14 @@ impl State {
         Ok(())
     }
 
-    /// Rejects a watch from a revision that is no longer kept.
+    /// Returns an error if revision `from` is no longer retained, so that a watch cannot start
+    /// there.
     pub fn check_retained(&self, from: Revision) -> Result<(), NotRetained> {
         each!(State(it) = self => it.changes_since(from).map(drop))
     }
 
-    /// The changes that match `filter` from revision `from` on, of at most `most` revisions. A filter of another
-    /// service matches nothing.
+    /// Returns the changes that match `filter`, starting at revision `from` and covering at most
+    /// `most` revisions. A filter for a different service matches nothing.
     pub fn changes(
         &self,
         filter: &Filter,
@@ -249,94 +258,99 @@ impl State {
         })
     }
 
-    /// The body of the entry that applies a change of the sessions; `None` if the service has none.
+    /// Encodes a session change as the body of a log entry. Returns `None` if the service has no
+    /// sessions.
     #[must_use]
     pub fn encode_session_change(&self, change: SessionChange) -> Option<Bytes> {
         each!(State(it) = self => own::Data::session_command(change).map(|command| it.encode_own(&command)))
     }
 
-    /// Takes a cheap snapshot for a slow reader.
+    /// Takes a cheap snapshot that can be read slowly while the state continues to change.
     #[must_use]
     pub fn freeze(&self) -> StateSnapshot {
         each!(State(it) = self => Frozen::of(it).into())
     }
 
-    /// Passes over the entry at `index`, which holds no command.
+    /// Skips the entry at `index`, which contains no command.
     pub fn skip(&mut self, index: Index) {
         each!(State(it) = self => it.skip(index))
     }
 
-    /// How far the log is applied.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {
         each!(State(it) = self => it.applied())
     }
 
-    /// The newest log time of an applied command, in milliseconds.
+    /// Returns the latest log time of any applied command, in milliseconds.
     #[must_use]
     pub fn log_time(&self) -> u64 {
         each!(State(it) = self => it.log_time())
     }
 
-    /// The minimum auth revision at which a request must have been authorized.
+    /// Returns the minimum auth revision at which a request must have been authorized.
     #[must_use]
     pub fn fence(&self) -> u64 {
         each!(State(it) = self => it.fence())
     }
 
-    /// The newest revision.
+    /// Returns the latest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         each!(State(it) = self => it.revision())
     }
 
-    /// What the ACLs of its data model protect.
+    /// Returns which data is protected by the data model's ACLs.
     #[must_use]
     pub fn protection(&self) -> model::AclCoverage {
         each!(State(it) = self => it.protection())
     }
 
-    /// The current statistics.
+    /// Returns the current statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {
         each!(State(it) = self => it.summary())
     }
 
-    /// A hash of the state, equal on all replicas at the same applied index.
+    /// Returns a hash of the state, which is equal on all replicas at the same applied index.
     #[must_use]
     pub fn hash(&self) -> u64 {
         each!(State(it) = self => it.hash())
     }
 
-    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    /// Checks the invariants of the entire state, and stops the process if one is violated. Used by
+    /// tests and the simulator.
     pub fn validate(&self) {
         each!(State(it) = self => it.validate());
     }
 
-    /// The sessions, if the service has any.
+    /// Returns the sessions, or `None` if the service does not support them.
     #[must_use]
     pub fn sessions(&self) -> Option<&Sessions> {
         each!(State(it) = self => it.sessions())
     }
 
-    /// The room that an encoded entry needs in the logs; `None` if [`State::apply`] could not decode it.
+    /// Returns the log space that an encoded entry requires, or `None` if [`State::apply`] would
+    /// fail to decode it.
     #[must_use]
     pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         each!(State(it) = self => it.needed_room(body))
     }
 
-    /// The version that introduced an encoded entry; `None` if [`State::apply`] could not decode it.
+    /// Returns the version that introduced the kind of an encoded entry, or `None` if
+    /// [`State::apply`] would fail to decode it.
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         each!(State(it) = self => it.since(body))
     }
 
-    /// Frees about `budget` changes that are no longer retained, and returns whether more remain.
+    /// Frees approximately `budget` changes that are no longer retained. Returns true if more
+    /// remain.
     pub fn sweep(&mut self, budget: usize) -> bool {
         each!(State(it) = self => it.sweep(budget))
     }
 
-    /// Whether there is nothing to free.
+    /// Returns true if there is nothing left to free.
     #[must_use]
     pub fn is_swept(&self) -> bool {
         each!(State(it) = self => it.is_swept())
@@ -354,13 +368,14 @@ impl State {
 }
 
 impl Policy {
-    /// The policy of a service for these limits.
+    /// Creates the policy for a service with the given limits.
     #[must_use]
     pub fn new(service: ServiceKind, limits: Limits) -> Self {
         each!(service => own::Policy::new(limits).into())
     }
 
-    /// The body of the next entry that the node should propose by itself, at node time `now`.
+    /// Returns the body of the next housekeeping entry that the node should propose at node time
+    /// `now`, if any.
     pub fn housekeeping(
         &mut self,
         state: &State,
@@ -378,13 +393,13 @@ impl Policy {
         }, else None)
     }
 
-    /// The longest allowed time between calls to [`Policy::housekeeping`].
+    /// Returns the maximum time between calls to [`Policy::housekeeping`].
     #[must_use]
     pub fn interval(&self) -> Duration {
         each!(Policy(it) = self => it.interval())
     }
 
-    /// Whether no command waits for the next [`Policy::housekeeping`].
+    /// Returns true if no command is waiting for the next call to [`Policy::housekeeping`].
     #[must_use]
     pub fn is_idle(&self) -> bool {
         each!(Policy(it) = self => it.is_idle())
@@ -392,34 +407,34 @@ impl Policy {
 }
 
 impl StateSnapshot {
-    /// The statistics of the state.
+    /// Returns the statistics of the snapshotted state.
     #[must_use]
     pub fn summary(&self) -> &Summary {
         each!(StateSnapshot(it) = self => it.summary())
     }
 
-    /// The large values of the next chunk.
+    /// Returns the large values needed for the next chunk.
     #[must_use]
     pub fn needs(&self) -> ValueNeeds {
         each!(StateSnapshot(it) = self => it.needs())
     }
 
-    /// Passes over the next chunk, and returns its size.
+    /// Skips the next chunk and returns its size.
     pub fn skip_chunk(&mut self) -> Option<usize> {
         each!(StateSnapshot(it) = self => it.skip_chunk())
     }
 
-    /// The next chunk of what a node keeps in memory.
+    /// Returns the next chunk of the in-memory state.
     pub fn next_state_chunk(&mut self) -> Option<Bytes> {
         each!(StateSnapshot(it) = self => it.next_state_chunk())
     }
 
-    /// The large values, after the last of those chunks.
+    /// Takes the large values. Call this after the last chunk of the in-memory state.
     pub fn take_values(&mut self) -> Vec<ValueHandle> {
         each!(StateSnapshot(it) = self => it.take_values())
     }
 
-    /// The next chunk, in canonical order.
+    /// Returns the next chunk, in canonical order.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         each!(StateSnapshot(it) = self => it.next_chunk())
     }
@@ -437,7 +452,7 @@ impl Restore {
         each!(Restore(it) = self => it.add(chunk))
     }
 
-    /// Adds the next chunk of large values, which stay on disk.
+    /// Adds the next chunk of large values, which are kept on disk.
     pub fn add_stored(
         &mut self,
         chunk: &Arc<ValueChunk>,

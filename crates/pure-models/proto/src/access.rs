@@ -1,27 +1,32 @@
-//! Classifies every gRPC method and HTTP route by what a closed cluster without users serves to a caller without credentials.
-//! The front end refuses what is not listed here, and `doctor` describes listeners by these classes.
+//! Assigns an access class to every gRPC method and HTTP route.
+//!
+//! The class determines whether a closed cluster without users serves the request to a caller
+//! without credentials. The front end rejects anything that is not listed here, and `doctor` uses
+//! the classes to describe listeners.
 
 use crate::trimaranpb::exposure::Level;
 use RouteClass::{Administration, Consul, Description, EtcdData, Gateway, Probe};
 
-/// What a method or a route is for.
+/// The access class of a gRPC method or HTTP route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RouteClass {
-    /// Health, metrics, logins and the files of the dashboard. They need no user in any cluster.
+    /// Health checks, metrics, logins and the dashboard's static files. These never require a user.
     Probe,
-    /// Members, keyspaces, status, versions and events. Agents, proxies and a remote `status` need them.
+    /// Information about members, keyspaces, status, versions and events. Agents, proxies and a
+    /// remote `status` command depend on it.
     Description,
-    /// Consul's API, whose own ACLs decide.
+    /// The Consul API. Access is controlled by Consul ACLs.
     Consul,
-    /// The JSON form of a gRPC method. The class of that method decides.
+    /// The JSON gateway to a gRPC method. Access is controlled by the class of that method.
     Gateway,
-    /// etcd's keys, leases, watches, locks and compaction.
+    /// The etcd data API: keys, leases, watches, locks and compaction.
     EtcdData,
-    /// Whatever changes the cluster, or shows data past the protection of its own API.
+    /// Anything that modifies the cluster, or that exposes data without the access checks of the
+    /// API that owns it.
     Administration,
 }
 
-/// Some methods of a service that have one class.
+/// A set of methods that share a service and a class.
 struct Methods {
     service: &'static str,
     class: RouteClass,
@@ -36,7 +41,8 @@ const fn methods(
     Methods { service, class, names }
 }
 
-/// Each method is named, so that a new one inherits no class. The frequent ones come first.
+/// The class of every gRPC method. Methods are listed individually, so that a new one cannot
+/// inherit a class by accident. The most frequently used come first.
 #[rustfmt::skip]
 const METHODS: &[Methods] = &[
     methods("etcdserverpb.KV", EtcdData, &["Range", "Put", "Txn", "DeleteRange", "RangeStream", "Compact"]),
@@ -52,7 +58,7 @@ const METHODS: &[Methods] = &[
     ]),
     methods("etcdserverpb.Cluster", Description, &["MemberList"]),
     methods("etcdserverpb.Cluster", Administration, &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"]),
-    // Health checks list the alarms. The lane refuses a change of them.
+    // Health checks list the alarms. Requests that modify alarms are rejected later, by the lane.
     methods("etcdserverpb.Maintenance", Description, &["Status", "Alarm"]),
     methods("etcdserverpb.Maintenance", Administration, &["Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"]),
     methods("trimaranpb.Backups", Administration, &["Save", "Confirm"]),
@@ -67,12 +73,12 @@ const METHODS: &[Methods] = &[
     methods("trimaranpb.Upgrades", Administration, &["Finish"]),
 ];
 
-/// An HTTP path, with all paths below it.
+/// An HTTP path and all paths under it.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpRoute {
-    /// It has no slash at its end.
+    /// The path, without a trailing slash.
     pub path: &'static str,
-    /// Its class.
+    /// The access class of the route.
     pub class: RouteClass,
 }
 
@@ -102,18 +108,19 @@ pub const ROUTES: &[HttpRoute] = &[
     route("/readyz", Probe),
     route("/version", Probe),
     route("/metrics", Probe),
-    // It is empty except for an administrator.
+    // The response is empty unless the caller is an administrator.
     route("/problems", Probe),
     route("/ui/api/session", Probe),
     route("/ui/api/cluster", Description),
     route("/ui/api/v3", Gateway),
-    // The views of ZooKeeper's and Consul's data would bypass what the listeners of those APIs require.
+    // The views of ZooKeeper and Consul data would bypass the access checks on the listeners of
+    // those APIs.
     route("/ui/api", Administration),
     route("/ui", Probe),
 ];
 
 impl RouteClass {
-    /// The class of the gRPC method with the path `/SERVICE/METHOD`.
+    /// Returns the class of the gRPC method at `path`, which has the form `/SERVICE/METHOD`.
     #[must_use]
     pub fn of_method(path: &str) -> Option<Self> {
         let (service, name) = path.strip_prefix('/')?.split_once('/')?;
@@ -121,7 +128,7 @@ impl RouteClass {
         Some(row.class)
     }
 
-    /// The class of the HTTP route with this path, which has no query.
+    /// Returns the class of the HTTP route at `path`, which must not include a query string.
     #[must_use]
     pub fn of_route(path: &str) -> Option<Self> {
         for route in ROUTES {
@@ -134,7 +141,8 @@ impl RouteClass {
         None
     }
 
-    /// Whether a cluster without users serves it at this level to a caller who is no administrator.
+    /// Returns true if a cluster without users serves this class to non-administrators at the given
+    /// access level.
     #[must_use]
     pub fn is_served_at(self, level: Level) -> bool {
         match self {

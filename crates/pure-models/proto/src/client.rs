@@ -1,4 +1,4 @@
-//! The client stubs of all services. `generated/client.rs` has one `stub!` for each.
+//! Client stubs for all gRPC services. `generated/client.rs` invokes `stub!` once per service.
 
 use crate::codec::{AnyCodec, Outgoing, decode_response, outgoing};
 use prost::bytes::Bytes;
@@ -10,7 +10,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{IntoRequest, IntoStreamingRequest, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// What a stub sends its calls over: a channel, with or without an interceptor.
+/// The transport that a stub sends calls over: a channel, optionally wrapped in an interceptor.
 pub trait Transport:
     GrpcService<
         Body,
@@ -36,7 +36,8 @@ async fn ready(grpc: &mut Grpc<impl Transport>) -> Result<(), Status> {
     grpc.ready().await.map_err(|why| not_ready(why.into()))
 }
 
-/// Every unary call. It is not generic over the messages: see [`crate::codec`].
+/// Makes a unary call. This function is deliberately not generic over the message types; see
+/// [`crate::codec`].
 async fn unary(
     grpc: &mut Grpc<impl Transport>,
     path: &'static str,
@@ -46,26 +47,27 @@ async fn unary(
     grpc.unary(request, PathAndQuery::from_static(path), AnyCodec).await
 }
 
-/// Defines the stub of a service. Each method has its kind, name, path, request and response.
+/// Defines the client stub for a service, given the kind, name, path, request type and response
+/// type of each method.
 macro_rules! stub {
     ($stub:ident { $($kind:ident $method:ident($path:literal, $request:ty) -> $response:ty;)+ }) => {
-        /// The stub of a service.
+        /// The client stub for a gRPC service.
         #[derive(Clone, Debug)]
         pub struct $stub<T>(Grpc<T>);
 
         impl<T: Transport> $stub<T> {
-            /// A stub that sends its calls over `transport`.
+            /// Creates a stub that sends its calls over `transport`.
             pub fn new(transport: T) -> Self {
                 Self(Grpc::new(transport))
             }
 
-            /// Compresses the requests.
+            /// Compresses requests with the given encoding.
             #[must_use]
             pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
                 Self(self.0.send_compressed(encoding))
             }
 
-            /// Limits a response to so many bytes. The default is 4 MiB.
+            /// Sets the maximum response size in bytes. The default is 4 MiB.
             #[must_use]
             pub fn max_decoding_message_size(self, bytes: usize) -> Self {
                 Self(self.0.max_decoding_message_size(bytes))

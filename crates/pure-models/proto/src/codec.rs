@@ -1,19 +1,20 @@
-//! One gRPC codec for all messages.
+//! A single, type-erased gRPC codec for all messages.
 //!
-//! tonic is generic over the messages of a call, so with its own codec every method compiles another copy of its whole
-//! stack. With this codec there is one copy, and a method adds only the encoding and decoding of its messages.
+//! tonic is generic over the message types of a call, so with the default codec its entire stack is
+//! compiled again for every method. With this codec, the stack is compiled once, and each method
+//! only adds the code to encode and decode its messages.
 
 use prost::Message;
 use prost::bytes::{Buf, Bytes};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Response, Status};
 
-/// A message of any type that is about to be sent.
+/// A type-erased outgoing message.
 pub type Outgoing = Box<dyn Encode>;
 
-/// The part of [`Message`] that a trait object can have.
+/// The subset of [`Message`] that can be used as a trait object.
 pub trait Encode: Send + Sync {
-    /// Appends the message in Protocol Buffers' encoding.
+    /// Appends the Protocol Buffers encoding of the message to `buffer`.
     fn encode_to(&self, buffer: &mut EncodeBuf<'_>) -> Result<(), prost::EncodeError>;
 }
 
@@ -28,7 +29,8 @@ pub fn outgoing<M: Message + 'static>(message: M) -> Outgoing {
     Box::new(message)
 }
 
-/// Decodes the message of a response. A malformed one is `INTERNAL`, as gRPC's table of status codes demands.
+/// Decodes a response message. A malformed message results in `INTERNAL`, as required by the gRPC
+/// status code specification.
 pub fn decode_response<M: Message + Default>(
     response: Response<Bytes>,
 ) -> Result<Response<M>, Status> {
@@ -40,7 +42,7 @@ fn internal(error: impl ToString) -> Status {
     Status::internal(error.to_string())
 }
 
-/// Sends [`Outgoing`] messages, and receives messages as their bytes.
+/// A codec that encodes [`Outgoing`] messages and returns incoming messages as raw bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct AnyCodec;
 

@@ -1,9 +1,11 @@
-//! The gRPC messages and stubs of etcd's v3 API and of Trimaran's extensions.
+//! The gRPC messages and stubs for the etcd v3 API and Trimaran's extensions to it.
 //!
-//! `cargo xtask protos` generates `generated/` from `proto/`. The messages need no `std`; the feature `codec` adds
-//! the gRPC codec, `client` the stubs, and `json` the JSON form of etcd's messages.
-//! A `Bytes` of a decoded message points into the whole receive buffer, so copy what outlives
-//! the request.
+//! `cargo xtask protos` generates `generated/` from `proto/`. The messages do not require `std`.
+//! The `codec` feature adds the gRPC codec, `client` adds the client stubs, and `json` adds JSON
+//! serialization for the etcd messages.
+//!
+//! The `Bytes` fields of a decoded message keep the entire receive buffer alive, so copy any data
+//! that outlives the request.
 #![cfg_attr(not(any(test, feature = "json", feature = "codec")), no_std)]
 
 pub mod access;
@@ -14,10 +16,11 @@ pub mod client;
 pub mod codec;
 pub mod metadata;
 
-/// Every call: its service, its method, and `unary`, `client_stream`, `server_stream` or `bidi_stream`.
+/// The service, method and kind of every call. The kind is `unary`, `client_stream`,
+/// `server_stream` or `bidi_stream`.
 pub const CALLS: &[(&str, &str, &str)] = include!("../generated/calls.rs");
 
-/// The requests and responses of etcd's services.
+/// The requests and responses of the etcd services.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod etcdserverpb {
     include!("../generated/messages/etcdserverpb.rs");
@@ -33,7 +36,7 @@ pub mod mvccpb {
     include!("../generated/json/mvccpb.serde.rs");
 }
 
-/// Permissions of roles.
+/// Role permissions.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod authpb {
     include!("../generated/messages/authpb.rs");
@@ -57,7 +60,7 @@ pub mod v3electionpb {
     include!("../generated/json/v3electionpb.serde.rs");
 }
 
-/// The messages of gRPC's health service.
+/// The messages of the gRPC health service.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod health {
     include!("../generated/messages/grpc.health.v1.rs");

@@ -1,52 +1,57 @@
-//! Trimaran's keys in the metadata of calls and responses.
+//! The gRPC metadata keys that Trimaran adds to requests and responses.
 
 use core::fmt;
 
-/// The metadata key for a call's keyspace. If it is absent, the keyspace is that of the listener.
+/// The metadata key that selects the keyspace of a call. If it is absent, the listener's keyspace
+/// is used.
 pub const KEYSPACE: &str = "trimaran-keyspace";
 
-/// The metadata key for a write's [`Number`]. A write retried with the same number takes effect once. The response
-/// echoes it to show that the server deduplicates.
+/// The metadata key for a write's [`Number`]. A write that is retried with the same number is
+/// applied only once. The server echoes the key in the response to show that it deduplicates
+/// writes.
 pub const NUMBER: &str = "trimaran-number";
 
 /// The metadata key for the consistency levels that a `Range` or a read-only `Txn` accepts, such as
-/// `linearizable<20ms,eventual` (docs/reference/consistency.md). In the response it names the level that was served.
+/// `linearizable<20ms,eventual` (docs/reference/consistency.md). In the response, it contains the
+/// level that was served.
 pub const CONSISTENCY: &str = "trimaran-consistency";
 
-/// The metadata key, in the response to a read that named its [`CONSISTENCY`], for how old the data may be: whole
-/// milliseconds, or `unknown`.
+/// The response metadata key for the maximum age of the data, in whole milliseconds or `unknown`.
+/// It is only set if the read specified a [`CONSISTENCY`].
 pub const AGE: &str = "trimaran-age-ms";
 
-/// The metadata key for a session token; an empty value begins a session. The response to a `Range`, `Put`,
-/// `DeleteRange` or `Txn` that has this key has the token for the next call.
+/// The metadata key for a session token. An empty value starts a new session. If a `Range`, `Put`,
+/// `DeleteRange` or `Txn` request has this key, the response contains the token for the next call.
 pub const SESSION: &str = "trimaran-session";
 
-/// The metadata key that names one shard by its group. A `Range`, `DeleteRange`, `Watch` or `Txn` without puts then
-/// sees only the keys of that shard.
+/// The metadata key that selects one shard by its group ID. It restricts a `Range`, `DeleteRange`,
+/// `Watch`, or a `Txn` without puts, to the keys in that shard.
 pub const GROUP: &str = "trimaran-group";
 
-/// The metadata key for the consensus protocol in a `Status` response. etcd's message has no such field, and its
-/// clients ignore the key.
+/// The metadata key for the consensus protocol in a `Status` response. The etcd message has no such
+/// field, and etcd clients ignore the key.
 pub const PROTOCOL: &str = "trimaran-protocol";
 
-/// In the responses to `Status` and `GET /version`: the random identity of the cluster, as 16 hexadecimal digits. A
-/// cluster at version 1 has none.
+/// The metadata key for the cluster's random identity, as 16 hexadecimal digits. It is set in
+/// responses to `Status` and `GET /version`. A cluster at version 1 has no identity.
 pub const IDENTITY: &str = "trimaran-identity";
 
-/// In the refusal of an auth token: the id of the member, in decimal. A new member refuses a token that others have extended,
-/// and the client must still be able to verify that member's address.
+/// The metadata key for the decimal ID of the member that rejected an auth token. A new member
+/// rejects a token that only the other members have extended, and the client must still be able to
+/// verify the new member's address.
 pub const MEMBER: &str = "trimaran-member";
 
-/// In the trailers of every error: the name of its [`Cause`](crate::cause::Cause).
+/// The trailer key for the name of an error's [`Cause`](crate::cause::Cause). It is set on every
+/// error.
 pub const CAUSE: &str = "trimaran-cause";
 
-/// Identifies a write by client id and per-shard sequence number, starting at 1. The text form is `CLIENT.SEQUENCE`
-/// in decimal.
+/// Identifies an idempotent write by a client ID and a per-shard sequence number, starting at 1.
+/// The text form is `CLIENT.SEQUENCE` in decimal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Number {
-    /// A random id that the client picks.
+    /// A random ID chosen by the client.
     pub client: u64,
-    /// One more than that of the previous write, which must have completed.
+    /// The sequence number of the previous write plus one. The previous write must have completed.
     pub sequence: u64,
 }
 
@@ -57,7 +62,7 @@ impl fmt::Display for Number {
 }
 
 impl Number {
-    /// Parses the text form; `None` if it is malformed.
+    /// Parses the text form. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let (client, sequence) = text.split_once('.')?;

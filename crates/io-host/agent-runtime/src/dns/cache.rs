@@ -1,4 +1,5 @@
-//! Keeps the last result of each lookup. That bounds what a flood of queries costs the servers, and answers while none does.
+//! Caches the last result of each lookup. This limits the load that a flood of queries puts on the
+//! servers, and keeps DNS working while no server is reachable.
 
 use api::dns::{Found, Lookup, LookupError};
 use consul::{Read, Response};
@@ -14,34 +15,37 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// A response above so many rows is used again for this long. An instance has two, and one for each check. After this
-/// time a response is also read in full: a keyspace that is created again repeats the indexes of the old one.
+/// A response with more than `SMALL_ROWS_MAX` rows is cached for `LARGE_AGE`. Each instance has two
+/// rows, plus one per check. After `LARGE_AGE`, a response is also fetched in full rather than
+/// revalidated, because a recreated keyspace reuses the indexes of the old one.
 const SMALL_ROWS_MAX: usize = 512;
 const LARGE_AGE: Duration = Duration::from_secs(1);
-/// A failed read is not repeated for this long.
+/// How long to wait before retrying a failed read.
 const FAILURE_AGE: Duration = Duration::from_millis(250);
-/// How long a query waits for a read if an older result can take its place, and the limit on a read.
+/// How long a query waits for a read before it falls back to a stale result, and the timeout of the
+/// read itself.
 const PATIENCE: Duration = Duration::from_millis(500);
 const READ_TIMEOUT: Duration = Duration::from_millis(2500);
-/// The bounds on the lookups that are kept, on the rows in them, and on the reads in flight.
+/// The limits on cached lookups, on their total number of rows, and on concurrent reads.
 const SLOTS_MAX: usize = 8192;
 const ROWS_MAX: usize = 256 << 10;
 const READS_MAX: usize = 64;
-/// While reads fail, at most so many queries without an older result wait for one.
+/// While reads are failing, the maximum number of queries without a stale result that may wait for
+/// a read.
 const WAITING_MAX: usize = 32;
 
-/// Reads the catalog with the rights of the DNS token.
+/// Reads the catalog with the permissions of the DNS token.
 pub trait Source: Send + Sync + std::fmt::Debug {
-    /// Reads for a client at this address.
+    /// Performs a read on behalf of the client at address `from`.
     fn read(&self, from: IpAddr, read: Read) -> BoxFuture<'_, Result<Response, RequestError>>;
 }
 
-/// How old the result in an answer may be.
+/// The maximum age of the data in a DNS response.
 #[derive(Clone, Copy, Debug)]
 pub struct Freshness {
-    /// While reads succeed.
+    /// The maximum age while reads are succeeding.
     pub usual: Duration,
-    /// While they do not.
+    /// The maximum age while reads are failing.
     pub stale_max: Duration,
 }
 
@@ -50,10 +54,10 @@ pub(super) struct Cache {
     source: Box<dyn Source>,
     freshness: Freshness,
     slots: Mutex<HashMap<Lookup, Arc<Slot>>>,
-    /// At least the rows in `slots`.
+    /// An upper bound on the number of rows in `slots`.
     rows: AtomicUsize,
     reads: Semaphore,
-    /// Whether the last read has failed, or is late.
+    /// Whether the last read failed or is overdue.
     is_failing: AtomicBool,
     waiting: Semaphore,
 }
@@ -68,24 +72,26 @@ struct Slot {
 #[derive(Clone, Default, Debug)]
 struct Known {
     good: Option<Good>,
-    /// The last read, if it has failed, with its end.
+    /// The completion time and error of the last read, if it failed.
     failure: Option<(Instant, LookupError)>,
-    /// Whether the read in flight is late.
+    /// Whether the read in flight is overdue.
     is_late: bool,
 }
 
-/// The last result.
+/// The last successful result.
 #[derive(Clone, Debug)]
 struct Good {
     found: Found,
     rows: usize,
-    /// The beginnings of the last read that has confirmed it, and of the last that has brought it.
+    /// The start times of the last read that revalidated the result, and of the last read that
+    /// fetched it in full.
     confirmed: Instant,
     fetched: Instant,
 }
 
 impl Freshness {
-    /// One hour is long enough to repair the servers, and short enough for addresses not to have new owners.
+    /// The default for `stale_max`. One hour is long enough to repair the servers, and short enough
+    /// that addresses are unlikely to have been reassigned.
     pub const STALE_MAX: Duration = Duration::from_secs(3600);
 
     fn stale(self, known: &Known) -> Option<Found> {
@@ -93,7 +99,8 @@ impl Freshness {
         good.map(|it| it.found.clone())
     }
 
-    /// The result for a query that has arrived at this time, unless it needs a read.
+    /// Returns the cached result for a query that arrived at `arrived`, or `None` if a read is
+    /// needed.
     fn current(self, known: &Known, arrived: Instant) -> Option<Result<Found, LookupError>> {
         match known.failure {
             Some((ended, _)) if ended + FAILURE_AGE < arrived => None,
@@ -123,7 +130,7 @@ impl Cache {
         }
     }
 
-    /// Queries for the same rows share one read.
+    /// Looks up the rows for a query. Concurrent queries for the same rows share one read.
     pub(super) async fn look_up(
         self: &Arc<Self>,
         from: IpAddr,
@@ -137,7 +144,8 @@ impl Cache {
         }
         let refresh = Arc::clone(self).refresh(Arc::clone(&slot), from, lookup.clone(), arrived);
         let Some(stale) = self.freshness.stale(&known) else {
-            // Queries that wait in vain must leave room for those that have an answer.
+            // Limit the queries that wait for a read that will probably fail, so that they do not
+            // crowd out those that can be answered.
             let place = self.is_failing.load(Relaxed).then(|| self.waiting.try_acquire());
             let _place = place.transpose().map_err(|_| LookupError::Unknown)?;
             return refresh.await;
@@ -157,7 +165,8 @@ impl Cache {
         })
     }
 
-    /// Names that do not exist are forgotten first: anybody can ask for any number of them.
+    /// Returns the cache slot for a lookup. Nonexistent names are evicted first, because anyone can
+    /// query an unlimited number of them.
     fn slot(&self, lookup: &Lookup) -> Arc<Slot> {
         let mut slots = self.slots.lock();
         if self.rows.load(Relaxed) > ROWS_MAX {
@@ -195,7 +204,7 @@ impl Cache {
         let new = match result {
             Ok(good) => Known { good: Some(good), ..Known::default() },
             Err(why) => Known {
-                // What a token may no longer see is not kept.
+                // Discard the cached result if the token is no longer allowed to read it.
                 good: known.good.clone().filter(|_| why == LookupError::Unknown),
                 failure: Some((Instant::now(), why)),
                 is_late: false,
@@ -215,7 +224,8 @@ impl Cache {
         result
     }
 
-    /// The servers collect the instances of a service only if those differ from the last ones.
+    /// Reads from the servers. They only collect the instances of a service if these have changed
+    /// since the last read.
     async fn read(
         &self,
         from: IpAddr,

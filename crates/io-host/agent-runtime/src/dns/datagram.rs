@@ -1,7 +1,8 @@
-//! A UDP socket that responds from the address that was asked.
+//! A UDP socket that sends each response from the address that the query was sent to.
 //!
-//! For a socket on `0.0.0.0` or `::` the kernel would choose the source by the route, and clients drop a response from
-//! another address. So each datagram carries its local address: see `IP_PKTINFO` in `ip(7)`, and RFC 3542, section 6.
+//! For a socket bound to `0.0.0.0` or `::`, the kernel would pick the source address from the
+//! routing table, and clients drop responses from an unexpected address. Each datagram therefore
+//! carries its local address. See `IP_PKTINFO` in `ip(7)`, and RFC 3542, section 6.
 
 use nix::libc::{in_pktinfo, in6_pktinfo};
 use nix::sys::socket::{
@@ -17,21 +18,23 @@ use tracing::warn;
 
 pub(super) struct DatagramSocket(UdpSocket);
 
-/// A datagram that has arrived.
+/// A received datagram.
 pub(super) struct Received {
     pub(super) bytes: Vec<u8>,
     pub(super) from: SocketAddr,
     to: Option<LocalAddress>,
 }
 
-/// The source of a response. A socket of IPv6 has the addresses of IPv4 in their mapped form.
+/// The source address for a response. An IPv6 socket represents IPv4 addresses in their mapped
+/// form.
 enum LocalAddress {
     V4(in_pktinfo),
     V6(in6_pktinfo),
 }
 
 impl LocalAddress {
-    /// Leaves the interface to the routing table, unless the address has no meaning without it.
+    /// Extracts the local address from a control message. The interface is left to the routing
+    /// table, except for link-local addresses, which require one.
     fn of(message: ControlMessageOwned) -> Option<Self> {
         match message {
             ControlMessageOwned::Ipv4PacketInfo(info) => {
@@ -55,12 +58,13 @@ impl DatagramSocket {
             _ => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true),
         };
         if let Err(why) = outcome {
-            warn!(%why, "DNS may answer from another address than was asked; listen on single addresses");
+            warn!(%why, "failed to enable packet info; DNS responses may be sent from the wrong address \
+                 unless the listener is bound to a specific address");
         }
         Self(socket)
     }
 
-    /// Cuts a datagram to the size of `buffer`. No datagram is lost if the future is dropped.
+    /// Receives a datagram, truncated to the size of `buffer`. This method is cancel safe.
     pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
         self.0.async_io(Interest::READABLE, || self.try_receive(buffer)).await
     }

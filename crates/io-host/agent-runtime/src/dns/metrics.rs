@@ -1,4 +1,4 @@
-//! Counts the responses to DNS queries, and the packets that get none.
+//! Counts DNS responses and dropped packets.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -15,12 +15,16 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Adds them to a registry.
+    /// Registers the metrics with a registry.
     pub fn register(&self, to: &mut Registry) {
-        to.register("trimaran_dns_answers", "DNS responses, by their code", self.answers.clone());
-        let truncated = "DNS responses with the TC flag";
+        to.register(
+            "trimaran_dns_answers",
+            "Number of DNS responses, by response code",
+            self.answers.clone(),
+        );
+        let truncated = "Number of truncated DNS responses (TC flag set), by reason";
         to.register("trimaran_dns_truncated", truncated, self.truncated.clone());
-        let dropped = "DNS packets that got no response";
+        let dropped = "Number of DNS packets dropped without a response, by reason";
         to.register("trimaran_dns_dropped", dropped, self.dropped.clone());
     }
 

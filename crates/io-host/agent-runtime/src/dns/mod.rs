@@ -1,7 +1,7 @@
-//! Answers DNS queries about services and nodes.
+//! Answers DNS queries for services and nodes.
 //!
-//! `udp` and `tcp` pass each packet to `resolver`. It gets what [`api::dns`] needs for the response from `cache`, and that reads
-//! a [`Source`].
+//! `udp` and `tcp` pass each packet to `resolver`. The resolver builds the response with
+//! [`api::dns`], using data from `cache`, which in turn reads from a [`Source`].
 
 mod cache;
 mod datagram;

@@ -1,4 +1,4 @@
-//! Turns a packet into its response, for both transports.
+//! Builds the response to a DNS packet, for both UDP and TCP.
 
 use super::cache::{Cache, Freshness, Source};
 use super::metrics::Metrics;
@@ -11,11 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The time limit for an answer. Clients commonly wait for five seconds.
+/// The timeout for answering a query. Clients typically wait five seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An answer from more rows is built on a thread of low priority, because the threads of the sockets also carry the heartbeats
-/// between nodes. Over TCP it lists all instances, and many connections can ask at once.
+/// Returns the maximum number of rows for an answer that is built inline. Larger answers are built
+/// on a low-priority thread, because the socket threads also handle heartbeats between nodes. The
+/// TCP limit is lower, because a TCP answer lists all instances and many connections can query at
+/// once.
 const fn inline_rows_max(transport: Transport) -> usize {
     match transport {
         Transport::Udp => 512,
@@ -23,18 +25,19 @@ const fn inline_rows_max(transport: Transport) -> usize {
     }
 }
 
-/// What all DNS sockets of a process share.
+/// The resolver shared by all DNS sockets of a process.
 #[derive(Debug)]
 pub struct Resolver {
     cache: Arc<Cache>,
     settings: Arc<Settings>,
     pub(super) metrics: Metrics,
-    /// They build large answers. The many connections of TCP must not keep UDP waiting.
+    /// The workers that build large answers. UDP has its own, so that a large number of TCP
+    /// connections cannot delay it.
     udp_workers: Workers,
     tcp_workers: Workers,
 }
 
-/// What a query needs next.
+/// The next step in resolving a query.
 enum Step {
     LookUp(Lookup),
     Done(Outcome),
@@ -48,7 +51,7 @@ fn step(resolution: &Resolution<'_>, findings: &Findings) -> Step {
 }
 
 impl Resolver {
-    /// `workers` is called once for each transport.
+    /// Creates a resolver. `workers` is called once per transport.
     pub fn new(
         source: Box<dyn Source>,
         freshness: Freshness,
@@ -60,7 +63,7 @@ impl Resolver {
         Self { cache, settings, metrics, udp_workers: workers(), tcp_workers: workers() }
     }
 
-    /// The response to a packet, if it gets one.
+    /// Returns the response to a packet, or `None` if the packet is dropped.
     pub(super) async fn respond(
         &self,
         packet: &mut [u8],
@@ -91,7 +94,7 @@ impl Resolver {
         }
     }
 
-    /// `None` if the process stops.
+    /// Resolves a query. Returns `None` if the process is shutting down.
     async fn answer(
         &self,
         resolution: &Resolution<'_>,

@@ -1,4 +1,4 @@
-//! Serves DNS over TCP (RFC 7766): it answers the queries of one connection in order.
+//! Serves DNS over TCP (RFC 7766). The queries on each connection are answered in order.
 
 use super::resolver::Resolver;
 use api::dns::{DATAGRAM_BYTES_MAX, Transport};
@@ -12,16 +12,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-/// The time limit for the arrival of a whole query, and that for sending a response.
+/// The timeout for receiving a complete query, and for sending a response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after an error of the listener, such as too many open files.
+/// The delay after an accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The connections that one listener should keep. Each holds at most one response, of at most 64 KiB.
+/// The maximum number of connections per listener. Each connection buffers at most one response of
+/// up to 64 KiB.
 pub const CONNECTIONS_MAX: usize = 1024;
 
-/// Serves the connections of a listener that shares no limit with others.
+/// Accepts and serves connections on a listener that has its own connection limit.
 pub fn accept(listener: TcpListener, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
-    // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+    // Boxed so that the future is compiled and optimized in this crate rather than in the crate
+    // that polls it.
     Box::pin(accept_connections(listener, resolver))
 }
 
@@ -43,7 +45,8 @@ async fn accept_connections(listener: TcpListener, resolver: Arc<Resolver>) {
     }
 }
 
-/// Answers a query that [`receive`] has returned, and all that follow it. It ends with the connection.
+/// Answers `query`, which was returned by [`receive`], and all subsequent queries until the
+/// connection closes.
 pub async fn serve(
     mut socket: TcpStream,
     mut query: Vec<u8>,
@@ -57,13 +60,14 @@ pub async fn serve(
         drop(response);
         timeout(IDLE_TIMEOUT, socket.write_all(&frame)).await.ok()?.ok()?;
         drop(frame);
-        // Pipelined queries are answered from a cache, without any wait.
+        // Pipelined queries may be answered from the cache without ever waiting, so yield to other
+        // tasks.
         tokio::task::yield_now().await;
         query = receive(&mut socket, resolver).await?;
     }
 }
 
-/// The next query; `None` if the connection is to be closed.
+/// Reads the next query. Returns `None` if the connection should be closed.
 pub async fn receive(socket: &mut TcpStream, resolver: &Resolver) -> Option<Vec<u8>> {
     let whole = async {
         let length = usize::from(socket.read_u16().await.ok()?);

@@ -1,4 +1,5 @@
-//! Serves DNS over UDP, where a source address proves nothing: one task for each socket, with many queries in flight.
+//! Serves DNS over UDP, where source addresses can be forged. Each socket is served by one task,
+//! with many queries in flight.
 
 use super::datagram::{DatagramSocket, Received};
 use super::resolver::Resolver;
@@ -13,23 +14,27 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
-/// Queries in flight on one socket. Further ones wait in its buffer, or are dropped by the kernel.
+/// The maximum number of queries in flight per socket. Additional queries wait in the socket
+/// buffer, or are dropped by the kernel.
 const QUERIES_MAX: usize = 256;
 
-/// What one address gets in a second beyond the bytes that it has sent: about 6,000 answers with ten addresses each.
+/// The maximum number of bytes per second that an address may receive in excess of what it sent.
+/// This allows about 6,000 answers with ten addresses each.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Addresses share so many counters, so that forged ones take no memory.
+/// The number of counters that addresses are hashed into, so that forged addresses cannot consume
+/// memory.
 const COUNTERS: usize = 4096;
 
-/// Port 0, and the ports of echo, daytime, quote of the day, chargen and time. Those services respond to any packet, so
-/// a forged query would start an endless exchange.
+/// Port 0, and the ports of the echo, daytime, quote of the day, chargen and time services. These
+/// services respond to any packet, so a forged query would start an endless loop.
 const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 
 /// Answers the queries that arrive on a socket.
 pub fn serve(socket: UdpSocket, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
-    // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+    // Boxed so that the future is compiled and optimized in this crate rather than in the crate
+    // that polls it.
     Box::pin(answer_queries(DatagramSocket::new(socket), resolver))
 }
 
@@ -43,7 +48,7 @@ async fn answer_queries(socket: DatagramSocket, resolver: Arc<Resolver>) {
     };
     let mut in_flight = FuturesUnordered::new();
     let mut limit = AmplificationLimit::new(Instant::now());
-    // One more byte shows that a packet is too large.
+    // The extra byte is used to detect oversized packets.
     let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
     loop {
         tokio::select! {
@@ -59,7 +64,7 @@ async fn answer_queries(socket: DatagramSocket, resolver: Arc<Resolver>) {
                     metrics.dropped("unsent");
                 }
             }
-            // An error concerns one packet.
+            // An error affects only a single packet.
             received = socket.receive(&mut buffer), if in_flight.len() < QUERIES_MAX => match received {
                 Ok(query) if is_forged(query.from) => metrics.dropped("source"),
                 Ok(query) => in_flight.push(respond(query)),
@@ -74,7 +79,8 @@ fn is_forged(from: SocketAddr) -> bool {
     FORGED_PORTS.contains(&from.port()) || address.is_multicast() || address.is_unspecified()
 }
 
-/// Bounds the traffic that forged queries can direct at one address. A real client that reaches the bound goes on over TCP.
+/// Limits the traffic that forged queries can direct at one address. A legitimate client that hits
+/// the limit falls back to TCP.
 #[derive(Debug)]
 struct AmplificationLimit {
     since: Instant,
@@ -87,9 +93,11 @@ impl AmplificationLimit {
         Self { since: now, hasher: RandomState::new(), excess_bytes: vec![0; COUNTERS] }
     }
 
-    /// Counts a response that is so much larger than its query, and says whether it may be sent in full.
+    /// Accounts for a response that is `excess` bytes larger than its query. Returns true if it may
+    /// be sent in full.
     fn admit(&mut self, now: Instant, to: IpAddr, excess: usize) -> bool {
-        // The kernel drops packets from the network that claim a loopback address.
+        // Loopback addresses cannot be forged, because the kernel drops such packets from the
+        // network.
         if excess == 0 || to.to_canonical().is_loopback() {
             return true;
         }

@@ -1,12 +1,12 @@
-//! Decides which addresses a check from a remote caller may not reach.
+//! Determines which addresses are off limits to checks registered by remote callers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Where cloud machines get their credentials, apart from the usual link-local addresses.
+/// The cloud metadata endpoints that serve credentials, other than the usual link-local addresses.
 const CLOUD_METADATA: [IpAddr; 9] = [
     // Alibaba
     IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
-    // Amazon, for machines and for pods
+    // Amazon, for instances and for pods
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
     // Azure
@@ -22,7 +22,7 @@ const CLOUD_METADATA: [IpAddr; 9] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42)),
 ];
 
-/// The kind of this address, if remote callers' checks may not reach it.
+/// Returns a description of the address type if remote callers' checks may not connect to it.
 pub(super) fn forbidden_kind(address: IpAddr) -> Option<&'static str> {
     match address {
         _ if CLOUD_METADATA.contains(&address) => Some("a cloud metadata"),
@@ -36,7 +36,8 @@ pub(super) fn forbidden_kind(address: IpAddr) -> Option<&'static str> {
     }
 }
 
-/// The IPv4 address in a mapped, a compatible or a NAT64 address. For `::` that is `0.0.0.0`.
+/// Returns the IPv4 address embedded in an IPv4-mapped, IPv4-compatible or NAT64 address. For `::`,
+/// this is `0.0.0.0`.
 fn embedded(address: Ipv6Addr) -> Option<Ipv4Addr> {
     match address.segments() {
         [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {

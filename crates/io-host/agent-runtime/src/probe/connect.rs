@@ -1,4 +1,5 @@
-//! Opens the connections of all checks, and only to addresses that the check may reach.
+//! Opens the connections for all checks, and restricts each check to the addresses that it is
+//! allowed to reach.
 
 use super::address::forbidden_kind;
 use super::lookup::Resolver;
@@ -14,21 +15,23 @@ use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The limit on the headers of a response.
+/// The maximum size of the response headers.
 pub(super) const HEADER_BYTES_MAX: u32 = 64 << 10;
 
-/// The next address of a name is tried when the previous one has been silent for so long (RFC 8305).
+/// How long to wait for a connection before also trying the host's next address (RFC 8305).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
-/// The most sockets of one attempt at a time; a further one ends the oldest. An agent runs a check for every fourth file
-/// that it may open, so its checks can take half of them.
+/// The maximum number of concurrent sockets per attempt. Opening another one closes the oldest. An
+/// agent runs at most one check per four file descriptors, so its checks use at most half of its
+/// open file limit.
 const SOCKETS_MAX: usize = 2;
 
-/// What all attempts share.
+/// The resolver and TLS configuration shared by all attempts.
 #[derive(Default)]
 pub(super) struct Connector {
     resolver: Resolver,
-    /// TLS presents no certificate: the author of a check may not use the agent's identity.
+    /// No client certificate is presented, because the author of a check must not be able to use
+    /// the agent's identity.
     verified: OnceCell<Arc<Security>>,
     unverified: OnceCell<Arc<Security>>,
 }
@@ -45,28 +48,28 @@ impl Connector {
     }
 }
 
-/// The advice in a TLS error is about flags that do not apply to checks.
+/// Removes the hint from a TLS error, since it refers to flags that do not apply to checks.
 fn without_advice(error: impl ToString) -> String {
     format!("TLS: {}", error.to_string().split("; ").next().unwrap_or_default())
 }
 
-/// Where to connect to.
+/// The host and port to connect to.
 #[derive(Clone, Copy)]
 pub(super) struct Endpoint<'a> {
-    /// A name or an address. An IPv6 address is in brackets.
+    /// A host name or IP address. IPv6 addresses are enclosed in brackets.
     pub(super) host: &'a str,
     pub(super) port: u16,
 }
 
 impl<'a> Endpoint<'a> {
-    /// Reads `host:port`. An empty host is `localhost`.
+    /// Parses `host:port`. An empty host means `localhost`.
     pub(super) fn parse(address: &'a str) -> Fallible<Self> {
         let parts = address.rsplit_once(':').filter(|_| !address.ends_with(']'));
         let (host, port) = parts.ok_or("missing port in address")?;
         if host.contains(':') && !host.starts_with('[') {
-            return Err("too many colons in address; write host:port or [IPv6]:port".into());
+            return Err("too many colons in address; expected host:port or [IPv6]:port".into());
         }
-        let port = port.parse().map_err(|_| "the port is not a number up to 65535")?;
+        let port = port.parse().map_err(|_| "invalid port; expected a number from 0 to 65535")?;
         Ok(Self { host: if host.is_empty() { "localhost" } else { host }, port })
     }
 
@@ -89,16 +92,17 @@ impl<'a> Attempt<'a> {
         Self { connector, probe, owner, deadline }
     }
 
-    /// Ends `work` with an error at the attempt's deadline.
+    /// Runs `work`, and fails it with a timeout error at the attempt's deadline.
     pub(super) async fn in_time<T>(&self, work: impl Future<Output = Fallible<T>>) -> Fallible<T> {
         timeout_at(self.deadline, work).await.map_err(|_| self.timeout_text())?
     }
 
     fn timeout_text(&self) -> String {
-        format!("timeout: no answer within {:?}", Duration::from_millis(self.probe.timeout_ms))
+        format!("timeout: no response within {:?}", Duration::from_millis(self.probe.timeout_ms))
     }
 
-    /// Connects, with TLS if there is a `protocol` to offer by ALPN. An empty one offers none.
+    /// Connects to `endpoint`. If `protocol` is set, uses TLS and offers that protocol via ALPN. An
+    /// empty string uses TLS without ALPN.
     pub(super) async fn connect(
         &self,
         endpoint: Endpoint<'_>,
@@ -123,7 +127,8 @@ impl<'a> Attempt<'a> {
         if let Ok(address) = host.parse() {
             return Ok(vec![SocketAddr::new(address, 0)]);
         }
-        // The commonest name needs no thread, and works while other lookups hang (RFC 6761, section 6.3).
+        // Resolve the most common name without a thread, so that it works even while other lookups
+        // hang (RFC 6761, section 6.3).
         if host.eq_ignore_ascii_case("localhost") {
             return Ok(vec![(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()]);
         }
@@ -131,11 +136,12 @@ impl<'a> Attempt<'a> {
         lookup.await.map_err(|_| format!("lookup {host}: {}", self.timeout_text()))?
     }
 
-    /// Removes the addresses that the check may not reach. Fails with the reason if that leaves none.
+    /// Filters out the addresses that the check may not reach. Returns an error with the reason if
+    /// none are left.
     fn allowed(&self, mut addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
         let refusal = |address: &SocketAddr| {
             let kind = forbidden_kind(address.ip()).filter(|_| self.probe.is_remote)?;
-            let rule = "a check that was registered from another host may not reach";
+            let rule = "a check registered from another host may not reach";
             Some(format!("{rule} {}, which is {kind} address", address.ip()))
         };
         let first_refusal = addresses.iter().find_map(refusal);
@@ -144,7 +150,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// The first connection that succeeds, or else the first error.
+/// Returns the first connection that succeeds, or the first error if all of them fail.
 async fn dial_any(addresses: Vec<SocketAddr>) -> Result<TcpStream, String> {
     let dial = |address: SocketAddr| async move {
         TcpStream::connect(address).await.map_err(|why| format!("dial tcp {address}: {why}"))
@@ -160,7 +166,8 @@ async fn dial_any(addresses: Vec<SocketAddr>) -> Result<TcpStream, String> {
             dials.push_back(Box::pin(dial(address)));
         }
         if dials.is_empty() {
-            return Err(first_error.unwrap_or_else(|| "the name has no address".into()));
+            return Err(first_error
+                .unwrap_or_else(|| "the host name did not resolve to any address".into()));
         }
         let (result, position) = tokio::select! {
             (result, position, _) = select_all(&mut dials) => (result, position),
@@ -174,8 +181,8 @@ async fn dial_any(addresses: Vec<SocketAddr>) -> Result<TcpStream, String> {
     }
 }
 
-/// Drives a connection for as long as its exchange lasts, without a task that could outlive the attempt. The exchange
-/// learns of the connection's errors.
+/// Drives a connection until `exchange` completes, without spawning a task that could outlive the
+/// attempt. Connection errors are reported through `exchange`.
 pub(super) async fn drive<T>(connection: impl Future, exchange: impl Future<Output = T>) -> T {
     let mut exchange = std::pin::pin!(exchange);
     tokio::select! {

@@ -1,4 +1,4 @@
-//! Makes an attempt of a gRPC check: one call of `Check` in version 1 of the health protocol.
+//! Runs a gRPC check by calling `Check` in version 1 of the gRPC health protocol.
 
 use super::connect::{Attempt, Endpoint, HEADER_BYTES_MAX, drive};
 use super::output::{Fallible, Report};
@@ -12,10 +12,11 @@ use prost::Message;
 use proto::health::health_check_response::ServingStatus;
 use proto::health::{HealthCheckRequest, HealthCheckResponse};
 
-/// A flag for compression and the length come before each message.
+/// The size of the prefix before each message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 
-/// `target` is `host:port`, optionally followed by `/service`. The caller must enforce a timeout.
+/// Runs the check against `target`, which is `host:port`, optionally followed by `/service`. The
+/// caller must enforce a timeout.
 pub(super) async fn check(attempt: &Attempt<'_>, target: &str, uses_tls: bool) -> Fallible<Report> {
     let (address, service) = target.split_once('/').unwrap_or((target, ""));
     let endpoint = Endpoint::parse(address)?;
@@ -49,7 +50,8 @@ async fn call(
     if head.status != StatusCode::OK {
         return Err(format!("unexpected HTTP status {}", head.status).into());
     }
-    // No credit is given back, so flow control bounds what the target can send.
+    // Flow control capacity is never released, which bounds the amount of data that the target can
+    // send.
     let mut frame = Vec::new();
     while let Some(piece) = body.data().await {
         frame.extend_from_slice(&piece?);

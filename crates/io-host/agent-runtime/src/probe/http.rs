@@ -1,4 +1,4 @@
-//! Makes an attempt of an HTTP check: a request, its redirects, and the end of the body.
+//! Runs an HTTP check: sends the request, follows redirects, and captures the end of the body.
 
 use super::connect::{Attempt, Endpoint, HEADER_BYTES_MAX, drive};
 use super::output::{Fallible, Report, Tail};
@@ -21,10 +21,10 @@ use url::{ParseError, Position, Url};
 
 const REDIRECTS_MAX: usize = 10;
 
-/// The most headers of a response.
+/// The maximum number of response headers.
 const HEADERS_MAX: usize = 256;
 
-/// Reading stops after so much of a body, both before and after decompression.
+/// The maximum number of body bytes to read, both before and after decompression.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The definition of an HTTP check.
@@ -52,7 +52,8 @@ impl Check<'_> {
         let body = Bytes::from(self.body.to_owned());
         let mut hop = Hop { url, method: method.parse()?, headers: self.header_map()?, body };
         if attempt.probe.is_remote {
-            // The target may be an agent of this host, which would take the check's author for a local caller.
+            // Mark the request as forwarded. The target may be an agent on this host, which would
+            // otherwise treat the check's author as a local caller.
             hop.headers.try_insert(ingress::forwarded::VIA, HeaderValue::from_static("check"))?;
         }
         for _ in 0..=REDIRECTS_MAX {
@@ -73,7 +74,7 @@ impl Check<'_> {
                 map.try_append(&name, value.parse().map_err(|_| invalid("value"))?)?;
             }
         }
-        // The body decides these.
+        // These headers are derived from the body.
         map.remove(header::CONTENT_LENGTH);
         map.remove(header::TRANSFER_ENCODING);
         Ok(map)
@@ -82,7 +83,7 @@ impl Check<'_> {
 
 fn parse(text: &str) -> Fallible<Url> {
     let url = match Url::parse(text) {
-        // Go takes `http://:81/` for this host.
+        // Go treats the empty host in `http://:81/` as localhost.
         Err(ParseError::EmptyHost) if text.contains("//:") => {
             Url::parse(&text.replacen("//:", "//localhost:", 1))
         }
@@ -93,23 +94,24 @@ fn parse(text: &str) -> Fallible<Url> {
     require_http(url?)
 }
 
-const OTHER_SCHEME: &str = "it must begin with http:// or https://";
+const OTHER_SCHEME: &str = "the URL must begin with http:// or https://";
 
 fn require_http(url: Url) -> Fallible<Url> {
     if matches!(url.scheme(), "http" | "https") { Ok(url) } else { Err(OTHER_SCHEME.into()) }
 }
 
-/// The URL without its credentials and its query, which may hold some too. Many can read a check's output.
+/// Formats a URL for a check's output, which is widely readable. The credentials are omitted, as is
+/// the query string, which may also contain secrets.
 fn shown(url: &Url) -> String {
     format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPath])
 }
 
-/// One request: the first, or one that follows a redirect.
+/// A single request: either the initial one, or one that follows a redirect.
 #[derive(Clone)]
 struct Hop {
     url: Url,
     method: Method,
-    /// Without the defaults, which depend on the URL.
+    /// The configured headers, without the defaults, which depend on the URL.
     headers: HeaderMap,
     body: Bytes,
 }
@@ -127,7 +129,7 @@ impl Hop {
         };
         let protocol = (self.url.scheme() == "https").then_some("http/1.1");
         let stream = attempt.in_time(attempt.connect(endpoint, protocol)).await?;
-        // As tolerant as Go's client.
+        // Be as lenient as Go's HTTP client.
         let handshake = http1::Builder::new()
             .title_case_headers(true)
             .allow_spaces_after_header_name_in_responses(true)
@@ -181,7 +183,7 @@ impl Hop {
         Ok(request)
     }
 
-    /// The next request, by the rules of Go's client.
+    /// Builds the request that follows a redirect, using the same rules as Go's HTTP client.
     fn redirected(&self, status: StatusCode, location: &HeaderValue) -> Fallible<Self> {
         let location = String::from_utf8_lossy(location.as_bytes());
         let mut next = Self { url: require_http(self.url.join(&location)?)?, ..self.clone() };
@@ -201,7 +203,8 @@ impl Hop {
     }
 }
 
-/// Credentials go to the same host and its subdomains, and never from TLS to plaintext.
+/// Returns true if credentials may be forwarded on a redirect. They are only sent to the same host
+/// or its subdomains, and never from TLS to plaintext.
 fn may_share_credentials(from: &Url, to: &Url) -> bool {
     let is_subdomain = from
         .domain()
@@ -220,7 +223,8 @@ fn basic_authorization(url: &Url) -> Option<String> {
     })
 }
 
-/// The status code alone decides, as in Consul: a body that is cut, late or endless changes nothing.
+/// Builds the report for a response. As in Consul, only the status code determines the result. A
+/// truncated, slow or endless body has no effect.
 async fn report(attempt: &Attempt<'_>, response: Response<Incoming>) -> Report {
     let (head, body) = response.into_parts();
     let status = match head.status {
@@ -257,7 +261,8 @@ async fn copy(mut body: Incoming, sink: &mut impl Write) -> Fallible<()> {
     Ok(())
 }
 
-/// Keeps the end of a body, and fails when that is too long. This stops the decoder in the middle of a frame.
+/// Keeps the end of a body, and returns an error once the body is too long. The error stops the
+/// decoder even in the middle of a frame.
 struct BodySink(Tail);
 
 impl Write for BodySink {

@@ -1,7 +1,8 @@
-//! Looks up host names on a bounded number of threads.
+//! Resolves host names on a bounded number of threads.
 //!
-//! `getaddrinfo` cannot be cancelled, so a lookup keeps its thread after its attempt has ended. These threads are not
-//! from tokio's blocking pool, which has other work and delays the shutdown.
+//! `getaddrinfo` cannot be cancelled, so a lookup occupies its thread even after the attempt has
+//! ended. These threads are separate from Tokio's blocking pool, which is needed for other work and
+//! would delay shutdown.
 
 use super::output::Fallible;
 use parking_lot::Mutex;
@@ -14,17 +15,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 const THREADS_MAX: usize = 128;
 const THREADS_PER_OWNER_MAX: usize = 16;
 
-/// The result of a lookup, once it has ended.
+/// A channel that receives the result of a lookup when it completes.
 type Answer = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
 
-/// The system's resolver, with limits.
+/// The system resolver, with limits on concurrency.
 pub(super) struct Resolver {
     threads: Arc<Semaphore>,
-    /// The share of each owner. The lookups that run or wait keep it alive.
+    /// The per-owner thread limits. Each is kept alive by the owner's running and waiting lookups.
     shares: Mutex<HashMap<u64, Weak<Semaphore>>>,
-    /// All attempts for a name share one lookup, so a name that hangs costs one thread.
+    /// The lookups in progress. All attempts for a name share one lookup, so a name that hangs
+    /// occupies only one thread.
     running: Arc<Mutex<HashMap<String, Answer>>>,
-    /// Tests replace it with one that hangs.
+    /// The lookup function. Tests replace it with one that hangs.
     look_up: fn(&str) -> io::Result<Vec<SocketAddr>>,
 }
 
@@ -40,13 +42,14 @@ impl Default for Resolver {
 }
 
 impl Resolver {
-    /// The addresses of `name`, with port 0. The caller must enforce a timeout.
+    /// Returns the addresses of `name`, with port 0. The caller must enforce a timeout.
     pub(super) async fn resolve(&self, name: &str, owner: u64) -> Fallible<Vec<SocketAddr>> {
         let running = self.running.lock().get(name).cloned();
         let mut answer = match running {
             Some(answer) => answer,
             None => {
-                // In this order, so that the queue for threads holds no more than a share of each owner.
+                // Acquire the owner's permit first, so that no owner has more than its share of
+                // lookups waiting for a thread.
                 let share = self.share(owner).acquire_owned().await?;
                 let thread = Arc::clone(&self.threads).acquire_owned().await?;
                 self.start(name, [share, thread])?
@@ -66,7 +69,7 @@ impl Resolver {
         })
     }
 
-    /// Starts a lookup, unless another attempt has done that in the meantime.
+    /// Starts a lookup, unless another attempt has started one in the meantime.
     fn start(&self, name: &str, permits: [OwnedSemaphorePermit; 2]) -> io::Result<Answer> {
         let mut running = self.running.lock();
         if let Some(answer) = running.get(name) {
@@ -92,7 +95,7 @@ mod tests {
     use super::*;
     use futures_util::FutureExt;
 
-    /// A resolver in which names that begin with `hang` never get an answer.
+    /// Returns a resolver that hangs forever on names that start with `hang`.
     fn resolver() -> Resolver {
         let look_up = |name: &str| {
             while name.starts_with("hang") {
@@ -103,7 +106,7 @@ mod tests {
         Resolver { look_up, ..Resolver::default() }
     }
 
-    /// Begins an attempt and gives it up.
+    /// Starts a lookup and then abandons it.
     fn abandon(resolver: &Resolver, name: &str, owner: u64) {
         let attempt = tokio::task::unconstrained(resolver.resolve(name, owner));
         assert!(attempt.now_or_never().is_none());

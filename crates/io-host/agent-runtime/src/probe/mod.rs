@@ -1,7 +1,8 @@
-//! Makes one attempt of a health check (docs/decisions/0082-probes.md). Scheduling and thresholds do not belong here.
+//! Runs a single attempt of a health check (docs/decisions/0082-probes.md). Scheduling and
+//! thresholds are handled elsewhere.
 //!
-//! `http`, `grpc` and `script` are the kinds of checks. Every connection comes from `connect`, which uses `lookup` and
-//! `address`. This folder uses no other one.
+//! `http`, `grpc` and `script` implement the check types. All connections are opened by `connect`,
+//! which uses `lookup` and `address`. Uses no other folder.
 
 mod address;
 mod connect;
@@ -17,20 +18,22 @@ use connect::{Attempt, Connector, Endpoint};
 use consul::Health;
 use output::{Fallible, Report};
 
-/// Makes attempts of health checks. It starts no thread and loads no certificate until an attempt needs one.
+/// Runs health check attempts. Threads and certificates are set up lazily, when an attempt first
+/// needs them.
 #[derive(Default)]
 pub struct Prober {
     connector: Connector,
 }
 
 impl Prober {
-    /// Makes one attempt, which ends within the probe's time limit. `owner` stands for the token that has registered the
-    /// check: the name lookups of one owner cannot use up the threads of the others.
+    /// Runs one attempt, which completes within the probe's timeout. `owner` identifies the token
+    /// that registered the check, so that one owner's DNS lookups cannot exhaust the threads
+    /// available to others.
     ///
     /// Dropping the future closes the attempt's connections and kills its processes.
     pub async fn run(&self, probe: &Probe, owner: u64) -> Outcome {
         let attempt = Attempt::new(&self.connector, probe, owner);
-        // The boxes keep the future of an idle check, or of a TCP check, small.
+        // Boxing keeps the future small for idle checks and TCP checks.
         let report = match &probe.target {
             ProbeTarget::Http { url, method, headers, body, follows_redirects } => {
                 let follows_redirects = *follows_redirects;

@@ -1,4 +1,4 @@
-//! Runs the program of a script check, and leaves no process of its process group behind.
+//! Runs a script check, and ensures that no process in its process group is left behind.
 
 use super::output::{Fallible, Report, Tail};
 use agent::Probe;
@@ -14,24 +14,26 @@ use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-/// The agent's own variables, which may hold its secrets.
+/// The prefix of the agent's own environment variables. They may contain secrets, and are not
+/// passed to scripts.
 const OWN_VARIABLES: &[u8] = b"TRIMARAN_";
 
 const READ_BYTES: usize = 16 << 10;
 
-/// After so much output, a pause follows each read. A script that prints without end then mostly waits for its pipe.
+/// After this much output, each read is followed by a pause. A script that prints endlessly then
+/// spends most of its time blocked on the pipe.
 const FAST_BYTES_MAX: usize = 4 << 20;
 const READ_PAUSE: Duration = Duration::from_millis(10);
 
-/// The most that a pipe holds, unless the system is configured otherwise.
+/// The maximum capacity of a pipe, unless the system is configured otherwise.
 const PIPE_BYTES_MAX: usize = 1 << 20;
 
-/// How often killed processes are looked for until they have ended.
+/// How often to poll for killed processes until they have exited.
 const REAP_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(probe: &Probe, args: &[String]) -> Report {
     let Some((program, args)) = args.split_first() else {
-        return Report::new(Health::Critical, "the check names no program");
+        return Report::new(Health::Critical, "the check does not specify a command");
     };
     let result = execute(probe, program, args).await;
     result.unwrap_or_else(|why| Report::titled(&format!("exec {program:?}"), Err(why)))
@@ -39,7 +41,7 @@ pub(super) async fn run(probe: &Probe, args: &[String]) -> Report {
 
 async fn execute(probe: &Probe, program: &str, args: &[String]) -> Fallible<Report> {
     if probe.is_remote {
-        return Err("a check that was registered from another host may not run a program".into());
+        return Err("a check registered from another host may not run a script".into());
     }
     let (sender, receiver) = pipe::pipe()?;
     let mut group = Group::spawn(program, args, sender.into_blocking_fd()?)?;
@@ -55,7 +57,7 @@ async fn execute(probe: &Probe, program: &str, args: &[String]) -> Fallible<Repo
         Some(Ok(0)) => Report::new(Health::Passing, ""),
         Some(Ok(1)) => Report::new(Health::Warning, ""),
         Some(Ok(_)) => Report::new(Health::Critical, ""),
-        Some(Err(signal)) => Report::new(Health::Critical, format!("Ended by {signal}\n\n")),
+        Some(Err(signal)) => Report::new(Health::Critical, format!("Terminated by {signal}\n\n")),
         None => Report::new(Health::Critical, format!("Timed out ({limit:?}) running check\n\n")),
     };
     if tail.is_cut() {
@@ -64,10 +66,10 @@ async fn execute(probe: &Probe, program: &str, args: &[String]) -> Fallible<Repo
     Ok(Report { received: tail.into_text(), ..report })
 }
 
-/// The process group of a script. Dropping it kills all its processes.
+/// The process group of a script. Dropping it kills all processes in the group.
 struct Group {
     id: Pid,
-    /// The script itself. Only `drop` takes it.
+    /// The script's process. It is only taken by `drop`.
     leader: Option<Child>,
 }
 
@@ -83,7 +85,7 @@ impl Group {
         }
         let leader = command.spawn()?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-        Ok(Self { id: id.ok_or("the process has no id")?, leader: Some(leader) })
+        Ok(Self { id: id.ok_or("failed to get the process ID")?, leader: Some(leader) })
     }
 
     async fn wait(&mut self) -> io::Result<ExitStatus> {
@@ -101,9 +103,10 @@ impl Drop for Group {
     }
 }
 
-/// Leaves no zombies. The script's orphans are our children too if the agent is the first process of a container.
+/// Reaps the group's processes so that no zombies remain. If the agent is PID 1 in a container, it
+/// also inherits the script's orphans.
 async fn reap(mut leader: Child, group: Pid) {
-    // The script may have moved to another group.
+    // Kill the script separately, since it may have moved to another process group.
     leader.kill().await.ok();
     while let Ok(ended) = waitpgid(group, WaitOptions::NOHANG) {
         if ended.is_none() {
@@ -112,7 +115,7 @@ async fn reap(mut leader: Child, group: Pid) {
     }
 }
 
-/// The standard output and the standard error of a script, together.
+/// The combined stdout and stderr of a script.
 struct Output {
     receiver: pipe::Receiver,
     buffer: Vec<u8>,
@@ -120,7 +123,8 @@ struct Output {
 }
 
 impl Output {
-    /// Reads until it is dropped or fails. The end of the pipe does not mean that the script has ended.
+    /// Reads until the future is dropped or a read fails. EOF on the pipe does not mean that the
+    /// script has exited.
     async fn read_on(&mut self) -> io::Error {
         loop {
             match self.receiver.read(&mut self.buffer).await {
@@ -134,10 +138,11 @@ impl Output {
         }
     }
 
-    /// Takes what is in the pipe now, and does not wait: a process that has left the group may keep it open.
+    /// Drains the data currently in the pipe without waiting for EOF, since a process that left the
+    /// group may keep the pipe open.
     fn finish(mut self) -> Tail {
         for _ in 0..PIPE_BYTES_MAX / READ_BYTES {
-            // Not through tokio, which may not know yet that the pipe is readable.
+            // Bypass Tokio, which may not have noticed yet that the pipe is readable.
             match rustix::io::read(&self.receiver, self.buffer.as_mut_slice()) {
                 Ok(0) | Err(_) => break,
                 Ok(length) => self.keep(length),

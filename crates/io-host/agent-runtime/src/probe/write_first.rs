@@ -1,7 +1,7 @@
-//! Holds back a response until the request is on its way.
+//! Delays reading a response until the request has been written.
 //!
-//! Simple health endpoints, such as a script behind xinetd, answer without reading. `hyper` takes bytes that arrive
-//! before its request for an error.
+//! Simple health endpoints, such as a script behind xinetd, respond without reading the request.
+//! `hyper` treats any bytes that arrive before it has sent its request as an error.
 
 use std::io;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream that reads nothing before its first write. One task must do both.
+/// A stream that blocks reads until the first write. Reads and writes must happen in the same task.
 pub(super) struct WriteFirst {
     stream: Stream,
     has_written: bool,

@@ -1,9 +1,10 @@
-//! The integration tests of `agent-runtime`, in one program so that they are compiled and linked once.
+//! The integration tests for `agent-runtime`, combined into one binary so that they are compiled
+//! and linked only once.
 
 #![allow(
     clippy::indexing_slicing,
     clippy::unwrap_used,
-    reason = "in a test a panic is the message"
+    reason = "tests report failures by panicking"
 )]
 
 mod probes;

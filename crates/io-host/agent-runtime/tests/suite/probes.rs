@@ -1,4 +1,4 @@
-//! Single attempts of health checks, against real sockets and processes.
+//! Tests single health check attempts against real sockets and processes.
 
 use agent::{Outcome, Probe, ProbeTarget};
 use agent_runtime::Prober;
@@ -13,7 +13,7 @@ use tls::{Files, KeyPair, Options, Role, Security, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-/// No attempt reaches its time limit, unless its test sets one.
+/// Creates a probe with a timeout long enough that it never expires, unless a test overrides it.
 fn probe(target: ProbeTarget) -> Probe {
     Probe {
         target,
@@ -55,7 +55,8 @@ fn shell(script: &str) -> Probe {
     program(&["sh", "-c", script])
 }
 
-/// Returns the output, which must contain `text`.
+/// Runs a probe, asserts that it has the `wanted` status and that its output contains `text`, and
+/// returns the output.
 async fn expect(probe: Probe, wanted: Health, text: &str) -> String {
     let Outcome { status, output } = Prober::default().run(&probe, 0).await;
     assert!(status == wanted && output.contains(text), "{probe:?}: {status:?} {output:?}");
@@ -89,7 +90,8 @@ async fn read_request(stream: &mut BufReader<Stream>) -> std::io::Result<String>
     Ok(request)
 }
 
-/// `/CODE?LOCATION` redirects, `/hops/N` does so N times, and other paths echo the request.
+/// A test web server. `/CODE?LOCATION` redirects, `/hops/N` redirects N times, and any other path
+/// echoes the request.
 async fn web(stream: Stream) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     let request = read_request(&mut stream).await?;
@@ -108,7 +110,8 @@ async fn web_server() -> SocketAddr {
     listen("127.0.0.1", None, web).await
 }
 
-/// A check of a server that sends `start`, and then `rest` again and again, if there is one.
+/// Returns a probe for a server that sends `start`, and then repeats `rest` forever unless it is
+/// empty.
 async fn answered(start: impl Into<Bytes>, rest: &'static [u8]) -> Probe {
     let start = start.into();
     let serve = move |stream| {
@@ -172,7 +175,7 @@ async fn the_method_the_headers_and_the_body_are_sent() {
 }
 
 #[tokio::test]
-async fn the_status_code_decides_whatever_follows_it() {
+async fn only_the_status_code_determines_the_result() {
     for (response, status, text) in [
         ("HTTP/1.1 204 No Content\r\n\r\n", Passing, "/: 204 No Content Output: "),
         ("HTTP/1.1 429 Slow\r\n\r\nwait", Warning, "429 Slow Output: wait"),
@@ -217,22 +220,22 @@ async fn a_response_that_precedes_the_request_and_never_ends_passes() {
 }
 
 #[tokio::test]
-async fn a_silent_target_is_critical_at_the_time_limit() {
+async fn an_unresponsive_target_is_critical_after_the_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap().to_string();
     for probe in [get(&format!("http://{address}")), grpc(&address, false), tcp(&address, true)] {
         let probe = Probe { timeout_ms: 50, skips_verification: true, ..probe };
-        expect(probe, Critical, "no answer within 50ms").await;
+        expect(probe, Critical, "no response within 50ms").await;
     }
 }
 
 #[tokio::test]
-async fn ten_redirects_are_followed_unless_that_is_off() {
+async fn ten_redirects_are_followed_unless_disabled() {
     let address = web_server().await;
     let at = |path| get(&format!("http://{address}/{path}"));
     expect(at("hops/10"), Passing, "GET /hops/0 ").await;
     expect(at("hops/11"), Critical, "stopped after 10 redirects").await;
-    expect(at("302?file:///etc/passwd"), Critical, "invalid redirect: it must begin").await;
+    expect(at("302?file:///etc/passwd"), Critical, "invalid redirect: the URL must begin").await;
     let mut probe = at("hops/1");
     if let ProbeTarget::Http { follows_redirects, .. } = &mut probe.target {
         *follows_redirects = false;
@@ -241,7 +244,7 @@ async fn ten_redirects_are_followed_unless_that_is_off() {
 }
 
 #[tokio::test]
-async fn a_redirect_takes_no_credentials_to_another_host() {
+async fn a_redirect_does_not_send_credentials_to_another_host() {
     let address = web_server().await;
     let headers = [("Host", "own"), ("Cookie", "c"), ("X", "x")];
     let post = |path: &str| request("POST", &format!("http://u:p@{address}/{path}"), &headers, "!");
@@ -275,7 +278,7 @@ async fn errors_show_their_cause_and_no_secret() {
         (tcp("::1:81", false), "too many colons"),
         (grpc(":1", false), "refused"),
         (program(&["/no/such/program", "secret"]), "No such file"),
-        (program(&[]), "no program"),
+        (program(&[]), "does not specify a command"),
     ] {
         assert!(!expect(probe, Critical, cause).await.contains("secret"));
     }
@@ -324,13 +327,14 @@ async fn a_remote_check_reaches_no_special_address_in_any_notation() {
 }
 
 async fn web_server_beyond_loopback() -> SocketAddr {
-    // This sends nothing, and finds an address of this host.
+    // Connecting a UDP socket sends nothing, but reveals a non-loopback address of this host.
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect("192.0.2.1:9").unwrap();
     listen(&socket.local_addr().unwrap().ip().to_string(), None, web).await
 }
 
-/// It could call its own agent, and register a second check that reached loopback.
+/// Regression test: a remote check could call the local agent, and register a second check that was
+/// allowed to reach loopback.
 #[tokio::test]
 #[ignore = "needs a default route"]
 async fn the_requests_of_a_remote_check_are_marked_as_forwarded() {
@@ -353,7 +357,8 @@ async fn a_remote_check_is_not_redirected_to_loopback() {
     expect(redirect, Passing, "").await;
 }
 
-/// gRPC's health service. The server is serving, the service `down` is not, and there is no other.
+/// A gRPC health service. The server itself is serving, the service `down` is not, and all other
+/// services are unknown.
 async fn health(stream: Stream) {
     let mut connection = h2::server::handshake(stream).await.unwrap();
     let (request, mut respond) = connection.accept().await.unwrap().unwrap();
@@ -388,7 +393,7 @@ fn scratch(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("probes-{}-{name}", std::process::id()))
 }
 
-/// Runs a test of this file in a process of its own, with one more variable.
+/// Runs a test from this file in a separate process, with an additional environment variable.
 fn run_with_variable(test: &str, name: &str, value: &Path) {
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     let result = command.args(["--exact", &format!("probes::{test}")]).env(name, value).output();
@@ -397,7 +402,7 @@ fn run_with_variable(test: &str, name: &str, value: &Path) {
 }
 
 #[tokio::test]
-async fn tls_is_verified_for_the_server_name_unless_that_is_off() {
+async fn tls_is_verified_for_the_server_name_unless_disabled() {
     let trusted = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let trusted = trusted.filter(|it| it.extension().is_some_and(|it| it == "probe"));
     let certificate = trusted.clone().unwrap_or_else(|| scratch("tls.probe"));
@@ -407,7 +412,7 @@ async fn tls_is_verified_for_the_server_name_unless_that_is_off() {
         let issued = tls::issue::for_hosts("test", &["a.example".into()], days).unwrap();
         std::fs::write(&certificate, issued.certificate).unwrap();
         std::fs::write(&key, issued.key).unwrap();
-        let test = "tls_is_verified_for_the_server_name_unless_that_is_off";
+        let test = "tls_is_verified_for_the_server_name_unless_disabled";
         run_with_variable(test, "SSL_CERT_FILE", &certificate);
     }
     let files = Files { own: Some(KeyPair { certificate, key }), ..Files::default() };
@@ -424,7 +429,7 @@ async fn tls_is_verified_for_the_server_name_unless_that_is_off() {
 }
 
 #[tokio::test]
-async fn the_exit_code_of_a_script_decides() {
+async fn the_exit_code_determines_the_status_of_a_script() {
     assert_eq!(expect(shell("echo a; echo b >&2; cat; echo c"), Passing, "").await, "a\nb\nc\n");
     expect(shell("echo low; exit 1"), Warning, "low").await;
     expect(shell("exec >&- 2>&-; exit 2"), Critical, "").await;
@@ -442,7 +447,7 @@ async fn a_script_does_not_get_our_variables() {
     expect(shell("echo ${TRIMARAN_SECRET-unset} ${PATH:+path}"), Passing, "unset path").await;
 }
 
-/// Waits until no process with these ids is left, not even as a zombie.
+/// Waits until no process with any of these IDs remains, not even as a zombie.
 async fn are_reaped(ids: &str) {
     assert!(!ids.trim().is_empty());
     let all = async {
@@ -458,7 +463,7 @@ async fn are_reaped(ids: &str) {
 
 #[tokio::test]
 async fn the_processes_of_a_script_end_with_the_attempt() {
-    // Orphans come to this process, as they do to the first one of a container.
+    // Make this process adopt orphans, as PID 1 does in a container.
     #[cfg(target_os = "linux")]
     rustix::process::set_child_subreaper(Some(rustix::process::getpid())).unwrap();
     are_reaped(&expect(shell("sleep 600 & echo $$ $!"), Passing, "").await).await;
@@ -482,13 +487,13 @@ async fn the_processes_of_a_script_end_with_the_attempt() {
 
 #[tokio::test]
 async fn a_process_outside_the_group_does_not_delay_the_result() {
-    // Job control gives `yes` its own group. It ends when the pipe is closed.
+    // Job control puts `yes` in its own process group. It exits when the pipe is closed.
     let script = program(&["bash", "-c", "set -m; yes & exit 1"]);
     expect(Probe { timeout_ms: u64::MAX, ..script }, Warning, "").await;
 }
 
 #[tokio::test]
-async fn a_script_that_prints_without_end_is_slowed_down() {
+async fn a_script_that_prints_endlessly_is_throttled() {
     let endless = Probe { timeout_ms: 500, ..program(&["yes"]) };
     let output = expect(endless, Critical, "Timed out").await;
     let total = output.split(' ').find_map(|it| it.parse::<u64>().ok());

@@ -1,4 +1,4 @@
-//! Forwards the requests of Consul's HTTP API, and decides when each may be repeated.
+//! Forwards Consul HTTP API requests to the servers, and decides which of them can be retried.
 
 use super::response;
 use crate::bounds::{
@@ -28,7 +28,8 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// The headers that concern only the client's connection. HTTP/2 forbids most of them.
+/// Headers that apply only to the client's connection and are not forwarded. HTTP/2 forbids most of
+/// them.
 const HOP_BY_HOP: [&str; 10] = [
     "accept-encoding",
     "connection",
@@ -42,10 +43,11 @@ const HOP_BY_HOP: [&str; 10] = [
     "upgrade",
 ];
 
-/// What HTTP/2 adds to the size of each header (RFC 9113, 6.5.2).
+/// The per-header overhead that HTTP/2 counts toward the header list size (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
-/// A blocking query that has waited for this long was being served.
+/// A blocking query that has been pending for this long is assumed to have been accepted by the
+/// member.
 const HELD_TIME: Duration = Duration::from_secs(1);
 
 /// Forwards one request. Dropping the future cancels it.
@@ -55,12 +57,13 @@ pub(super) async fn serve(client: &Client, head: Head, request: HttpRequest) -> 
     result.unwrap_or_else(|status| response::error(&status, is_write, &client.account))
 }
 
-/// The renewal of a session is as safe to repeat as a read.
+/// Returns true if the request is a write. Session renewals count as reads, because they are
+/// equally safe to retry.
 fn is_write(method: &Method, path: &str) -> bool {
     !method.is_safe() && !path.starts_with("/v1/session/renew/")
 }
 
-/// Reads the request. The frame holds its memory.
+/// Reads a request. The returned frame keeps its memory charged to the client.
 pub(super) async fn receive<E>(
     client: &Client,
     Parts { method, uri, mut headers, .. }: Parts,
@@ -70,7 +73,8 @@ pub(super) async fn receive<E>(
     for name in HOP_BY_HOP {
         headers.remove(name);
     }
-    // It takes precedence, and the calls that the agent makes in the caller's name have only the headers.
+    // Copy the `token` parameter into a header. It takes precedence, and the calls that the agent
+    // makes on the caller's behalf carry only headers.
     let token = parameter(&path, "token").filter(|it| !it.is_empty());
     if let Some(token) = token.and_then(|it| HeaderValue::from_str(it).ok()) {
         headers.insert(CONSUL_TOKEN, token);
@@ -84,18 +88,20 @@ pub(super) async fn receive<E>(
         client.account.try_charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
     let mut received = 0;
     let body = body.map(|piece| {
-        let piece = piece.map_err(|_| Status::invalid_argument("the request's body is broken"))?;
+        let piece =
+            piece.map_err(|_| Status::invalid_argument("failed to read the request body"))?;
         received += piece.len();
         match received <= REQUEST_BYTES_MAX {
             true => Ok(piece),
             false => Err(too_large("body", REQUEST_BYTES_MAX)),
         }
     });
-    let late = |_| Status::deadline_exceeded("trimaran agent: the request did not arrive in time");
+    let late = |_| Status::deadline_exceeded("trimaran agent: timed out reading the request");
     let body = timeout(TRANSFER_TIMEOUT, collect(body, charge)).await.map_err(late)??;
     let mut head = client.head(path.clone(), headers)?;
     head.headers.insert(KEYSPACE, CONSUL_KEYSPACE);
-    // A member would take such a caller for one on its own host. It is on the agent's, which the connection shows.
+    // A member would mistake a loopback address for a caller on its own host. The caller is on the
+    // agent's host, which the member can see from the connection.
     if client.from.is_loopback() {
         head.headers.remove(CALLER_ADDRESS);
     }
@@ -104,7 +110,7 @@ pub(super) async fn receive<E>(
 
 fn too_large(what: &str, bytes_max: usize) -> Status {
     Status::out_of_range(format!(
-        "trimaran agent: the limit for a request's {what} is {bytes_max} bytes"
+        "trimaran agent: request too large: the {what} must not exceed {bytes_max} bytes"
     ))
 }
 
@@ -116,7 +122,7 @@ async fn forward(
 ) -> Result<Reply, Status> {
     let cluster = &client.shared.cluster;
     let writers = &client.shared.writers;
-    // Boxed, so that a blocking query does not hold the room for the others while it waits.
+    // Box the other futures, so that a waiting blocking query does not reserve memory for them.
     let reply = if is_write {
         Box::pin(writers::write(cluster, writers, &mut head, &[], &Write::Consul(request))).await?
     } else if let Some(blocking) = Blocking::of(&request.path) {
@@ -137,7 +143,7 @@ async fn forward(
     Ok(reply)
 }
 
-/// Runs a blocking query. Each attempt has the same index, and the time that is left.
+/// Runs a blocking query. Each attempt uses the original index and the remaining wait time.
 async fn block(
     cluster: &Cluster,
     head: &Head,
@@ -146,7 +152,9 @@ async fn block(
 ) -> Result<Reply, Status> {
     let begun = Instant::now();
     let plan = CallPlan::new(Placement::Spread, Repeat::Blocking);
-    let silent = |_| Failure::Declined(Status::unavailable("trimaran agent: no response in time"));
+    let silent = |_| {
+        Failure::Declined(Status::unavailable("trimaran agent: timed out waiting for a response"))
+    };
     let attempts = cluster.run(head, plan, |member| async move {
         let (path, held_max) = blocking.after(begun.elapsed(), &request.path);
         let attempt =

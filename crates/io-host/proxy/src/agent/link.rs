@@ -1,4 +1,4 @@
-//! Sends the agent's own calls to the servers, with its tokens.
+//! Sends the agent's own calls to the servers, authenticated with the agent's tokens.
 
 use crate::call::context::{Client, Shared};
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
@@ -30,19 +30,19 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tracing::warn;
 
-/// How long a server that is to be joined may take to respond.
+/// How long to wait for a response from a server that the agent is joining.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The secrets of an agent's tokens. An empty one is not set.
+/// The secrets of an agent's ACL tokens. An empty string means that the token is not set.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// For requests without a token, and in place of the other two.
+    /// The token for requests that have none. It is also the fallback for `agent` and `dns`.
     pub default: String,
-    /// For the agent's own node.
+    /// The token used to manage the agent's own node.
     pub agent: String,
-    /// For DNS queries.
+    /// The token used for DNS queries.
     pub dns: String,
-    /// Lets a caller control the agent without asking a server.
+    /// A token that lets a caller control the agent without contacting a server.
     pub recovery: String,
 }
 
@@ -52,17 +52,17 @@ impl std::fmt::Debug for Tokens {
     }
 }
 
-/// The agent's way to the servers.
+/// The agent's client for calls to the servers.
 #[derive(Debug)]
 pub(super) struct Link {
     client: Client,
     path: PathAndQuery,
     pub(super) tokens: Mutex<Tokens>,
-    /// The configured endpoints, or else the first one that was joined later.
+    /// The configured endpoints or, if there are none, the first server joined at run time.
     join: Mutex<Vec<String>>,
 }
 
-/// Reads for DNS queries.
+/// Reads the catalog from the servers on behalf of DNS queries.
 #[derive(Debug)]
 pub(super) struct DnsSource(pub(super) Arc<Link>);
 
@@ -81,7 +81,7 @@ impl Link {
         }
     }
 
-    /// This secret, or else that of the default token.
+    /// Returns `secret`, or the secret of the default token if `secret` is empty.
     pub(super) fn or_default(&self, secret: String) -> String {
         if secret.is_empty() { self.tokens.lock().default.clone() } else { secret }
     }
@@ -99,12 +99,12 @@ impl Link {
         Ok(head)
     }
 
-    /// Makes a call with this token. It has no time limit of its own.
+    /// Makes a call with the given token. The caller must enforce a timeout.
     pub(super) async fn send<T: Codec>(&self, secret: String, call: &Call) -> Result<T, CallError> {
         let head = &self.head(secret)?;
         let request = &self.request(call);
         let members = &self.client.shared.cluster.members;
-        // A repetition does no harm: the state refuses an update that comes late.
+        // Retries are safe, because the state machine rejects outdated updates.
         let plan = CallPlan::new(Placement::Sticky, Repeat::Urgent);
         let send = |member: Target<Member>, _| async move { attempt(&member, head, request).await };
         let served = members.call(plan, send).await.map_err(|failure| match failure {
@@ -119,7 +119,8 @@ impl Link {
         served.value
     }
 
-    /// Uses the server at this URL from now on, if it responds and is of the cluster that the agent follows, if any.
+    /// Adds the server at `url` to the agent's servers. The server must respond and, if the agent
+    /// already follows a cluster, belong to that cluster.
     pub(super) async fn join(
         &self,
         url: String,
@@ -128,8 +129,9 @@ impl Link {
     ) -> Result<(), String> {
         let cluster = &self.client.shared.cluster;
         let member = Member::new(&url, cluster.security.clone(), &cluster.followed)
-            .ok_or("the address is malformed")?;
-        // The address gets no token of the agent before it has shown to be a server. A refusal shows that too.
+            .ok_or("invalid server address")?;
+        // Do not send the agent's token until the address is known to be a server. A permission
+        // error is enough to confirm that.
         let mut head = self.head(String::new()).map_err(|why| why.text().to_owned())?;
         head.headers.remove(CONSUL_TOKEN);
         let request = self.request(&Call::Servers { node: node.into() });
@@ -138,7 +140,7 @@ impl Link {
             Ok(Ok(Err(why))) => return Err(why.text().into()),
             Ok(Err(Failure::Unsent(why) | Failure::Handshake(why))) => return Err(why),
             Ok(Err(Failure::Declined(status))) => return Err(status.message().into()),
-            Ok(Err(_)) | Err(_) => return Err("no server has responded".into()),
+            Ok(Err(_)) | Err(_) => return Err("the server did not respond".into()),
         }
         if self.join.lock().is_empty() {
             runtime.learn(|it| it.join = vec![url.clone()]).await?;
@@ -149,12 +151,13 @@ impl Link {
         Ok(())
     }
 
-    /// When a server has last answered a heartbeat, also with a refusal.
+    /// Returns when a server last responded to a heartbeat, even if it rejected it.
     pub(super) fn last_heard(&self) -> Option<Instant> {
         self.client.shared.cluster.members.lock().heard_at.map(|at| instant(at).into_std())
     }
 
-    /// Keeps the list of the members current. etcd's call for that needs a user, which an agent is not.
+    /// Keeps the member list up to date. The agent cannot use etcd's `MemberList` call, because
+    /// that requires a user.
     pub(super) async fn discover(&self, node: &str, runtime: &Arc<Runtime>) -> Infallible {
         let cluster = &self.client.shared.cluster;
         let call = &Call::Servers { node: node.into() };
@@ -166,7 +169,8 @@ impl Link {
             let head = self.head(secret);
             let request = self.request(call);
             let member = Arc::clone(&probe.link);
-            // With an identity, no call reaches a server of another cluster.
+            // If the cluster has an identity, calls never reach servers of another cluster, so any
+            // response verifies the address.
             let has_identity = cluster.followed.identity.get().is_some();
             cluster.spawn_probe(probe, async move {
                 let own: link::Servers =
@@ -181,7 +185,7 @@ impl Link {
         pending().await
     }
 
-    /// Lists the members, and stores them for the next run.
+    /// Lists the members, and saves the list for the agent's next run.
     async fn list_members(
         &self,
         secret: String,
@@ -199,7 +203,7 @@ impl Link {
             it.cluster = self.client.shared.cluster.followed.identity.get();
         };
         if let Err(why) = runtime.learn(remember).await {
-            warn!(why, "cannot save the list of the servers");
+            warn!(why, "failed to save the server list");
         }
         DiscoveryEvent::Listed(MemberListing { voters, ..MemberListing::default() })
     }
@@ -214,7 +218,7 @@ impl Link {
     }
 }
 
-/// The inner error is a refusal that every server would give.
+/// Sends one request to one member. The inner error is a rejection that every server would return.
 async fn attempt<T: Codec>(
     member: &Member,
     head: &Head,

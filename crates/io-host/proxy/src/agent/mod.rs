@@ -1,5 +1,7 @@
-//! The agent of a host that is no server. It serves `/v1/agent` by itself, and `forward`s the rest of Consul's API to the
-//! members. `link` carries its own calls. It uses `call` and `upstream`.
+//! The Consul agent for hosts that do not run a server.
+//!
+//! It serves `/v1/agent` locally, and `forward` sends the rest of the Consul API to the members.
+//! `link` sends the agent's own calls. Uses `call` and `upstream`.
 
 mod forward;
 mod link;
@@ -36,23 +38,25 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-/// How long a request waits for the rights of its caller, if older ones are known and if none are.
+/// How long a request waits for its caller's permissions to be fetched, with and without cached
+/// permissions to fall back on.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// How often the rights of callers without a token are asked for.
+/// How often the permissions of callers without a token are refreshed.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A request that the agent's process has to carry out. It gets an error's text, or `None`.
+/// A control request for the agent process to execute. The process replies with an error message,
+/// or `None` on success.
 #[derive(Debug)]
-#[allow(missing_docs, reason = "the words of Consul's API")]
+#[allow(missing_docs, reason = "named after the Consul API endpoints")]
 pub enum Order {
     Reload(oneshot::Sender<Option<String>>),
     Leave(oneshot::Sender<Option<String>>),
     Join { address: String, done: oneshot::Sender<Option<String>> },
 }
 
-/// An agent with its way to the servers.
+/// An agent together with its connections to the servers.
 #[derive(Debug)]
 pub struct HostAgent {
     runtime: Arc<Runtime>,
@@ -66,10 +70,10 @@ pub struct HostAgent {
 }
 
 impl HostAgent {
-    /// Checks the settings. No member needs to be reachable yet.
+    /// Validates the settings and creates the agent. The members do not need to be reachable yet.
     ///
     /// # Errors
-    /// An endpoint is wrong.
+    /// Returns an error if an endpoint is invalid.
     pub fn new(
         config: &crate::config::Config,
         runtime: Arc<Runtime>,
@@ -87,7 +91,8 @@ impl HostAgent {
         }
         let shared = Shared::new(config)?;
         if learned.join == config.endpoints {
-            // This precedes the first heartbeat, which an emptied server at a configured address must not get.
+            // Restore the cluster identity before the first heartbeat, so that the heartbeat cannot
+            // go to a wiped server at a configured address.
             shared.cluster.followed.identity.set(learned.cluster);
             shared.cluster.members.lock().remember(learned.servers);
         }
@@ -107,7 +112,8 @@ impl HostAgent {
 
     /// See [`Runtime::run`].
     pub fn run(&self) -> BoxFuture<'_, Infallible> {
-        // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+        // Boxed so that the future is compiled and optimized in this crate rather than in the crate
+        // that polls it.
         Box::pin(async {
             tokio::select! {
                 never = self.runtime.run(&*self.link) => never,
@@ -117,7 +123,8 @@ impl HostAgent {
         })
     }
 
-    /// Keeps the rights of callers without a token known, for an outage.
+    /// Keeps the permissions of callers without a token cached, so that they are available during
+    /// an outage.
     async fn follow_acls(&self) -> Infallible {
         loop {
             while self.link.last_heard().is_none() {
@@ -133,7 +140,7 @@ impl HostAgent {
     /// See [`Runtime::leave`].
     ///
     /// # Errors
-    /// Why the servers have not confirmed it.
+    /// Returns an error if the servers did not confirm the removal.
     pub fn leave(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             // An agent that has never joined has nothing to leave.
@@ -144,32 +151,32 @@ impl HostAgent {
         })
     }
 
-    /// Adds the server at this URL to those that it calls.
+    /// Adds the server at `url` to the agent's servers.
     ///
     /// # Errors
-    /// No server of its cluster responds there.
+    /// Returns an error if no server of the agent's cluster responds at that URL.
     pub fn join(&self, url: String) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.link.join(url, &self.node, &self.runtime))
     }
 
-    /// Where DNS queries get their rows.
+    /// Returns the data source for DNS queries.
     #[must_use]
     pub fn dns_source(&self) -> Box<dyn Source> {
         Box::new(DnsSource(Arc::clone(&self.link)))
     }
 
-    /// Changes its tokens.
+    /// Updates the agent's tokens, and immediately retries any calls that were rejected.
     pub fn set_tokens(&self, change: impl FnOnce(&mut Tokens)) {
         change(&mut self.link.tokens.lock());
         self.runtime.hurry();
     }
 
-    /// Whether the servers have taken its last heartbeat.
+    /// Returns true if the servers accepted the agent's last heartbeat.
     pub(crate) fn is_heard(&self) -> bool {
         self.runtime.inspect(|it| *it.contact() == Contact::Alive)
     }
 
-    /// Serves one request of Consul's API. Dropping the future cancels it.
+    /// Serves one Consul API request. Dropping the future cancels it.
     pub(crate) async fn serve<E>(
         &self,
         client: &Client,
@@ -202,13 +209,14 @@ impl HostAgent {
         response::of(reply)
     }
 
-    /// Holds back the creation of a session for this host until the servers know the host's current boot.
+    /// Delays the creation of a session for this host until the servers have recorded the host's
+    /// current boot.
     async fn wait_for_node(&self, request: &HttpRequest) -> Result<(), Reply> {
         if !needs_node(request.path.path()) || self.runtime.inspect(agent::Agent::has_enrolled) {
             return Ok(());
         }
         let context = Context {
-            // The minimum TTL is the servers' to enforce, and theirs may be lower.
+            // Leave the minimum TTL for the servers to enforce, since theirs may be lower.
             settings: Settings { session_ttl_min: Duration::ZERO, ..(*self.settings).clone() }
                 .into(),
             node: self.node.clone(),
@@ -230,7 +238,7 @@ impl HostAgent {
         Ok(())
     }
 
-    /// Adds the agent's name, and its default token.
+    /// Adds the agent's node name to a request, and the default token if the request has none.
     fn complete(&self, head: &mut Head, request: &HttpRequest) {
         if let Ok(name) = HeaderValue::try_from(&self.node) {
             head.headers.insert(AGENT_HEADER, name);
@@ -252,7 +260,7 @@ impl HostAgent {
         let context = Context {
             settings: Arc::clone(&self.settings),
             node: self.node.clone(),
-            // The agent has added one hop itself.
+            // One `Via` entry was added by the agent itself.
             is_remote: !ingress::network::is_own_address(client.from)
                 || head.headers.get_all(ingress::forwarded::VIA).iter().count() > 1,
             secret: Some(secret.clone()),
@@ -278,7 +286,7 @@ impl HostAgent {
                 self.runtime.change(change, caller).await
             }
             Local::Control(control) => {
-                // Hashes are compared, so that the time tells nothing about the token.
+                // Compare hashes, so that timing does not leak the token.
                 let recovery = Secret::of(&self.link.tokens.lock().recovery);
                 let is_recovery = !secret.is_empty() && Secret::of(&secret) == recovery;
                 if !is_recovery {
@@ -286,11 +294,13 @@ impl HostAgent {
                     if !permit.writes(Resource::Agent, &self.node) {
                         return Err(Refusal::Denied.into());
                     }
-                    // The named server gets the agent's tokens. Without ACLs, a permit has no token.
+                    // A join sends the agent's tokens to the given server, so a remote caller must
+                    // present a real token. Permits have no token if ACLs are disabled.
                     let has_own_token =
                         permit.token().is_some() && !matches!(secret.as_str(), "" | "anonymous");
                     if context.is_remote && !has_own_token && matches!(control, Control::Join(_)) {
-                        let why = "Permission denied: a join from another host needs an ACL token";
+                        let why = "Permission denied: a join request from another host requires an \
+                             ACL token";
                         return Err(Reply::error(403, why));
                     }
                 }
@@ -325,7 +335,7 @@ impl HostAgent {
         self.permits.lock().on_result(&check, result)
     }
 
-    /// Returns the text of an error.
+    /// Executes a control request. Returns an error message, or `None` on success.
     async fn control(&self, control: Control) -> Option<String> {
         let (done, outcome) = oneshot::channel();
         let order = match control {
@@ -346,12 +356,13 @@ impl HostAgent {
     }
 }
 
-/// The secret of a caller's token, as a server finds it; empty if there is none.
+/// Extracts the caller's token secret the same way a server does. Returns an empty string if there
+/// is none.
 fn secret_in(head: &Head, request: &HttpRequest) -> String {
     api::consul::secret_in(request.path.query(), |name| head.headers.get(name)?.to_str().ok())
 }
 
-/// The body stays charged until the client has taken it.
+/// Converts a local reply. Its body is charged to the client until the client has read it.
 fn charged(Reply { status, content_type, headers, body, .. }: Reply, client: &Client) -> Upstream {
     let charge = match client.account.try_charge(body.len()) {
         Ok(charge) => charge,

@@ -1,31 +1,33 @@
-//! Reads the parameters of a request, and shortens the `wait` of a blocking query for a retry.
+//! Parses query parameters, and shortens the `wait` of a blocking query when it is retried.
 
 use base::time::parse_duration;
 use http::uri::PathAndQuery;
 use std::time::Duration;
 
-/// Consul's default and limit for `wait`.
+/// The default and maximum values of `wait` in Consul.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// A server adds up to this fraction to `wait`, so that the queries of many clients do not end together.
+/// A server adds jitter of up to `wait` divided by this number, so that the queries of many clients
+/// do not all end at once.
 const JITTER_DIVISOR: u32 = 16;
 
 /// A query that a member holds until its result changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blocking {
-    /// `None` if it cannot be parsed here. It then goes to the members as it is.
+    /// The wait time, or `None` if it could not be parsed. In that case, the query is forwarded
+    /// unchanged.
     wait: Option<Duration>,
 }
 
-/// The first value of a parameter, still percent-encoded.
+/// Returns the first value of a query parameter, still percent-encoded.
 pub(super) fn parameter<'a>(path: &'a PathAndQuery, name: &str) -> Option<&'a str> {
     let mut pairs = path.query()?.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 impl Blocking {
-    /// `None` for a query that is answered at once.
+    /// Parses the blocking parameters of a query. Returns `None` if the query does not block.
     pub(super) fn of(path: &PathAndQuery) -> Option<Self> {
         let has = |name| parameter(path, name).is_some_and(|it| !matches!(it, "" | "0"));
         (has("index") || has("hash")).then(|| {
@@ -35,14 +37,15 @@ impl Blocking {
         })
     }
 
-    /// The path for an attempt that begins when `elapsed` has passed, and the longest time that a member holds it.
+    /// Returns the path for an attempt that starts `elapsed` after the query arrived, and the
+    /// maximum time that a member may hold that attempt.
     pub(super) fn after(self, elapsed: Duration, path: &PathAndQuery) -> (PathAndQuery, Duration) {
         let with_jitter = |wait: Duration| wait + wait / JITTER_DIVISOR;
         let Some(wait) = self.wait else { return (path.clone(), with_jitter(WAIT_MAX)) };
         let left = wait.saturating_sub(elapsed);
         let pairs = path.query().unwrap_or_default().split('&');
         let others: Vec<&str> = pairs.filter(|it| it.split('=').next() != Some("wait")).collect();
-        // Rounded up: the query must not end early, and 0 would select the default.
+        // Round up, because the query must not end early, and 0 would select the default.
         let text = format!("{}?{}&wait={}ms", path.path(), others.join("&"), left.as_millis() + 1);
         (text.parse().unwrap_or_else(|_| path.clone()), with_jitter(left))
     }

@@ -1,4 +1,4 @@
-//! Makes the response to a client of Consul's API, from a member's reply or from an error.
+//! Builds the response to a Consul API client from a member's reply or from an error.
 
 use crate::budget::Account;
 use crate::grpc::message::Frame;
@@ -15,10 +15,10 @@ use proto::cause::Cause;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// A body is taken in pieces of this size, so that a client that reads slowly shows its progress.
+/// Bodies are sent in chunks of this size, so that the progress of a slow client is visible.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The body stays charged until the client has taken it.
+/// Converts a reply to a response. The body is charged to the client until the client has read it.
 pub(super) fn of(Reply { status, mut headers, frame }: Reply) -> Response<ResponseBody> {
     headers.entry(CONTENT_LENGTH).or_insert_with(|| frame.bytes.len().into());
     let mut unsent = Unsent::new(frame);
@@ -32,8 +32,8 @@ pub(super) fn of(Reply { status, mut headers, frame }: Reply) -> Response<Respon
     response
 }
 
-/// A member's last error as it came, or the agent's own. `is_write` says that the request was a write and was not
-/// refused on arrival.
+/// Builds an error reply. An error response from a member is passed through unchanged. Set
+/// `is_write` if the request was a write that the agent did not reject on arrival.
 pub(super) fn error(error: &Status, is_write: bool, account: &Arc<Account>) -> Reply {
     let frame = |bytes| Frame { bytes, charge: account.nothing() };
     if let Some(Refusal { status, headers, body }) = Refusal::of(error).cloned() {
@@ -48,7 +48,8 @@ pub(super) fn error(error: &Status, is_write: bool, account: &Arc<Account>) -> R
         Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         _ if is_write && Cause::of(error) != Cause::Unreachable => {
-            text = "trimaran agent: the response to the write was lost; it may have taken effect";
+            text = "trimaran agent: the response was lost; the write may or may not have been \
+                 applied";
             reason = Some(UNKNOWN_OUTCOME);
             StatusCode::INTERNAL_SERVER_ERROR
         }

@@ -1,4 +1,5 @@
-//! Holds what calls share, and puts the caller's identity and the proxy's defaults into their metadata.
+//! Holds the state shared between calls, and adds the caller's identity and the proxy's defaults to
+//! their metadata.
 
 use super::writers::SharedWriters;
 use crate::bounds::ALLOWANCE_BYTES;
@@ -27,37 +28,40 @@ const VIA: HeaderName = HeaderName::from_static(forwarded::VIA);
 const CALLER_NAME: HeaderName = HeaderName::from_static(forwarded::CALLER_NAME);
 const CALLER_ADDRESS: HeaderName = HeaderName::from_static(forwarded::CALLER_ADDRESS);
 
-/// The state of the whole proxy.
+/// The state shared by all connections of a proxy.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) memory: Arc<Budget>,
-    /// What each connection may hold beside that. All together get at most a quarter of it.
+    /// The memory that each connection may use outside the budget. In total, the allowances amount
+    /// to at most a quarter of the budget.
     allowance: usize,
     pub(super) feeds: Arc<Feeds>,
     pub(crate) writers: SharedWriters,
     pub(crate) keyspace: Option<HeaderValue>,
     pub(super) consistency: Consistency,
-    /// Random; it shows that a call has been here before.
+    /// A random ID for this proxy, used to detect forwarding loops.
     id: HeaderValue,
 }
 
-/// One connection of a client.
+/// The state of one client connection.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) account: Arc<Account>,
-    /// For reads that get the level `session` from the proxy.
+    /// The session for reads to which the proxy applies the `session` level.
     pub(super) session: SessionState,
-    /// It has changed keys by a call that returns no token, such as a lease's revocation, or has taken a lock. Only
-    /// linearizable reads are sure to see that.
+    /// Whether the client has taken a lock, or has changed keys with a call that returns no session
+    /// token, such as a lease revocation. After that, only linearizable reads are guaranteed to see
+    /// its changes.
     pub(super) has_left_session: AtomicBool,
-    /// Read-locked while a watch is being created. A write waits for that, so that a watch sees a put sent after it.
+    /// Held for reading while a watch is being created. Writes wait for the lock, so that a watch
+    /// sees every put that was sent after it.
     pub(super) order: Arc<RwLock<()>>,
     pub(crate) from: IpAddr,
-    /// `from`, as the value of a header.
+    /// `from` as a header value.
     address: Option<HeaderValue>,
-    /// The common name in its verified certificate.
+    /// The common name in the client's verified certificate.
     name: Option<HeaderValue>,
 }
 
@@ -83,7 +87,8 @@ impl Shared {
         }))
     }
 
-    /// Discovers the members before the first call, and follows them between calls. That works only in a cluster without users.
+    /// Discovers the members before the first call, and keeps the list up to date between calls.
+    /// This only works if the cluster has no users.
     pub(crate) async fn discover(self: Arc<Self>) {
         let nobody = Client::new(&self, Ipv4Addr::UNSPECIFIED.into(), None);
         if let Ok(head) = nobody.head(PathAndQuery::from_static("/"), HeaderMap::new()) {
@@ -106,14 +111,17 @@ impl Client {
         }
     }
 
-    /// The call as it goes to a member. What the client says about its own name and address is dropped.
+    /// Builds the headers of the call to send to a member. Any name or address that the client
+    /// claims for itself is removed.
     pub(crate) fn head(&self, path: PathAndQuery, mut headers: HeaderMap) -> Result<Head, Status> {
         let shared = &self.shared;
         if headers.get_all(VIA).iter().any(|id| *id == shared.id) {
-            let text = format!("{UNREACHABLE}: it leads back to this proxy; check --endpoints");
+            let text =
+                format!("{UNREACHABLE}: the endpoint leads back to this proxy; check --endpoints");
             return Err(Cause::Unreachable.unavailable(text));
         }
-        // The certificate of another proxy is not the caller either.
+        // If the call came through another proxy, the certificate identifies that proxy and not the
+        // caller.
         let name = self.name.as_ref().filter(|_| !headers.contains_key(VIA));
         for (key, value) in [(CALLER_NAME, name), (CALLER_ADDRESS, self.address.as_ref())] {
             match value {
@@ -121,7 +129,7 @@ impl Client {
                 None => headers.remove(key),
             };
         }
-        // A stream's messages may go out as several calls.
+        // The messages of a stream may be forwarded as separate calls.
         headers.remove(CONTENT_LENGTH);
         headers.append(VIA, shared.id.clone());
         if shared.cluster.is_secure() {

@@ -1,4 +1,4 @@
-//! Decides by a call's method how it is forwarded and when it may be repeated.
+//! Dispatches each call based on its gRPC method, which determines how it is forwarded and retried.
 
 use super::context::Client;
 use super::{kv, streams};
@@ -22,25 +22,27 @@ use tonic::Status;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
-/// The calls that change keys, or order their caller after others, and return no session token.
+/// The calls that return no session token even though they change keys or synchronize the caller
+/// with other clients.
 const WITHOUT_TOKEN: [&str; 3] =
     ["/etcdserverpb.Lease/LeaseRevoke", "/v3lockpb.", "/v3electionpb."];
 
-/// The kinds of calls.
+/// How a gRPC method is forwarded.
 #[derive(Clone, Copy, Debug)]
 enum Method {
-    /// A call on keys, and how to look into its request.
+    /// A key-value call, with the function that inspects its request.
     Kv(fn(&[u8]) -> Option<Access<'_>>),
     Unary(Repeat),
     Watch,
     KeepAlive,
-    /// A stream of states, of which this field tells whether one is new.
+    /// A stream of state updates. If a field number is given, only that field is compared to detect
+    /// a repeated update.
     Observe(Option<u64>),
-    /// A stream of the parts of one result.
+    /// A stream that delivers a single result in parts.
     Parts,
 }
 
-/// `None` for a method that no server has.
+/// Classifies the method at `path`. Returns `None` for a method that the servers do not implement.
 fn method(path: &str) -> Option<Method> {
     let (service, name) = path.strip_prefix('/')?.split_once('/')?;
     Some(match (service, name) {
@@ -64,7 +66,7 @@ fn method(path: &str) -> Option<Method> {
     })
 }
 
-/// Serves one call to its end.
+/// Serves one call to completion.
 pub(crate) async fn serve(client: Arc<Client>, request: Request<RecvStream>, mut output: Output) {
     let metrics = &client.shared.cluster.metrics;
     metrics.calls.inc();
@@ -93,18 +95,21 @@ async fn forward(
     if WITHOUT_TOKEN.iter().any(|start| path.path().starts_with(start)) {
         client.has_left_session.store(true, Relaxed);
     }
-    // A client that took the members for its endpoints would go on in `default` without noticing.
+    // A client that replaced its endpoints with the member list would silently switch to the
+    // `default` keyspace.
     if path.path().ends_with("/MemberList")
         && client.shared.keyspace.as_ref().is_some_and(|name| name != "default")
         && !parts.headers.contains_key(KEYSPACE)
     {
         return Err(Status::failed_precondition(
-            "trimaran proxy: the members' addresses do not lead to this proxy's keyspace; turn off the \
-             synchronization of endpoints, or ask a member for the list",
+            "trimaran proxy: cannot list the members, because connecting to them directly would \
+             bypass this proxy's keyspace; disable endpoint auto-sync, or request the list from \
+             a member",
         ));
     }
     let mut head = client.head(path, parts.headers)?;
-    // A member that is cut off from the others still answers the proxy. It must end what would wait there in silence.
+    // A partitioned member still responds to the proxy. Require a leader, so that the member fails
+    // long-lived calls instead of letting them hang.
     let waits = matches!(
         method,
         Method::Watch | Method::Observe(Some(_)) | Method::Unary(Repeat::IfUnsent)
@@ -112,7 +117,7 @@ async fn forward(
     let wants_leader = waits && head.headers.insert(HAS_LEADER, TRUE).is_some_and(|it| it == TRUE);
     let requests = Messages::new(body, REQUEST_BYTES_MAX, &client.account);
     let cluster = &client.shared.cluster;
-    // The rare kinds are boxed, so that the task of a call on keys stays small.
+    // The futures of rare methods are boxed to keep the task of a key-value call small.
     let reply = match method {
         Method::Kv(peek) => output.unless_gone(kv::call(client, head, requests, peek)).await?,
         Method::Unary(repeat) => {
@@ -147,7 +152,7 @@ async fn forward(
     Ok(())
 }
 
-/// Forwards a call with one request and one response that is not about keys.
+/// Forwards a unary call that is not a key-value call.
 async fn unary(
     cluster: &Arc<Cluster>,
     head: &Head,
@@ -158,14 +163,14 @@ async fn unary(
     let plan = CallPlan::new(Placement::Leader, repeat);
     let mut reply = cluster.unary(head, plan, request.bytes.clone()).await?;
     reply.headers.insert(PROXIED, TRUE);
-    // These succeed without a user, who is needed to list the members.
+    // These calls succeed without a user, so their credentials may not be able to list the members.
     if !["/Authenticate", "/Check"].iter().any(|name| head.path.path().ends_with(name)) {
         cluster.maybe_refresh(head);
     }
     Ok(reply)
 }
 
-/// Follows the members during a call that may last long.
+/// Runs a potentially long-lived call while keeping the member list up to date.
 fn while_waiting<T>(
     cluster: &Arc<Cluster>,
     head: &Head,

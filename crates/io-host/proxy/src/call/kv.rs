@@ -1,4 +1,5 @@
-//! Forwards `Range`, `Put`, `DeleteRange` and `Txn`: reads with the default level, and writes with a number.
+//! Forwards `Range`, `Put`, `DeleteRange` and `Txn`. Reads get the proxy's default consistency, and
+//! writes get a sequence number.
 
 use super::context::Client;
 use super::writers::{self, Write};
@@ -20,7 +21,7 @@ use tonic::Status;
 const CONSISTENCY: HeaderName = HeaderName::from_static(metadata::CONSISTENCY);
 const SESSION: HeaderName = HeaderName::from_static(metadata::SESSION);
 
-/// How long a write waits for the watches that its connection began to create before it.
+/// How long a write waits for earlier watches on the same connection to be created.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn call(
@@ -61,7 +62,7 @@ pub(super) async fn call(
             let write = Write::Etcd(bytes);
             writers::write(&shared.cluster, &shared.writers, &mut head, key, &write).await?
         }
-        // The member says what is wrong with it.
+        // The request is malformed. Forward it anyway, so that the member reports the error.
         None => {
             let plan = CallPlan::new(Placement::Strong, Repeat::IfDeclined);
             Box::pin(shared.cluster.unary(&head, plan, bytes)).await?
@@ -77,7 +78,7 @@ pub(super) async fn call(
     Ok(reply)
 }
 
-/// Repeats a read linearizably, and gives the session its positions.
+/// Retries a read as a linearizable read, and resets the session to the positions that it returns.
 async fn repair_session(
     client: &Client,
     head: &mut Head,
@@ -95,8 +96,11 @@ async fn repair_session(
     Ok(reply)
 }
 
-/// The proxy's levels, unless the client knows about levels itself. A connection has a session only in the proxy's
-/// keyspace, so reads of other keyspaces stay linearizable if they would need one.
+/// Returns the consistency levels that the proxy applies to this call, or `None` if the client
+/// manages consistency itself.
+///
+/// A connection only has a session in the proxy's keyspace, so reads in other keyspaces stay
+/// linearizable if the levels would require a session.
 fn default_levels(client: &Client, head: &Head) -> Option<Consistency> {
     let shared = &client.shared;
     let headers = &head.headers;
@@ -118,7 +122,8 @@ fn value(text: &impl ToString) -> Option<HeaderValue> {
     text.to_string().try_into().ok()
 }
 
-/// Levels that cannot be parsed go to the leader, which rejects them.
+/// Plans a read. If its consistency levels cannot be parsed, it is sent to the leader, which
+/// rejects it.
 fn read_plan<'a>(head: &Head, key: &'a [u8], serializable: bool) -> CallPlan<'a> {
     let levels = match head.headers.get(CONSISTENCY) {
         Some(text) => text.to_str().ok().and_then(|it| it.parse().ok()).unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Serves the calls of clients, each in a task of its own. Uses `watch`, `upstream` and `grpc`.
+//! Serves client calls, each in its own task. Uses `watch`, `upstream` and `grpc`.
 
 pub(crate) mod context;
 pub(crate) mod dispatch;

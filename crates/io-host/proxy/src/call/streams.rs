@@ -1,4 +1,4 @@
-//! Forwards the streams other than watches: lease renewals, observers, backups and streamed ranges.
+//! Forwards all streams other than watches: lease renewals, observers, backups and streamed ranges.
 
 use crate::bounds::{CALL_BYTES, RENEWALS_MAX};
 use crate::grpc::message::{Frame, Messages};
@@ -17,7 +17,8 @@ use std::sync::Arc;
 use tokio::time::sleep;
 use tonic::Status;
 
-/// Forwards each renewal as a call of its own, so that it is retried and hedged like a read.
+/// Forwards each lease renewal as a separate call, so that it can be retried and hedged like a
+/// read.
 pub(super) async fn keep_alive(
     cluster: &Arc<Cluster>,
     head: &Head,
@@ -50,8 +51,9 @@ pub(super) async fn keep_alive(
     Ok(())
 }
 
-/// Forwards a stream that begins with the present state, and opens it again when its member fails. The first message is
-/// then left out if it, or its `field`, repeats the last one.
+/// Forwards a stream that starts with the current state, and reopens it if the member fails. The
+/// first message after reopening is dropped if it equals the last message delivered. If `field` is
+/// given, only that field is compared.
 pub(super) async fn observe(
     cluster: &Cluster,
     head: &Head,
@@ -69,7 +71,7 @@ pub(super) async fn observe(
         let status = loop {
             let frame = match output.unless_gone(exchange.next()).await {
                 Ok(Some(frame)) => frame,
-                Ok(None) => break Status::unavailable("the member is stopping"),
+                Ok(None) => break Status::unavailable("the member is shutting down"),
                 Err(status) => break status,
             };
             let message = frame.message()?;
@@ -86,7 +88,8 @@ pub(super) async fn observe(
     }
 }
 
-/// Forwards a backup or a range. Another member would send other bytes, so it is not resumed.
+/// Forwards a backup or a streamed range. The stream is not resumed after a failure, because
+/// another member would send different bytes.
 pub(super) async fn parts(
     cluster: &Cluster,
     head: &Head,

@@ -1,7 +1,9 @@
-//! Numbers the writes of clients, so that the proxy's retries take effect once (decision 0031).
+//! Assigns sequence numbers to client writes, so that the proxy's retries are applied only once
+//! (decision 0031).
 //!
-//! A writer belongs to one caller and one shard, and has one write in flight. If it is used in another shard, because
-//! the shard map was not known, its number leaves a gap there and is rejected like that of an evicted writer.
+//! A writer belongs to one caller and one shard, and has at most one write in flight. If the shard
+//! map is unknown, a writer may be used for the wrong shard. That shard sees a gap in the sequence
+//! numbers and rejects the write, just as if the writer had been evicted.
 
 use crate::upstream::cluster::Cluster;
 use crate::upstream::exchange::Reply;
@@ -19,13 +21,13 @@ use proto::cause::Cause;
 use proto::metadata::Number;
 use tonic::{Code, Status};
 
-/// No session has this id, and to destroy an unknown one succeeds.
+/// A no-op Consul write. No session has this ID, and destroying an unknown session succeeds.
 const DESTROY_NO_SESSION: &str = "/v1/session/destroy/00000000-0000-0000-0000-000000000000";
 
 /// A client's write.
 #[derive(Debug)]
 pub(crate) enum Write {
-    /// The message of a gRPC call.
+    /// The encoded request of a gRPC call.
     Etcd(Bytes),
     Consul(HttpRequest),
 }
@@ -39,7 +41,7 @@ pub(crate) struct PoolKey {
     caller: Caller,
 }
 
-/// Forwards a write to the shard of `key`.
+/// Forwards a write to the shard that contains `key`.
 pub(crate) async fn write(
     cluster: &Cluster,
     writers: &SharedWriters,
@@ -82,7 +84,7 @@ pub(crate) async fn write(
                 let is_echoed = served.value.headers.remove(NUMBER).is_some();
                 WriteEvent::Served { is_echoed, attempts: served.attempts }
             }
-            // Every refusal of Consul's API has this code, whatever its cause is.
+            // The Consul API uses this code for all rejections, regardless of their cause.
             (Err(status), WriteAction::Register(_)) if status.code() == Code::PermissionDenied => {
                 WriteEvent::Failed(Cause::PermissionDenied)
             }
@@ -113,7 +115,7 @@ impl Write {
         reply.await
     }
 
-    /// A write of the same caller to the same shard that changes nothing.
+    /// Builds a no-op write for the same caller and shard.
     fn no_op(&self, head: &Head, key: &[u8]) -> (Head, Self) {
         if let Self::Consul(_) = self {
             let method = Method::PUT;

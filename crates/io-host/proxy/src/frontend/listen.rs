@@ -1,4 +1,4 @@
-//! Accepts the connections of clients, and starts a task for each call.
+//! Accepts client connections, and spawns a task for each call.
 
 use super::pages::Pages;
 use crate::agent::HostAgent;
@@ -45,16 +45,17 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-/// How long calls may go on after the proxy was told to stop.
+/// How long calls in flight may continue after shutdown starts.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// The pause after an error of the listener, such as too many open files.
+/// The delay after an accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The connections that wait to be accepted. After a restart, the clients of all blocking queries come at once.
+/// The listen backlog. It is large because all clients with blocking queries reconnect at once
+/// after a restart.
 const BACKLOG: i32 = 4096;
 
-/// After this time without traffic, TCP checks that the client is still there.
+/// The idle time after which TCP keepalive checks that the client is still connected.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
 /// A proxy that is ready to serve.
@@ -70,7 +71,7 @@ struct Frontend {
     connections: Arc<Budget>,
     pages: Pages,
     security: Option<Arc<Security>>,
-    /// With one, the listener serves Consul's API and no other.
+    /// If set, the listener serves only the Consul API.
     agent: Option<Arc<HostAgent>>,
 }
 
@@ -82,18 +83,19 @@ fn refuse_loop(config: &Config, own: SocketAddr) -> Result<(), ConfigError> {
 }
 
 impl Proxy {
-    /// Checks the settings. No member needs to be reachable yet.
+    /// Validates the settings and creates the proxy. The members do not need to be reachable yet.
     pub fn new(config: &Config, listener: TcpListener) -> Result<Self, ConfigError> {
         Self::with(config, listener, Shared::new(config)?, None, Registry::default())
     }
 
-    /// Fails as [`Self::new`] would with a listener at this address. It dials nobody.
+    /// Performs the same validation as [`Self::new`] for a listener at `address`, without opening
+    /// any connections.
     pub fn check(config: &Config, address: SocketAddr) -> Result<(), ConfigError> {
         Shared::new(config)?;
         refuse_loop(config, address)
     }
 
-    /// A listener of an agent. `/metrics` shows these metrics too.
+    /// Creates a listener for an agent. The given metrics are also exposed on `/metrics`.
     pub fn of_agent(
         config: &Config,
         listener: TcpListener,
@@ -129,9 +131,10 @@ impl Proxy {
         })
     }
 
-    /// Serves until `stop` completes, and then gives the calls under way two seconds.
+    /// Serves clients until `stop` completes, then gives the calls in flight two seconds to finish.
     pub fn serve(self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, ()> {
-        // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+        // Boxed so that the future is compiled and optimized in this crate rather than in the crate
+        // that polls it.
         Box::pin(self.accept_until(stop))
     }
 
@@ -153,7 +156,7 @@ impl Proxy {
                         task::spawn(frontend.serve(socket, from, closing.subscribe()));
                     }
                     Err(why) => {
-                        warn!(%why, "cannot accept a connection");
+                        warn!(%why, "failed to accept a connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -165,7 +168,8 @@ impl Proxy {
     }
 }
 
-/// Whether `url` plainly names the listener. Other loops show when a call comes back.
+/// Returns true if `url` obviously refers to the proxy's own listener. Other loops are detected
+/// when a call comes back.
 fn is_at(url: &str, own: SocketAddr) -> bool {
     let address = url.split_once("://").map_or(url, |it| it.1).trim_end_matches('/');
     address.parse::<SocketAddr>().is_ok_and(|it| {
@@ -181,7 +185,7 @@ impl Frontend {
         mut closing: watch::Receiver<()>,
     ) {
         let Ok(_slot) = budget::account(&self.connections, from, 0).try_charge(1) else {
-            return warn!(%from, "too many connections: refused a client; raise the limit of open files");
+            return warn!(%from, "rejected client connection: too many connections; raise the open file limit");
         };
         let _ = socket.set_nodelay(true);
         let _ = SockRef::from(&socket)
@@ -190,7 +194,7 @@ impl Frontend {
         let (socket, protocol) = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(socket)) => socket,
             Ok(Err(why)) if TlsFailure::of(&why).is_some() => {
-                return warn!(%from, %why, "refused a client");
+                return warn!(%from, %why, "rejected client connection");
             }
             _ => return,
         };
@@ -205,7 +209,8 @@ impl Frontend {
         let served = async {
             match protocol {
                 WireProtocol::Tls => {
-                    warn!(%from, "rejected a TLS client: the proxy has no --cert-file")
+                    warn!(%from, "rejected client connection: the client uses TLS, but --cert-file is \
+                         not set")
                 }
                 WireProtocol::Http1 => tokio::select! {
                     () = self.http1(socket, &client, &gateway) => {}
@@ -213,21 +218,22 @@ impl Frontend {
                 },
                 WireProtocol::Http2 => {
                     let result = self.http2(socket, &client, Some(gateway), closing).await;
-                    result.unwrap_or_else(|why| debug!(%from, %why, "a connection failed"));
+                    result.unwrap_or_else(|why| debug!(%from, %why, "client connection failed"));
                 }
             }
         };
         tokio::select! {
             biased;
             () = served => {}
-            () = revoked => warn!(%from, name, "closed a connection: its certificate is revoked"),
+            () = revoked => warn!(%from, name, "closed client connection: the certificate has been revoked"),
             () = stalled(&client.account) => {
-                warn!(%from, "closed the connection of a client that does not read");
+                warn!(%from, "closed client connection: the client is not reading its responses");
             }
         }
     }
 
-    /// The JSON gateway of a client. Its calls are forwarded like that client's gRPC calls.
+    /// Creates the JSON gateway for a client. Its calls are forwarded in the same way as the
+    /// client's gRPC calls.
     fn gateway(
         self: &Arc<Self>,
         client: &Arc<Client>,
@@ -315,12 +321,13 @@ impl Frontend {
         self.agent.as_deref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX))
     }
 
-    /// The response to a request that a web page may have caused. A proxy allows no origin.
+    /// Returns an error response if the request may have been sent by a web page. The proxy allows
+    /// no cross-origin requests.
     fn refusal(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
         Guard::default().check(parts, Target::Api, self.security.is_some()).err().map(|it| *it)
     }
 
-    /// The response to a request that is not gRPC.
+    /// Serves a non-gRPC request.
     async fn page(
         &self,
         client: &Client,
@@ -388,7 +395,8 @@ impl Frontend {
     }
 }
 
-/// Completes when much memory has waited for a client for a whole period, and it has read nothing.
+/// Completes when a client with a large backlog of responses has read nothing for an entire
+/// [`TRANSFER_TIMEOUT`].
 async fn stalled(account: &Account) {
     let mut before = None;
     loop {

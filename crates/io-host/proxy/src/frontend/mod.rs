@@ -1,4 +1,5 @@
-//! The side of the clients: the listener, their connections, and the pages. Uses `call`.
+//! The client-facing side of the proxy: the listener, client connections and HTTP pages. Uses
+//! `call`.
 
 pub(crate) mod listen;
 mod pages;

@@ -21,23 +21,24 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// How long the result of a health check is reused, so that probes cannot flood the members.
+/// How long the result of a health check is cached, so that probes cannot flood the members.
 const HEALTH_TIME: Duration = Duration::from_millis(500);
 
-/// Clients of the JSON gateway choose their paths by it. It is the version of the API that the proxy carries.
+/// The etcd API version that the proxy supports. JSON gateway clients use it to choose their
+/// request paths.
 const VERSIONS: &str = r#"{"etcdserver":"3.7.0","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
 
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The pages of a proxy.
+/// Serves the proxy's HTTP pages.
 #[derive(Debug)]
 pub(super) struct Pages {
     shared: Arc<Shared>,
     connections: Arc<Budget>,
     health: Mutex<Option<(Instant, bool)>>,
     agent: Option<Arc<HostAgent>>,
-    /// Those of the agent.
+    /// The agent's metrics, if any.
     more_metrics: Registry,
 }
 
@@ -63,15 +64,17 @@ impl Pages {
             "/health" => {
                 let reason = match self.agent {
                     Some(_) => {
-                        "no server has accepted the last heartbeat; the agent's log says why"
+                        "the last heartbeat was not accepted by any server; see the agent's log \
+                         for details"
                     }
-                    None => "no member is reachable and healthy",
+                    None => "no healthy member is reachable",
                 };
                 let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
                 (StatusCode::SERVICE_UNAVAILABLE, JSON, body)
             }
             _ if path.starts_with(api::consul::PREFIX) => {
-                let text = "trimaran proxy does not serve Consul's API; run `trimaran agent` on this host\n";
+                let text = "trimaran proxy does not serve the Consul API; run `trimaran agent` on this \
+                     host\n";
                 (StatusCode::NOT_IMPLEMENTED, "text/plain", text.to_owned())
             }
             _ => (StatusCode::NOT_FOUND, "text/plain", Cause::NO_PAGE.to_owned()),
@@ -82,7 +85,8 @@ impl Pages {
         response
     }
 
-    /// Whether any member reports that it is healthy for the proxy's keyspace, or for an agent whether the servers hear it.
+    /// Returns true if any member reports that it is healthy for the proxy's keyspace. For an
+    /// agent, returns true if the servers accepted its last heartbeat.
     async fn is_healthy(&self) -> bool {
         if let Some(agent) = &self.agent {
             return agent.is_heard();
@@ -109,18 +113,23 @@ impl Pages {
         let extra = self.shared.cluster.members.lock().extra_attempts();
         self.shared.cluster.metrics.register(&mut registry, extra);
         ingress::allocator::register(&mut registry);
-        for (name, budget) in
-            [("buffer_bytes", &self.shared.memory), ("connections", &self.connections)]
-        {
-            registry.register(name, "In use", budget.meter().used.clone());
+        for (name, what, budget) in [
+            ("buffer_bytes", "bytes buffered for clients", &self.shared.memory),
+            ("connections", "client connections", &self.connections),
+        ] {
+            registry.register(
+                name,
+                format!("Current number of {what}"),
+                budget.meter().used.clone(),
+            );
             registry.register(
                 format!("{name}_max"),
-                "The limit",
+                format!("Maximum number of {what}"),
                 ConstGauge::new(budget.total() as u64),
             );
             registry.register(
                 format!("{name}_refused"),
-                "Refusals at a limit",
+                format!("Number of rejections caused by the limit on {what}"),
                 budget.meter().refused.clone(),
             );
         }
@@ -145,9 +154,25 @@ fn register_members(registry: &mut Registry, members: &Members<Member>) {
         healthy.get_or_create(&label).set(report.is_healthy.into());
         latency.get_or_create(&label).set(report.latency.unwrap_or_default().as_secs_f64());
     }
-    registry.register("member_attempts", "Attempts sent to a member", attempts);
-    registry.register("member_ejections", "How often it was ejected", ejections);
-    registry.register("member_outstanding", "Its attempts in flight", outstanding);
-    registry.register("member_healthy", "0 from an ejection until it serves a call", healthy);
-    registry.register("member_latency_seconds", "Its average latency; 0: not measured", latency);
+    registry.register("member_attempts", "Number of attempts sent to the member", attempts);
+    registry.register(
+        "member_ejections",
+        "Number of times the member was ejected from load balancing",
+        ejections,
+    );
+    registry.register(
+        "member_outstanding",
+        "Number of attempts in flight to the member",
+        outstanding,
+    );
+    registry.register(
+        "member_healthy",
+        "Whether the member is healthy (1), or was ejected and has not served a call since (0)",
+        healthy,
+    );
+    registry.register(
+        "member_latency_seconds",
+        "Average latency of calls to the member, or 0 if it has not been measured",
+        latency,
+    );
 }

@@ -1,4 +1,4 @@
-//! Reads length-prefixed messages from an HTTP/2 stream, and charges them as they arrive.
+//! Reads length-prefixed gRPC messages from an HTTP/2 stream, charging their memory as they arrive.
 
 use crate::bounds::{REQUEST_BYTES_MAX, TRANSFER_TIMEOUT};
 use crate::budget::{Account, Charge};
@@ -11,32 +11,32 @@ use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// One message with its prefix.
+/// A gRPC message, including its length prefix.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
     pub(crate) charge: Charge,
 }
 
-/// The messages of one direction of a call.
+/// A reader for the messages in one direction of a call.
 #[derive(Debug)]
 pub(crate) struct Messages {
     body: RecvStream,
     rules: Rules,
-    /// Received, and not looked at yet.
+    /// Bytes that have been received but not parsed yet.
     unread: Bytes,
     reassembler: Reassembler,
     charge: Charge,
 }
 
-/// The error for a stream that was reset, or whose connection ended.
+/// Returns the error for a stream that was reset or whose connection was closed.
 pub(crate) fn broken(why: &h2::Error) -> Status {
     Cause::OutcomeUnknown
         .unavailable(format!("trimaran proxy: the connection to a member failed: {why}"))
 }
 
 impl Frame {
-    /// The message without its prefix, decompressed.
+    /// Returns the decompressed message without its prefix.
     pub(crate) fn message(&self) -> Result<Bytes, Status> {
         Ok(Rules { bytes_max: REQUEST_BYTES_MAX, gzip: true }.message(self.bytes.clone())?)
     }
@@ -48,7 +48,7 @@ impl Frame {
 
 impl Messages {
     pub(crate) fn new(body: RecvStream, bytes_max: usize, account: &Arc<Account>) -> Self {
-        // The member checks the compression against the call's headers.
+        // Always accept gzip here. The member validates the compression against the call's headers.
         let rules = Rules { bytes_max, gzip: true };
         Self {
             body,
@@ -59,12 +59,12 @@ impl Messages {
         }
     }
 
-    /// Charges further messages to another account.
+    /// Charges subsequent messages to a different account.
     pub(crate) fn charge_to(&mut self, account: &Arc<Account>) {
         self.charge = account.nothing();
     }
 
-    /// The next message; `None` at the end. It is cancel safe.
+    /// Returns the next message, or `None` at the end of the stream. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, Status> {
         loop {
             let whole = self.reassembler.take(&mut self.unread, self.rules)?;
@@ -80,26 +80,29 @@ impl Messages {
             match self.body.data().await {
                 Some(piece) => self.unread = piece.map_err(|why| broken(&why))?,
                 None if self.reassembler.partial_bytes() == 0 => return Ok(None),
-                None => return Err(Status::internal("grpc: the call ended inside a message")),
+                None => {
+                    return Err(Status::internal(
+                        "grpc: the stream ended in the middle of a message",
+                    ));
+                }
             }
             let _ = self.body.flow_control().release_capacity(self.unread.len());
         }
     }
 
-    /// The only message of a request.
+    /// Reads a request that must consist of exactly one message.
     pub(crate) async fn only(mut self) -> Result<Frame, Status> {
         let read = async {
             match (self.next().await?, self.next().await?) {
                 (Some(frame), None) => Ok(frame),
-                _ => Err(Status::internal("grpc: the call needs exactly one request message")),
+                _ => Err(Status::internal("grpc: expected exactly one request message")),
             }
         };
-        let late =
-            |_| Status::deadline_exceeded("trimaran proxy: the request did not arrive in time");
+        let late = |_| Status::deadline_exceeded("trimaran proxy: timed out reading the request");
         timeout(TRANSFER_TIMEOUT, read).await.map_err(late)?
     }
 
-    /// The trailers, after the last message.
+    /// Returns the trailers. Call this after the last message has been read.
     pub(crate) async fn trailers(&mut self) -> Result<Option<HeaderMap>, Status> {
         self.body.trailers().await.map_err(|why| broken(&why))
     }

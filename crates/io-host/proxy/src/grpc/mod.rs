@@ -1,4 +1,4 @@
-//! gRPC on HTTP/2 streams: reading messages, looking into them and sending them. Uses `budget`.
+//! Reads, inspects and sends gRPC messages on raw HTTP/2 streams. Uses `budget`.
 
 pub(crate) mod message;
 pub(crate) mod output;

@@ -14,11 +14,13 @@ use tonic::Status;
 pub(crate) const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// A message that waits in the HTTP/2 library. It stays charged until its last byte is written.
+/// A message queued in the HTTP/2 library. Its memory stays charged until its last byte has been
+/// written.
 #[derive(Debug)]
 pub(crate) struct Unsent(Frame);
 
-/// The response of one call. Sending to a client that has gone does nothing; [`Output::gone`] reports that.
+/// The response side of one call. Messages for a client that has disconnected are dropped; use
+/// [`Output::gone`] to detect this.
 #[derive(Debug)]
 pub(crate) struct Output {
     respond: SendResponse<Unsent>,
@@ -31,7 +33,7 @@ impl Output {
         Self { respond, stream: None }
     }
 
-    /// Sends the response's headers, unless that was done.
+    /// Sends the response headers, unless they have already been sent.
     pub(crate) fn begin(&mut self, mut headers: HeaderMap) {
         headers.entry(CONTENT_TYPE).or_insert(GRPC);
         let mut response = Response::new(());
@@ -48,12 +50,13 @@ impl Output {
         }
     }
 
-    /// Queues a message once the client has taken the earlier ones.
+    /// Queues a message once the client has read the earlier ones.
     pub(crate) async fn send(&mut self, frame: Frame) -> Result<(), Status> {
         let stream = self.stream.as_mut().ok_or_else(cancelled)?;
         stream.reserve_capacity(1);
         while stream.capacity() == 0 {
-            // The call reads nothing meanwhile, so the client can fill the stream's window.
+            // The call reads no requests while it waits, so reserve memory for a full stream window
+            // of unread data.
             let _unread = frame.charge.pool().try_charge(STREAM_WINDOW_BYTES as usize)?;
             let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
             capacity.and_then(Result::ok).ok_or_else(cancelled)?;
@@ -84,7 +87,7 @@ impl Output {
         cancelled()
     }
 
-    /// Sends the status.
+    /// Ends the call by sending its status.
     pub(crate) fn end(mut self, result: Result<(), Status>) {
         let _ = match (self.stream, result) {
             (Some(mut stream), Ok(())) => {

@@ -1,12 +1,12 @@
-//! Finds the first key of a request, and whether it writes, without decoding it. The numbers are those of the fields in
-//! `proto/etcd/kv.proto`.
+//! Finds a request's first key and whether it is a write, without fully decoding it. The field
+//! numbers are from `proto/etcd/kv.proto`.
 
 use prost::encoding::decode_varint;
 
-/// Deeper transactions are not looked into.
+/// The maximum nesting depth of transactions to inspect.
 const DEPTH_MAX: u32 = 32;
 
-/// What a call on keys does.
+/// Whether a key-value call reads or writes, and the key by which it is routed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access<'a> {
     Read { key: &'a [u8], serializable: bool },
@@ -18,7 +18,7 @@ enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-/// A `RangeRequest`. Here and below, `None` means that the message is malformed.
+/// Inspects a `RangeRequest`. Like the functions below, returns `None` if the message is malformed.
 pub(crate) fn range(message: &[u8]) -> Option<Access<'_>> {
     let mut key = &[][..];
     let mut serializable = false;
@@ -33,17 +33,17 @@ pub(crate) fn range(message: &[u8]) -> Option<Access<'_>> {
     Some(Access::Read { key, serializable })
 }
 
-/// A `PutRequest` or `DeleteRangeRequest`.
+/// Inspects a `PutRequest` or `DeleteRangeRequest`.
 pub(crate) fn write(message: &[u8]) -> Option<Access<'_>> {
     Some(Access::Write { key: field(message, 1)? })
 }
 
-/// A `TxnRequest`. It is serializable if all its operations are.
+/// Inspects a `TxnRequest`. A transaction is serializable if all of its operations are.
 pub(crate) fn txn(message: &[u8]) -> Option<Access<'_>> {
     nested_txn(message, 0)
 }
 
-/// The bytes of field `wanted`; empty if it is absent.
+/// Returns the bytes of field number `wanted`, or an empty slice if the field is absent.
 pub(crate) fn field(message: &[u8], wanted: u64) -> Option<&[u8]> {
     let mut found = &[][..];
     each_field(message, |number, value| {

@@ -1,4 +1,4 @@
-//! Holds the members of the cluster, and asks them for their identities.
+//! Holds the members of the upstream cluster, and surveys their cluster identities.
 
 use super::identity::{Followed, Survey};
 use super::member::{Member, Traffic};
@@ -22,9 +22,9 @@ pub(crate) struct Cluster {
     pub(crate) members: SharedMembers<Member>,
     pub(crate) metrics: Metrics,
     pub(crate) followed: Arc<Followed>,
-    /// Hashes auth tokens, so that the proxy keeps none.
+    /// Hashes auth tokens, so that the proxy does not have to store them.
     pub(super) hasher: RandomState,
-    /// The certificates, if it is reached with TLS.
+    /// The certificates for connecting to the members, if TLS is used.
     pub(crate) security: Option<Arc<Security>>,
 }
 
@@ -49,7 +49,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether it is reached with TLS.
+    /// Returns true if connections to the members use TLS.
     pub(crate) fn is_secure(&self) -> bool {
         self.security.is_some()
     }
@@ -75,7 +75,8 @@ async fn survey(cluster: &Cluster) {
             let ask = async {
                 let connection = member.pooled(Traffic::Own).await.ok()?;
                 let shown = connection.ask_identity().await.then(|| connection.identity.get())?;
-                // The name no longer vouches for that server. The next dial looks it up again.
+                // The host name may no longer point to this server. Close the connection, so that
+                // the next dial resolves the name again.
                 if connection.has_outdated_address && shown != former {
                     connection.is_closed.store(true, Relaxed);
                     return None;
@@ -92,8 +93,8 @@ async fn survey(cluster: &Cluster) {
     }
     let next = survey.successor();
     if next != former {
-        if let Some(former) = former {
-            warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
+        if let (Some(former), Some(next)) = (former, next) {
+            warn!(%former, %next, "the cluster has been replaced; switching to the new cluster");
         }
         cluster.followed.identity.set(next);
     }

@@ -1,6 +1,7 @@
-//! Makes the requests by which the core discovers the members and the shard map.
+//! Sends the requests that `client_core` uses to discover the members and shard maps.
 //!
-//! Any user may list them, but the proxy has no user. It asks in the name of a caller whose call has just succeeded or still runs.
+//! Any user may list them, but the proxy has no user of its own. It borrows the credentials of a
+//! caller whose call has just succeeded or is still running.
 
 use super::cluster::Cluster;
 use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head, KEYSPACE};
@@ -28,7 +29,7 @@ use tracing::{debug, info, warn};
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 impl Cluster {
-    /// Runs a round of discovery in the background, if one is due after this successful call.
+    /// Starts a discovery round in the background after a successful call, if one is due.
     pub(crate) fn maybe_refresh(self: &Arc<Self>, head: &Head) {
         let due = Discovery::if_due(now(), self.interest(head), &mut self.members.lock());
         if let Some(discovery) = due {
@@ -38,21 +39,23 @@ impl Cluster {
         }
     }
 
-    /// Follows the members in a caller's name while its call is open.
+    /// Keeps the member list up to date with a caller's credentials for as long as its call is
+    /// open.
     pub(crate) async fn follow_members(self: &Arc<Self>, head: &Head) -> Infallible {
-        // Most calls end sooner, and then cost nothing.
+        // Most calls finish before this delay, and never start discovery.
         sleep(DISCOVERY_INTERVAL).await;
         self.discover(Discovery::follow(self.interest(head)), head).await;
         pending().await
     }
 
-    /// Follows the members until the cluster asks for a user.
+    /// Keeps the member list up to date without credentials, until the cluster requires
+    /// authentication.
     pub(crate) async fn follow_members_anonymously(self: &Arc<Self>, head: &Head) {
         let interest = Interest { credentials: Credentials::Anonymous, ..self.interest(head) };
         self.discover(Discovery::follow(interest), head).await;
     }
 
-    /// Waits in the background for the answer to a probe.
+    /// Waits for the result of a probe in the background.
     pub(crate) fn spawn_probe(
         self: &Arc<Self>,
         probe: MemberProbe<Member>,
@@ -70,7 +73,8 @@ impl Cluster {
 
     fn interest<'a>(&self, head: &'a Head) -> Interest<'a> {
         let keyspace = head.keyspace_name();
-        // A Consul token is no user, so the next caller would be refused too.
+        // A Consul token does not identify a user, so if this caller is denied, the next one would
+        // be too.
         let is_consul = keyspace == CONSUL_KEYSPACE.as_bytes();
         let credentials = if is_consul { Credentials::Common } else { Credentials::Borrowed };
         let token = head.token().map(|it| self.hasher.hash_one(it));
@@ -106,7 +110,7 @@ impl Cluster {
             }
         };
         Some(response.unwrap_or_else(|why| {
-            debug!(why = why.message(), "cannot discover the members");
+            debug!(why = why.message(), "failed to discover the members");
             match why.code() {
                 Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => {
                     DiscoveryEvent::Refused
@@ -127,7 +131,7 @@ impl Cluster {
         let list: KeyspacesResponse =
             self.ask(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
         let Some(keyspace) = list.keyspaces.into_iter().find(|it| *name == it.name) else {
-            warn!(keyspace = name.to_str().ok(), "the cluster has no keyspace of this name");
+            warn!(keyspace = name.to_str().ok(), "keyspace not found in the cluster");
             return Ok(DiscoveryEvent::Failed);
         };
         Ok(DiscoveryEvent::Mapped(ShardLayout::Sharded(keyspace.into())))
@@ -143,7 +147,8 @@ impl Cluster {
     }
 }
 
-/// Asks which member has this address. Another proxy is none.
+/// Asks the server at this address for its member ID. Returns `None` if the server is another
+/// proxy.
 async fn identify(member: Arc<Member>, mut head: Head) -> Option<ProbeAnswer> {
     // The keyspace may not exist yet.
     head.headers.remove(KEYSPACE);

@@ -1,4 +1,5 @@
-//! Makes one attempt of a call at one member, and classifies its failure by the effect that it may have had.
+//! Sends one attempt of a call to one member, and classifies a failure by whether the call may have
+//! taken effect.
 
 use super::head::{Head, KEYSPACE};
 use super::member::{Connection, Member, Traffic};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tonic::{Code, Status};
 
-/// A call whose response has begun. Dropping it cancels the call.
+/// A call whose response headers have been received. Dropping it cancels the call.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) requests: SendStream<Bytes>,
@@ -25,7 +26,7 @@ pub(crate) struct Exchange {
     _connection: Arc<Connection>,
 }
 
-/// The response of a unary call that succeeded, or of an HTTP request.
+/// The response to a successful unary call or to an HTTP request.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
@@ -33,9 +34,11 @@ pub(crate) struct Reply {
     pub(crate) frame: Frame,
 }
 
-/// RFC 9113 section 8.7: a stream that was refused, or lies beyond a graceful GOAWAY, was not processed.
+/// Classifies an HTTP/2 error. Per RFC 9113 section 8.7, a stream was not processed if it was
+/// refused or came after a graceful GOAWAY.
 pub(super) fn failure(why: h2::Error) -> Failure {
-    // The member found the call malformed. Retries would let one caller eject every member.
+    // The member rejected the call as malformed. Retrying it would let a single caller get every
+    // member ejected.
     if why.is_reset() && why.is_remote() && why.reason() == Some(Reason::PROTOCOL_ERROR) {
         return Failure::Final(Cause::Failed.status(
             tonic::Code::Internal,
@@ -50,7 +53,7 @@ pub(super) fn failure(why: h2::Error) -> Failure {
 }
 
 impl Member {
-    /// Sends the headers of a request. `is_last` says that it has no body.
+    /// Sends the headers of a request. Set `is_last` if the request has no body.
     pub(super) async fn begin(
         &self,
         traffic: Traffic,
@@ -71,7 +74,8 @@ impl Member {
             let connection = self.connection(traffic).await.map_err(Failure::Unsent)?;
             match connection.sender.clone().send_request(request(), is_last) {
                 Ok((response, stream)) => return Ok((connection, response, stream)),
-                // The member has asked to close the connection, or its stream ids are used up.
+                // The member is closing the connection, or the connection has run out of stream
+                // IDs.
                 Err(why) => {
                     connection.is_closed.store(true, Relaxed);
                     if std::mem::replace(&mut is_retry, true) {
@@ -82,7 +86,8 @@ impl Member {
         }
     }
 
-    /// Sends the headers and the first message. `is_last` ends the request.
+    /// Sends the headers and the first message. Set `is_last` if there are no more request
+    /// messages.
     pub(crate) async fn open(
         &self,
         traffic: Traffic,
@@ -92,7 +97,7 @@ impl Member {
     ) -> Result<Exchange, Failure> {
         let (connection, response, mut requests) =
             self.begin(traffic, Method::POST, head.path.clone(), &head.headers, false).await?;
-        // If this fails, the response says why.
+        // If sending fails, the response reports the error.
         let _ = requests.send_data(message, is_last);
         let (parts, body) = response.await.map_err(failure)?.into_parts();
         match Status::from_header_map(&parts.headers) {
@@ -108,22 +113,22 @@ impl Member {
         Ok(Exchange { requests, headers: parts.headers, responses, _connection: connection })
     }
 
-    /// Makes a unary call and reads its whole response, so that a failure halfway can be retried, and a slow client
-    /// holds nothing at the member.
+    /// Makes a unary call and buffers the entire response. This allows a retry if the response
+    /// fails partway, and keeps a slow client from tying up resources on the member.
     pub(crate) async fn unary(&self, head: &Head, message: Bytes) -> Result<Reply, Failure> {
         let mut exchange = self.open(Traffic::Calls, head, message, true).await?;
         match (exchange.next().await?, exchange.next().await?) {
             (Some(frame), None) => {
                 Ok(Reply { status: StatusCode::OK, headers: exchange.headers, frame })
             }
-            _ => Err(Failure::Unknown(
-                Cause::OutcomeUnknown
-                    .unavailable("trimaran proxy: the member did not send exactly one response"),
-            )),
+            _ => Err(Failure::Unknown(Cause::OutcomeUnknown.unavailable(
+                "trimaran proxy: expected exactly one response message from the member",
+            ))),
         }
     }
 
-    /// Whether its page `/health` reports success, for this keyspace or else that of its port.
+    /// Returns `Some` if the member's `/health` page reports success for `keyspace`, or for the
+    /// port's default keyspace if none is given.
     pub(crate) async fn check_health(&self, keyspace: Option<&HeaderValue>) -> Option<()> {
         let connection = self.connection(Traffic::Calls).await.ok()?;
         let mut request = Request::get(self.uri("/health".parse().ok()?)).body(()).ok()?;
@@ -134,7 +139,8 @@ impl Member {
 }
 
 impl Exchange {
-    /// The next response; `None` if the call has ended with success. It is cancel safe.
+    /// Returns the next response, or `None` if the call has ended successfully. This method is
+    /// cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, Status> {
         if let Some(frame) = self.responses.next().await? {
             return Ok(Some(frame));
@@ -144,8 +150,10 @@ impl Exchange {
         if trailers.get(GRPC_STATUS).is_some_and(|code| code == "0") {
             return Ok(None);
         }
-        let missing =
-            || Cause::OutcomeUnknown.unavailable("trimaran proxy: the member sent no status");
+        let missing = || {
+            Cause::OutcomeUnknown
+                .unavailable("trimaran proxy: the member's response has no gRPC status")
+        };
         Err(Status::from_header_map(trailers).unwrap_or_else(missing))
     }
 }

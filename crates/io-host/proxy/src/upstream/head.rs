@@ -1,4 +1,4 @@
-//! Holds the path and metadata of a call as they go to a member.
+//! Holds the path and metadata of a call as it is sent to a member.
 
 use crate::budget::Account;
 use crate::grpc::output::GRPC;
@@ -15,26 +15,28 @@ pub(crate) const CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-to
 const GROUP: HeaderName = HeaderName::from_static(proto::metadata::GROUP);
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
-/// The keyspace of all requests of Consul's API.
+/// The keyspace used by all Consul API requests.
 pub(crate) const CONSUL_KEYSPACE: HeaderValue = HeaderValue::from_static("consul");
 
-/// etcd ignores the certificate of a call that has this key, as a Trimaran server does for [`VIA`].
+/// etcd ignores the client certificate of a call that has this header. A Trimaran server does the
+/// same for [`VIA`].
 pub(crate) const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
-/// The keys that decide who calls, and about which keyspace and shard.
+/// The headers that determine a call's identity, keyspace and shard.
 const CALLER_KEYS: [HeaderName; 6] =
     [TOKEN, AUTHORIZATION, CONSUL_TOKEN, HeaderName::from_static(CALLER_NAME), KEYSPACE, GROUP];
 
-/// A call without its messages.
+/// The path and headers of a call.
 #[derive(Clone, Debug)]
 pub(crate) struct Head {
     pub(crate) path: PathAndQuery,
     pub(crate) headers: HeaderMap,
-    /// Pays for the responses.
+    /// The account that responses are charged to.
     pub(crate) account: Arc<Account>,
 }
 
-/// The credentials, keyspace and shard of a call. Calls with equal ones have the same rights, and see the same keys.
+/// The credentials, keyspace and shard of a call. Calls with equal values have the same permissions
+/// and see the same keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Caller([Option<HeaderValue>; 6]);
 
@@ -43,22 +45,23 @@ impl Head {
         Caller(CALLER_KEYS.map(|key| self.headers.get(key).cloned()))
     }
 
-    /// The caller's auth token, if it has one.
+    /// Returns the caller's auth token, if any.
     pub(crate) fn token(&self) -> Option<&HeaderValue> {
         self.headers.get(TOKEN).or_else(|| self.headers.get(AUTHORIZATION))
     }
 
-    /// The keyspace's name; `None` for `default`.
+    /// Returns the keyspace name, or `None` for `default`.
     pub(crate) fn keyspace(&self) -> Option<&HeaderValue> {
         self.headers.get(KEYSPACE).filter(|name| *name != "default")
     }
 
-    /// The keyspace's name, also for `default`.
+    /// Returns the keyspace name, including for `default`.
     pub(crate) fn keyspace_name(&self) -> &[u8] {
         self.headers.get(KEYSPACE).map_or(client_core::DEFAULT_KEYSPACE, HeaderValue::as_bytes)
     }
 
-    /// Another call by the same caller. The proxy has no rights of its own.
+    /// Builds the head for another call on behalf of the same caller. The proxy has no permissions
+    /// of its own.
     pub(crate) fn sibling(&self, path: &'static str) -> Self {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, GRPC);

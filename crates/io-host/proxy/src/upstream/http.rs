@@ -1,4 +1,4 @@
-//! Makes one attempt of a request of Consul's HTTP API at one member, and classifies its failure.
+//! Sends one attempt of a Consul HTTP API request to one member, and classifies its failure.
 
 use super::exchange::{Reply, failure};
 use super::head::{Head, NUMBER};
@@ -17,11 +17,12 @@ use std::error::Error;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// Says what became of a request that failed: one of the next two.
+/// The header that reports the effect of a failed request: either [`UNAVAILABLE`] or
+/// [`UNKNOWN_OUTCOME`].
 pub(crate) const REASON: HeaderName = HeaderName::from_static("x-consul-reason");
-/// It had no effect, and may be sent elsewhere.
+/// The request had no effect, and can be retried on another member.
 pub(crate) const UNAVAILABLE: &str = "unavailable";
-/// It may have had its effect.
+/// The request may have taken effect.
 pub(crate) const UNKNOWN_OUTCOME: &str = "unknown-outcome";
 
 /// A request without its headers.
@@ -32,7 +33,8 @@ pub(crate) struct HttpRequest {
     pub(crate) body: Bytes,
 }
 
-/// A member's error response. It is the source of a [`Status`], and goes to the client if no retry does better.
+/// An error response from a member. It is stored as the source of a [`Status`], and returned to the
+/// client unless a retry succeeds.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}")]
 pub(crate) struct Refusal {
@@ -42,14 +44,14 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// The response behind an error, if it came from a member.
+    /// Returns the member's response that caused `status`, if any.
     pub(crate) fn of(status: &Status) -> Option<&Self> {
         status.source()?.downcast_ref()
     }
 }
 
 impl Member {
-    /// Sends a request and reads its whole response, as [`Member::unary`] does.
+    /// Sends a request and buffers the entire response, like [`Member::unary`].
     pub(crate) async fn request(
         &self,
         traffic: Traffic,
@@ -59,11 +61,11 @@ impl Member {
         let (_connection, response, mut stream) =
             self.begin(traffic, method, path, &head.headers, body.is_empty()).await?;
         if !body.is_empty() {
-            // If this fails, the response says why.
+            // If sending fails, the response reports the error.
             let _ = stream.send_data(body, true);
         }
         let (parts, body) = response.await.map_err(failure)?.into_parts();
-        // The stream was processed, whatever an error says from here on.
+        // The member has processed the request, so any error from here on is an unknown outcome.
         let lost = |why| Failure::Unknown(broken(&why));
         let pieces = pieces(body).map(|piece| piece.map_err(lost));
         let frame = collect(pieces, head.account.nothing()).await?;
@@ -75,10 +77,11 @@ impl Member {
         if reply.status.is_success() {
             return Ok(reply);
         }
-        // A client would take this 404 for a missing key.
+        // A client would mistake this 404 for a missing key.
         if Cause::is_no_page(reply.status.as_u16(), &reply.frame.bytes) {
             let text = format!(
-                "trimaran agent: {} does not serve Consul's API; it needs --listen-consul-urls",
+                "trimaran agent: {} does not serve the Consul API; start that server with \
+                 --listen-consul-urls",
                 self.url()
             );
             return Err(Failure::Declined(Status::unimplemented(text)));
@@ -89,7 +92,8 @@ impl Member {
         } else if reason.is_some_and(|it| it == UNKNOWN_OUTCOME) {
             Err(Failure::Unknown(refusal(reply)))
         } else if is_numbered && !reply.headers.contains_key(NUMBER) {
-            // It is not the result of the write, so it says nothing about an earlier attempt.
+            // Without the echoed number, this is not the recorded result of the write, and an
+            // earlier attempt may still have been applied.
             Err(Failure::Final(refusal(reply)))
         } else {
             Ok(reply)
@@ -97,12 +101,13 @@ impl Member {
     }
 }
 
-/// Wraps an error response in the code and the cause by which retries and writers decide.
+/// Converts an error response to a status, with the code and cause that the retry logic and the
+/// writers expect.
 fn refusal(Reply { status, headers, frame }: Reply) -> Status {
     let text = String::from_utf8_lossy(frame.bytes.trim_ascii());
     let is_denied = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
     let code = if is_denied { Code::PermissionDenied } else { Code::Unavailable };
-    // This cause is in the other header, where agents of release 0.1 expect it.
+    // A sequence gap is reported in the `REASON` header, because 0.1 agents expect it there.
     let gap = headers.get(REASON).filter(|it| *it == Cause::SequenceGap.name());
     let named = headers.get(proto::metadata::CAUSE).or(gap).map(|it| it.as_bytes());
     let mut wrapped = Cause::read(named, code as i32, &text).status(code, text);
@@ -110,7 +115,7 @@ fn refusal(Reply { status, headers, frame }: Reply) -> Status {
     wrapped
 }
 
-/// The pieces of an HTTP/2 body. The other side may send more as they are taken.
+/// Streams the chunks of an HTTP/2 body, releasing flow control capacity as they are consumed.
 pub(crate) fn pieces(mut body: RecvStream) -> impl Stream<Item = Result<Bytes, h2::Error>> + Unpin {
     poll_fn(move |context| {
         body.poll_data(context).map_ok(|piece| {
@@ -120,7 +125,7 @@ pub(crate) fn pieces(mut body: RecvStream) -> impl Stream<Item = Result<Bytes, h
     })
 }
 
-/// Reads a whole body, and charges it as it arrives.
+/// Reads an entire body, charging its memory as it arrives.
 pub(crate) async fn collect<E: From<Status>>(
     mut pieces: impl Stream<Item = Result<Bytes, E>> + Unpin,
     mut charge: Charge,

@@ -1,6 +1,8 @@
-//! Keeps all calls in one cluster, until another takes its place (docs/decisions/0090-startup.md).
+//! Ensures that all calls go to the same cluster, until that cluster is replaced
+//! (docs/decisions/0090-startup.md).
 //!
-//! A process never changes its cluster, so one question for each connection leaves no moment in which a call could reach another.
+//! A server process never changes clusters, so checking the identity once per connection is enough
+//! to guarantee that no call reaches another cluster.
 
 use base::ClusterIdentity;
 use client_core::IdentitySurvey;
@@ -12,11 +14,12 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-/// When a provisional choice is surveyed again. The wait grows, because most configured addresses may be gone for good.
+/// The range of delays before a provisional choice is surveyed again. The delay grows, because most
+/// of the configured addresses may be gone permanently.
 const CONFIRM_WAIT_MIN: Duration = Duration::from_secs(2);
 const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// An identity, or none, that tasks share without a lock.
+/// An optional cluster identity that can be shared between tasks without a lock.
 #[derive(Debug, Default)]
 pub(crate) struct IdentityCell(AtomicU64);
 
@@ -30,45 +33,50 @@ impl IdentityCell {
     }
 }
 
-/// The cluster that gets the calls.
+/// The cluster that calls are currently sent to.
 #[derive(Debug, Default)]
 pub(crate) struct Followed {
-    /// It has none before the first connection, and if the servers show none.
+    /// The cluster's identity. It is unset before the first connection, and if the servers do not
+    /// report one.
     pub(crate) identity: IdentityCell,
     pub(super) cluster: OnceLock<Weak<dyn Survey>>,
     /// Held during a [`Survey`].
     surveying: Arc<Mutex<()>>,
-    /// Whether it was chosen without most of the configured addresses, and those have not agreed since.
+    /// Whether the cluster was chosen without a majority of the configured addresses, and no
+    /// majority has agreed since.
     is_provisional: AtomicBool,
-    /// Whether the first connection must begin surveys, because enough addresses are configured to overrule it.
+    /// Whether the first connection must trigger surveys, because there are enough configured
+    /// addresses to override its choice.
     doubts_first_choice: AtomicBool,
 }
 
-/// The owner of all addresses, as one of them sees it.
+/// The operations that a single member needs from the cluster that owns all addresses.
 pub(super) trait Survey: Send + Sync {
-    /// Asks all addresses, and follows another cluster if that has taken the place of the present one.
+    /// Queries all addresses, and switches to another cluster if it has replaced the current one.
     fn survey(&self) -> BoxFuture<'_, ()>;
 
-    /// Whether the address is configured or verified.
+    /// Returns true if the address is configured or verified.
     fn is_trusted(&self, url: &str) -> bool;
 }
 
 impl Followed {
-    /// `configured` counts the configured addresses.
+    /// Creates the state for a proxy with `configured` configured addresses.
     pub(super) fn new(configured: usize) -> Self {
         let doubts_first_choice = (configured >= IdentitySurvey::VOTING_ADDRESSES_MIN).into();
         Self { doubts_first_choice, ..Self::default() }
     }
 
-    /// The first cluster that responds, or the one that an agent has stored, may be at an outdated address.
+    /// Schedules surveys after the first connection. The first cluster to respond, or the one that
+    /// an agent has saved, may be at an outdated address.
     pub(super) fn on_connected(self: &Arc<Self>) {
         if self.doubts_first_choice.swap(false, Relaxed) {
             self.on_survey(true, true);
         }
     }
 
-    /// Takes the result of a [`Survey`]. While another cluster serves the calls, nothing else would notice that the former
-    /// one has returned, so a provisional choice is surveyed until it is decided.
+    /// Records the result of a [`Survey`]. A provisional choice is surveyed repeatedly until it is
+    /// confirmed, because nothing else would notice the previous cluster coming back while another
+    /// one is serving calls.
     pub(super) fn on_survey(self: &Arc<Self>, has_changed: bool, is_undecided: bool) {
         if !is_undecided {
             self.is_provisional.store(false, Relaxed);
@@ -88,12 +96,13 @@ impl Followed {
         }
     }
 
-    /// Waits for a [`Survey`], and begins one if none is under way.
+    /// Waits for a [`Survey`] to finish, starting one if none is in progress.
     pub(super) async fn reconsider(&self) {
         if let Ok(guard) = Arc::clone(&self.surveying).try_lock_owned()
             && let Some(cluster) = self.cluster.get().and_then(Weak::upgrade)
         {
-            // A heartbeat gives up sooner than the dial of a dead server, and must not take the survey with it.
+            // Run the survey in its own task. A heartbeat times out sooner than the dial to a dead
+            // server, and must not cancel the survey.
             task::spawn(async move {
                 cluster.survey().await;
                 drop(guard);

@@ -1,4 +1,4 @@
-//! Opens, checks and pools the HTTP/2 connections to one member.
+//! Opens, monitors and pools the HTTP/2 connections to one member.
 
 use super::identity::{Followed, IdentityCell};
 use crate::bounds::{DIAL_TIMEOUT, MEMBER_STREAMS_MAX};
@@ -21,25 +21,30 @@ use tls::{Security, Target};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-/// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and none on an idle connection.
+/// Pings detect a member that is paused or partitioned. Servers allow one ping every 5 seconds, and
+/// none on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All streams together cannot fill it, so one that is not read holds up no other.
+/// The connection's flow control window. All streams together cannot fill it, so a stream that is
+/// not being read cannot block the others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
-/// The kind of calls on a connection. A server gives connections with watches a lower priority.
+/// The kind of calls that a connection carries. They use separate connections, because a server
+/// gives lower priority to connections with watches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Traffic {
-    /// Calls whose responses are read at once, and the few backups.
+    /// Calls whose responses are read immediately, plus the occasional backup.
     Calls,
-    /// Watches and observers, which are read as fast as their clients read, and blocking queries.
+    /// Blocking queries, and watches and observers, which are read only as fast as their clients
+    /// read them.
     Streams,
-    /// The agent's own calls. Its heartbeats must not wait behind the bodies of its clients.
+    /// The agent's own calls. Its heartbeats must not queue behind the request bodies of its
+    /// clients.
     Own,
 }
 
-/// One address of the cluster.
+/// A member address and its connection pools.
 #[derive(Debug)]
 pub(crate) struct Member {
     followed: Arc<Followed>,
@@ -57,18 +62,20 @@ struct Pool {
     dialing: tokio::sync::Mutex<()>,
 }
 
-/// A connection. Its pool holds one reference, and each call another.
+/// A connection to a member. The pool holds one reference to it, and each call holds another.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) sender: SendRequest<Bytes>,
     pub(crate) is_closed: AtomicBool,
-    /// Whether a call has begun since the last ping. One that was cancelled may have waited on a dead connection.
+    /// Whether a call has started since the last ping. Such a call may have been waiting on a dead
+    /// connection until it was cancelled.
     was_used: AtomicBool,
-    /// The identity that the server has shown last.
+    /// The cluster identity that the server reported most recently.
     pub(super) identity: IdentityCell,
-    /// Whether it was dialled while the lookup of its name failed, at an address that any machine may have by now.
+    /// Whether the connection was dialed while DNS lookups were failing, using a cached address
+    /// that may now belong to another machine.
     pub(super) has_outdated_address: bool,
-    /// The page that shows the identity. It needs no user.
+    /// The URI of the page that reports the cluster identity. It requires no authentication.
     version_page: Uri,
 }
 
@@ -83,7 +90,7 @@ impl Link for Member {
 }
 
 impl Member {
-    /// `None` unless `url` has a scheme, a host and a port.
+    /// Creates a member. Returns `None` unless `url` has a scheme, a host and a port.
     pub(crate) fn new(
         url: &str,
         security: Option<Arc<Security>>,
@@ -103,14 +110,14 @@ impl Member {
         })
     }
 
-    /// The URI of a call at this member.
+    /// Returns the URI for a call to this member.
     pub(crate) fn uri(&self, path: PathAndQuery) -> Uri {
         let mut parts = self.uri.clone().into_parts();
         parts.path_and_query = Some(path);
         Uri::from_parts(parts).unwrap_or_default()
     }
 
-    /// A connection to the followed cluster, with room for a call.
+    /// Returns a connection that has capacity for another call and leads to the followed cluster.
     pub(crate) async fn connection(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let connection = self.pooled(traffic).await?;
         if connection.identity.get() != self.followed.identity.get() {
@@ -119,19 +126,20 @@ impl Member {
         Ok(connection)
     }
 
-    /// Decides whether a connection that has not shown the followed identity may carry a call.
+    /// Decides whether to allow calls on a connection that has not reported the followed identity.
     async fn admit(&self, connection: &Connection) -> Result<(), String> {
         if self.followed.identity.get().is_none() {
-            // An address that is not verified gets only the call that verifies it.
+            // An unverified address only receives the call that verifies it, and must not determine
+            // the identity.
             let cluster = self.followed.cluster.get().and_then(Weak::upgrade);
             if cluster.is_some_and(|it| it.is_trusted(self.url())) {
                 self.followed.identity.set(connection.identity.get());
             }
             return Ok(());
         }
-        // The server may have learned its identity since the connection began.
+        // The server may have learned its identity since the connection was opened.
         if timeout(DIAL_TIMEOUT, connection.ask_identity()).await != Ok(true) {
-            return Err("no response in time".into());
+            return Err("timed out waiting for a response".into());
         }
         let is_followed = || connection.identity.get() == self.followed.identity.get();
         if !is_followed() {
@@ -141,16 +149,18 @@ impl Member {
             return Ok(());
         }
         let Some(identity) = connection.identity.get() else {
-            return Err("it does not show the identity of the cluster".into());
+            return Err("the server does not report a cluster identity".into());
         };
-        // Behind a name or a load balancer, the next connection may reach the right cluster.
+        // If the address is a DNS name or a load balancer, the next connection may reach the right
+        // cluster.
         if !connection.is_closed.swap(true, Relaxed) {
-            warn!(url = self.url(), %identity, "a server belongs to another cluster, and gets no calls");
+            warn!(url = self.url(), %identity, "ignoring a server that belongs to another cluster");
         }
-        Err("it belongs to another cluster".into())
+        Err("the server belongs to another cluster".into())
     }
 
-    /// A connection with room for a call, to whichever server has the address.
+    /// Returns a connection that has capacity for another call, without checking which cluster it
+    /// leads to.
     pub(super) async fn pooled(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let (pool, window) = match traffic {
             Traffic::Calls => (&self.calls, 4 << 20),
@@ -170,23 +180,26 @@ impl Member {
             self.followed.on_connected();
             Ok(new)
         };
-        // Boxed, so that the future of every call stays small.
+        // Boxed to keep the future of every call small.
         let dialed = Box::pin(timeout(DIAL_TIMEOUT, dial)).await;
-        dialed.unwrap_or_else(|_| Err("no connection in time".to_owned()))
+        dialed.unwrap_or_else(|_| Err("connection timed out".to_owned()))
     }
 
-    /// Waits for the response to a ping, so that no write is sent to a member that is paused or rejects the proxy.
+    /// Opens a connection and waits for a ping response, so that no write is sent to a member that
+    /// is paused or rejects the proxy.
     async fn dial(&self, window: u32) -> Result<Arc<Connection>, Box<dyn Error + Send + Sync>> {
         let stream = tls::dial_target(self.security.as_deref(), &self.target).await?;
         let mut builder = h2::client::Builder::new();
         builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        // Late responses to cancelled calls must not close a connection that all clients share.
+        // Late responses to cancelled calls must not close a connection that is shared by all
+        // clients.
         builder.max_local_error_reset_streams(None).enable_push(false);
         let (sender, mut driver) = builder.handshake(Socket::dialed(stream)).await?;
-        let mut pings = driver.ping_pong().ok_or("the connection has no pings")?;
+        let mut pings =
+            driver.ping_pong().ok_or("failed to enable HTTP/2 pings on the connection")?;
         tokio::select! {
             biased;
-            closed = &mut driver => return Err(closed.map_or_else(Into::into, |()| "it hung up".into())),
+            closed = &mut driver => return Err(closed.map_or_else(Into::into, |()| "connection closed by the server".into())),
             pong = pings.ping(Ping::opaque()) => pong?,
         };
         let connection = Arc::new(Connection {
@@ -207,17 +220,21 @@ impl Member {
                 connection.is_closed.store(true, Relaxed);
             }
         });
-        if connection.ask_identity().await { Ok(connection) } else { Err("it hung up".into()) }
+        if connection.ask_identity().await {
+            Ok(connection)
+        } else {
+            Err("connection closed by the server".into())
+        }
     }
 }
 
 impl Connection {
-    /// Updates [`Self::identity`], and returns whether the server has responded.
+    /// Refreshes [`Self::identity`]. Returns true if the server responded.
     pub(super) async fn ask_identity(&self) -> bool {
         self.fetch(self.version_page.clone()).await.is_some()
     }
 
-    /// Returns the status of a page, and notes the identity that it shows.
+    /// Fetches a page, records the cluster identity in its headers, and returns its status.
     async fn fetch(&self, page: Uri) -> Option<StatusCode> {
         let mut request = Request::new(());
         *request.uri_mut() = page;
@@ -227,13 +244,14 @@ impl Connection {
         };
         let mut response = match response.await {
             Ok(response) => response,
-            // A server that speaks only gRPC may reset the stream.
+            // A server that only supports gRPC may reset the stream.
             Err(why) => return why.is_reset().then_some(StatusCode::NOT_FOUND),
         };
         if let Some(shown) = response.headers().get(IDENTITY) {
             self.identity.set(ClusterIdentity::parse(shown.as_bytes()));
         }
-        // An unread response would reset the stream, and servers limit resets.
+        // Read the body, because dropping it would reset the stream, and servers limit the number
+        // of resets.
         while let Some(Ok(_)) = response.body_mut().data().await {}
         Some(response.status())
     }
@@ -249,11 +267,11 @@ impl Pool {
     }
 }
 
-/// Completes when a ping gets no response in time.
+/// Completes when a ping times out.
 async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
     loop {
         sleep(PING_INTERVAL).await;
-        // A connection that has left its pool may still have one call.
+        // A connection that has been removed from its pool may still be carrying a call.
         let is_idle = connection.upgrade().is_none_or(|it| {
             !it.was_used.swap(false, Relaxed)
                 && Arc::strong_count(&it) <= 2
@@ -263,7 +281,7 @@ async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
         {
             return;
         }
-        // A cluster gets its identity when its version is raised.
+        // Check for an identity again, because a cluster gains one when its version is raised.
         if let Some(it) = connection.upgrade().filter(|it| !is_idle && it.identity.get().is_none())
         {
             _ = timeout(PING_TIMEOUT, it.ask_identity()).await;

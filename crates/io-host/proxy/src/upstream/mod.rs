@@ -1,4 +1,4 @@
-//! The side of the cluster: connections to members, their discovery, and retries. Uses `grpc`.
+//! The cluster-facing side of the proxy: member connections, discovery and retries. Uses `grpc`.
 
 pub(crate) mod cluster;
 pub(crate) mod discovery;

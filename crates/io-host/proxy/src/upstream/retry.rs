@@ -1,4 +1,4 @@
-//! Runs a call through the client core, and words its failure for the caller.
+//! Runs a call through `client_core`, and converts its failure to a status for the caller.
 
 use super::cluster::Cluster;
 use super::exchange::Reply;
@@ -10,7 +10,7 @@ use client_core::{CallFailure, CallPlan, Repeat, Target, UNREACHABLE};
 use proto::cause::Cause;
 use tonic::{Code, Status};
 
-/// etcd's error for a write whose outcome is unknown.
+/// The etcd error for a write with an unknown outcome.
 const OUTCOME_LOST: &str = "etcdserver: request timed out, possibly due to connection lost";
 
 impl Cluster {
@@ -27,7 +27,8 @@ impl Cluster {
         Ok(self.run(head, plan, send).await?.value)
     }
 
-    /// Runs `attempt` at members until one succeeds, or the plan allows no further attempt.
+    /// Calls `attempt` for one member after another until it succeeds or the plan allows no more
+    /// attempts.
     pub(crate) async fn run<T, F>(
         &self,
         head: &Head,
@@ -43,19 +44,20 @@ impl Cluster {
     }
 }
 
-/// The error that the caller gets.
+/// Converts a failure to the status returned to the caller.
 fn status(failure: CallFailure<Status>, repeat: Repeat) -> Status {
     match failure {
         CallFailure::Unreachable { tried: why, .. } => {
             Cause::Unreachable.unavailable(format!("{UNREACHABLE}: {why}"))
         }
-        // A write is not refused because its response has no room here.
+        // The proxy had no memory for the response, so the write may well have been applied.
         CallFailure::Refused(status)
             if repeat.is_write() && Cause::of(&status) == Cause::OverBudget =>
         {
             Cause::OutcomeUnknown.unavailable(OUTCOME_LOST)
         }
-        // The status may be the refusal of a retry.
+        // The status may come from a rejected retry, so it must not be passed on as the result of
+        // the write.
         CallFailure::Unknown { status, .. }
             if repeat == Repeat::Numbered && status.code() != Code::DeadlineExceeded =>
         {

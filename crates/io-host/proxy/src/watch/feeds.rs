@@ -1,4 +1,4 @@
-//! Shares one watch at a member among the equal watches of one caller.
+//! Coalesces identical watches from the same caller into a single upstream watch, called a feed.
 
 use super::source::{Source, Update};
 use crate::bounds::FEED_UPDATES_MAX;
@@ -15,29 +15,30 @@ use tokio::sync::{Notify, broadcast};
 
 type Publisher = broadcast::Sender<Arc<Update>>;
 
-/// What makes watches equal: everything but their id and their start.
+/// Identifies the watches that can share a feed. It covers everything except the watch ID and start
+/// revision.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct FeedKey {
     caller: Caller,
     request: Arc<[u8]>,
 }
 
-/// The shared watches of the proxy.
+/// All feeds of the proxy.
 #[derive(Debug)]
 pub(crate) struct Feeds {
     feeds: Mutex<HashMap<FeedKey, (Publisher, Arc<Feed>)>>,
-    /// Pays for the updates, which belong to no one connection.
+    /// The account that updates are charged to, since they do not belong to any single connection.
     account: Arc<Account>,
 }
 
 #[derive(Debug)]
 struct Feed {
-    /// No event from this revision on has been published yet.
+    /// The first revision that has not been published yet.
     next: AtomicI64,
     progress_wanted: Notify,
 }
 
-/// The updates of a feed from the moment of joining.
+/// A subscription to the updates that a feed publishes from the moment of joining.
 #[derive(Debug)]
 pub(super) struct Subscription {
     updates: broadcast::Receiver<Arc<Update>>,
@@ -56,8 +57,9 @@ impl Feeds {
         Arc::new(Self { feeds: Mutex::default(), account })
     }
 
-    /// Replaces `source`, whose next revision is `next`, by a subscription. Without a feed, it becomes one. It is
-    /// returned if the feed is ahead, because the events between would be lost.
+    /// Exchanges `source`, whose next revision is `next`, for a subscription to the matching feed.
+    /// If there is no such feed, `source` becomes one. If the feed is already past `next`, returns
+    /// `source` as the error, because the events in between would be lost.
     pub(super) fn join(
         self: &Arc<Self>,
         key: &FeedKey,
@@ -66,7 +68,8 @@ impl Feeds {
     ) -> Result<Subscription, Box<Source>> {
         let mut feeds = self.feeds.lock();
         if let Some((sender, feed)) = feeds.get(key) {
-            // First subscribe, then read `next`; the feed does it the other way round.
+            // Subscribe before reading `next`. The feed updates `next` before it publishes, so no
+            // update can be missed.
             let subscription = Subscription { updates: sender.subscribe(), feed: Arc::clone(feed) };
             return if feed.next.load(SeqCst) <= next { Ok(subscription) } else { Err(source) };
         }
@@ -86,7 +89,8 @@ impl Feeds {
 }
 
 impl Feed {
-    /// Runs until the last subscriber has gone, or the member fails or cancels the watch.
+    /// Publishes updates until the last subscriber leaves, or the member fails or cancels the
+    /// watch.
     async fn publish(&self, source: &mut Source, sender: &Publisher) {
         loop {
             tokio::select! {
@@ -98,7 +102,8 @@ impl Feed {
                     let _ = sender.send(Arc::new(update));
                 }
             }
-            // A burst must not overrun subscribers that only lack a turn.
+            // Yield during a burst, so that subscribers are not overrun just because they have not
+            // been scheduled yet.
             if sender.len() > FEED_UPDATES_MAX / 8 {
                 tokio::task::yield_now().await;
             }
@@ -107,7 +112,8 @@ impl Feed {
 }
 
 impl Subscription {
-    /// `None` if the feed has ended, or this subscriber has fallen too far behind.
+    /// Returns the next update, or `None` if the feed has ended or this subscriber has fallen too
+    /// far behind.
     pub(super) async fn next(&mut self) -> Option<Arc<Update>> {
         self.updates.recv().await.ok()
     }

@@ -1,8 +1,9 @@
-//! Serves watches: resumes them when a member fails, and lets equal ones share one watch at a member.
+//! Serves watches, resuming them when a member fails and coalescing identical ones.
 //!
-//! Every watch is first opened at a member by itself (`source`), so the member checks and audits its caller. Once it is
-//! up to date it joins an equal watch of the same caller (`feeds`), and closes its own. Whenever anything goes wrong
-//! with a feed, its subscribers open their own watches again (`watcher`). Uses `upstream` and `grpc`.
+//! Every watch first opens its own upstream watch (`source`), so that a member authorizes and
+//! audits its caller. Once it has caught up, it joins an identical watch from the same caller
+//! (`feeds`) and closes its own. If a feed fails for any reason, its subscribers reopen their own
+//! watches (`watcher`). Uses `upstream` and `grpc`.
 
 pub(crate) mod feeds;
 mod source;

@@ -1,4 +1,4 @@
-//! Holds one watch at a member, on a stream of its own.
+//! Manages one upstream watch, which has a dedicated stream to a member.
 
 use crate::budget::{Account, Charge};
 use crate::metrics::Counted;
@@ -18,26 +18,29 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-/// How often a watch asks for progress, so that it resumes from a recent revision, which no compaction has removed.
+/// How often a watch requests a progress notification. This keeps its resume revision recent, so
+/// that it is not compacted.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A server ignores progress requests that follow within 10 ms.
+/// The minimum delay between progress requests. A server ignores a request that arrives within 10
+/// ms of the previous one.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
-/// One response, with all its fragments. Only a whole one is passed on, so a resumption never splits a revision.
+/// A watch response with all of its fragments. Only complete responses are forwarded, so resuming
+/// never splits a revision.
 #[derive(Debug, Default)]
 pub(super) struct Update {
     pub(super) parts: Vec<WatchResponse>,
     charges: Vec<Charge>,
 }
 
-/// A watch at a member.
+/// An upstream watch on a member.
 #[derive(Debug)]
 pub(super) struct Source {
     cluster: Arc<Cluster>,
     member: MemberKey,
     exchange: Exchange,
-    /// The highest revision that it has reported.
+    /// The highest revision that the member has reported.
     reached: i64,
     partial: Update,
     ask_at: Instant,
@@ -50,7 +53,8 @@ impl Update {
         self.parts.last()
     }
 
-    /// A copy that `account` pays for. It shares the keys and values.
+    /// Returns a copy that is charged to `account`. The keys and values are shared with the
+    /// original.
     pub(super) fn charged_to(&self, account: &Arc<Account>) -> Result<Self, Status> {
         let charge = account.try_charge(self.parts.iter().map(Message::encoded_len).sum())?;
         Ok(Self { parts: self.parts.clone(), charges: vec![charge] })
@@ -60,16 +64,18 @@ impl Update {
         self.last().is_some_and(|it| it.canceled)
     }
 
-    /// The revision up to which the watch is complete with this update. The header of events may be ahead of that.
+    /// Returns the revision up to which the watch is complete after this update. If the update has
+    /// events, its header may be ahead of this revision.
     pub(super) fn revision(&self) -> i64 {
         self.last().map(WatchCursor::revision).unwrap_or_default()
     }
 }
 
 impl Source {
-    /// Creates the watch, and returns the member's response to that, which may be a refusal.
+    /// Creates the watch and returns the member's first response, which may be a rejection.
     ///
-    /// A watch "from now" goes to the leader: a follower might report writes that were acknowledged before.
+    /// A watch without a start revision is sent to the leader, because a lagging follower could
+    /// report writes that were acknowledged before the watch started.
     pub(super) async fn open(
         cluster: &Arc<Cluster>,
         head: &Head,
@@ -99,7 +105,7 @@ impl Source {
         Ok(cluster.run(head, plan, attempt).await?.value)
     }
 
-    /// The next update. It is cancel safe.
+    /// Returns the next update. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<Update, Status> {
         loop {
             if self.ask_at <= Instant::now() {
@@ -129,12 +135,12 @@ impl Source {
         }
     }
 
-    /// Whether `next` follows the member's present revision, as far as that is known.
+    /// Returns true if `next` immediately follows the last known revision of the member.
     pub(super) const fn is_at(&self, next: i64) -> bool {
         next == self.reached + 1
     }
 
-    /// Asks for progress as soon as the member would respond to it.
+    /// Requests a progress notification at the earliest time that the member will accept one.
     pub(super) fn ask_progress(&mut self) {
         self.ask_at = self.asked_at.map_or_else(Instant::now, |at| at + PROGRESS_PAUSE);
     }

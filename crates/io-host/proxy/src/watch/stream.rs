@@ -1,4 +1,5 @@
-//! Serves a client's Watch stream: assigns ids, keeps the order of creations, and combines the progress of its watches.
+//! Serves a client's `Watch` stream. It assigns watch IDs, confirms new watches in order, and
+//! combines their progress notifications.
 
 use super::watcher::{Context, Notice, Watcher};
 use crate::bounds::WATCH_BYTES;
@@ -20,38 +21,43 @@ use tokio::sync::{Notify, RwLock, mpsc};
 use tokio::task::AbortHandle;
 use tonic::Status;
 
-/// The watch id of a refused creation, and of progress for a whole stream.
+/// The watch ID used for a rejected create request, and for a progress notification that covers the
+/// entire stream.
 const NO_WATCH_ID: i64 = -1;
 
-/// Updates that wait for the stream's task.
+/// The number of updates that can be queued for the stream's task.
 const NOTICES_MAX: usize = 2;
 
-/// A progress request costs time for every watch. As in the server, one that follows sooner is ignored.
+/// The minimum delay between progress requests, whose cost grows with the number of watches. As in
+/// the server, requests that arrive sooner are ignored.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 
 struct Stream<'a> {
     context: Arc<Context>,
     output: &'a mut Output,
     notices: mpsc::Sender<Result<Notice, Status>>,
-    /// By serial number.
+    /// The watches, keyed by serial number.
     watches: HashMap<u64, Watch>,
-    /// The serial number of each id that is taken.
+    /// The serial number for each watch ID in use.
     serials: HashMap<i64, u64>,
     next_serial: u64,
     next_id: i64,
-    /// The watch whose creation is under way. Responses must keep their order, so no request is read meanwhile.
+    /// The watch that is being created. No further requests are read until it is confirmed, to keep
+    /// the responses in order.
     creating: Option<u64>,
-    /// The newest header from a member, for the responses that the proxy makes itself.
+    /// The most recent header from a member, used for responses that the proxy generates itself.
     header: Option<ResponseHeader>,
-    /// The watches that have yet to respond to the client's progress request, and when that came.
+    /// The number of watches that have not yet responded to the client's progress request, and when
+    /// that request arrived.
     awaited: usize,
     asked_at: Option<Instant>,
 }
 
 struct Watch {
-    /// Until it is created, the id that the client asked for.
+    /// The watch ID. Until the watch is created, this is the ID that the client requested.
     id: i64,
-    /// False after a compaction has cancelled it. Its id stays taken until the client cancels it too.
+    /// False if the watch was cancelled by a compaction. Its ID stays reserved until the client
+    /// also cancels it.
     is_live: bool,
     progress: Progress,
     progress_wanted: Arc<Notify>,
@@ -64,7 +70,7 @@ struct Watch {
 enum Progress {
     NotAsked,
     Asked,
-    /// All its events up to this revision have been sent.
+    /// All events up to this revision have been sent.
     At(i64),
 }
 
@@ -90,7 +96,7 @@ pub(crate) async fn serve(
         awaited: 0,
         asked_at: None,
     };
-    // A client that has closed its side still gets events.
+    // A client that has half-closed the stream still receives events.
     let mut is_open = true;
     loop {
         tokio::select! {
@@ -171,7 +177,7 @@ impl Stream<'_> {
         &mut self,
         Notice { serial, mut update, from }: Notice,
     ) -> Result<(), Status> {
-        // The watch may have been cancelled meanwhile.
+        // The watch may have been cancelled in the meantime.
         let (Some(watch), Some(last)) = (self.watches.get_mut(&serial), update.last()) else {
             return Ok(());
         };
@@ -240,8 +246,11 @@ impl Stream<'_> {
         }
     }
 
-    /// Responds to a progress request once all watches have. One response stands for the stream only if all have
-    /// reached the same revision, because they may be in different shards. Otherwise each watch gets its own.
+    /// Responds to a progress request once all watches have reported their progress.
+    ///
+    /// The watches may be in different shards, so a single response for the entire stream is only
+    /// sent if they have all reached the same revision. Otherwise, each watch gets its own
+    /// response.
     async fn maybe_report_progress(&mut self) -> Result<(), Status> {
         if self.awaited > 0 {
             return Ok(());
@@ -265,7 +274,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Removes a watch. A progress request that waits for it is dropped, as in the server.
+    /// Removes a watch. As in the server, a progress request that was waiting for it is dropped.
     fn remove(&mut self, serial: u64) {
         if self.watches.remove(&serial).is_some_and(|it| it.progress == Progress::Asked) {
             self.awaited = 0;
@@ -287,7 +296,8 @@ impl Stream<'_> {
     }
 }
 
-/// Clients give up their watches after `ResourceExhausted`, and resume them after `Unavailable`.
+/// Converts an over-budget error to `Unavailable`. Clients resume their watches after
+/// `Unavailable`, but abandon them after `ResourceExhausted`.
 fn resumable(status: Status) -> Status {
     if Cause::of(&status) == Cause::OverBudget {
         Cause::OutcomeUnknown.unavailable(OVER_BUDGET)

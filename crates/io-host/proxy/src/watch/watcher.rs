@@ -1,4 +1,4 @@
-//! Follows one watch of a client through failures of members, without a gap or a duplicate.
+//! Keeps one client watch running across member failures, without missing or duplicating events.
 
 use super::feeds::{FeedKey, Feeds, Subscription};
 use super::source::{Source, Update};
@@ -15,40 +15,40 @@ use tokio::sync::{Notify, OwnedRwLockReadGuard, mpsc};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-/// The pause before a stream is opened again.
+/// The delay before a stream is reopened.
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause between two searches for a member that has a leader.
+/// The delay between attempts to find a member that has a leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(500);
 
-/// What the watches of one stream share.
+/// The state shared by all watches of one stream.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) head: Head,
-    /// The client wants an error when the cluster has no leader.
+    /// Whether the client asked for an error if the cluster has no leader.
     pub(crate) wants_leader: bool,
 }
 
 /// An update for a client's stream.
 #[derive(Debug)]
 pub(super) struct Notice {
-    /// The watch, by a number that its stream never uses again.
+    /// The serial number of the watch. Serial numbers are never reused within a stream.
     pub(super) serial: u64,
     pub(super) update: Update,
-    /// Events before this revision were delivered already, or not asked for.
+    /// Events before this revision have already been delivered, or were not requested.
     pub(super) from: i64,
 }
 
-/// One watch of a client.
+/// The task that drives one client watch.
 #[derive(Debug)]
 pub(super) struct Watcher {
     pub(super) context: Arc<Context>,
     pub(super) serial: u64,
-    /// Its start revision advances with each delivery.
+    /// The create request. Its start revision advances with each delivered update.
     pub(super) request: WatchCreateRequest,
-    /// An error ends the client's stream.
+    /// The channel to the stream's task. Sending an error ends the client's stream.
     pub(super) notices: mpsc::Sender<Result<Notice, Status>>,
     pub(super) progress_wanted: Arc<Notify>,
 }
@@ -59,7 +59,8 @@ enum Input {
 }
 
 impl Watcher {
-    /// Runs until the watch is cancelled by a member. It holds `creating` until the watch is created.
+    /// Runs until a member cancels the watch. The `creating` guard is held until the watch has been
+    /// created.
     pub(super) async fn run(mut self, creating: OwnedRwLockReadGuard<()>) {
         if let Err(status) = self.follow(creating).await {
             let _ = self.notices.send(Err(status)).await;
@@ -84,7 +85,7 @@ impl Watcher {
                 self.deliver(update, &mut input).await?;
                 self.request.start_revision = cursor.next;
             } else {
-                // Its memory must not stay charged during the wait.
+                // Release the update's memory before waiting for the next one.
                 drop(update);
             }
             update = self.next(&key, &mut input).await?;
@@ -92,12 +93,14 @@ impl Watcher {
         self.deliver(update, &mut None).await
     }
 
-    /// The next update, from a feed if possible, and from another member if necessary.
+    /// Returns the next update. Uses a shared feed if possible, and resumes on another member if
+    /// necessary.
     async fn next(&self, key: &FeedKey, input: &mut Option<Input>) -> Result<Arc<Update>, Status> {
         let next = self.request.start_revision;
         loop {
             let mut current = match input.take() {
-                // Only a watch that is up to date, and does not begin in the future, is of use to others.
+                // A watch can only be shared if it has caught up and does not start at a future
+                // revision.
                 Some(Input::Own(source)) if source.is_at(next) => self
                     .context
                     .feeds
@@ -105,7 +108,8 @@ impl Watcher {
                     .map_or_else(Input::Own, Input::Shared),
                 Some(current) => current,
                 None => {
-                    // The cursor drops the repeated confirmation, and a refusal ends the watch.
+                    // The cursor filters out the duplicate creation response, and a rejection ends
+                    // the watch.
                     let (source, created) = Box::pin(self.resume()).await?;
                     *input = Some(Input::Own(Box::new(source)));
                     return Ok(Arc::new(created));
@@ -124,7 +128,8 @@ impl Watcher {
         }
     }
 
-    /// Opens the watch again. The update may be a member's refusal, for example because the user has lost its right.
+    /// Reopens the watch. The returned update may be a rejection, for example if the user has lost
+    /// its permission.
     async fn resume(&self) -> Result<(Source, Update), Status> {
         let Context { cluster, wants_leader, .. } = &*self.context;
         if *wants_leader && cluster.members.lock().has_lost_leader(now()) {
@@ -140,14 +145,16 @@ impl Watcher {
             }),
         };
         if is_expired {
-            // A watch outlives its token. Clients resume after this code, and then send a new token.
-            let text = "trimaran proxy: the watch needs a new auth token to resume";
+            // A watch can outlive its token. This code makes clients resume the watch with a new
+            // token.
+            let text = "trimaran proxy: the auth token is no longer valid; log in again to resume the watch";
             return Err(Cause::OutcomeUnknown.unavailable(text));
         }
         opened
     }
 
-    /// Creates the watch at a member that has a leader. It waits for one, unless the client wants the error.
+    /// Creates the watch on a member that has a leader. If there is none, waits for one, unless the
+    /// client asked for an error instead.
     async fn open(&self) -> Result<(Source, Update), Status> {
         let Context { cluster, head, wants_leader, .. } = &*self.context;
         loop {
@@ -160,8 +167,9 @@ impl Watcher {
         }
     }
 
-    /// Passes an update to the stream. While the client does not read, the watch holds nothing else, and the client pays
-    /// for the update: all feeds share one account.
+    /// Passes an update to the stream. If the client is not reading, the watch releases its input.
+    /// The update is charged to the client, so that a slow client cannot exhaust the account shared
+    /// by all feeds.
     async fn deliver(&self, shared: Arc<Update>, input: &mut Option<Input>) -> Result<(), Status> {
         let mut permit = std::pin::pin!(self.notices.reserve());
         let in_time = timeout(WATCH_STALL_TIME, &mut permit).await;
@@ -186,7 +194,7 @@ impl Watcher {
 }
 
 impl Input {
-    /// `None` if the watch must be opened again.
+    /// Returns the next update, or `None` if the watch must be reopened.
     async fn next(&mut self) -> Result<Option<Arc<Update>>, Status> {
         match self {
             Self::Shared(subscription) => Ok(subscription.next().await),

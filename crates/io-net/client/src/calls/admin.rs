@@ -1,4 +1,5 @@
-//! Lists the unary calls other than those on keys, and says which of them are safe to repeat.
+//! Implements the unary calls outside the key-value API, and specifies which of them are safe to
+//! retry.
 
 use crate::calls::send::Call;
 use crate::client::Client;
@@ -14,8 +15,8 @@ use proto::metadata::{IDENTITY, PROTOCOL};
 use proto::{etcdserverpb as wire, trimaranpb as own};
 use tonic::Response;
 
-/// Implements [`Call`]. Each row begins with the [`Repeat`] of its call: `SlowRead` if it does no harm twice, and
-/// otherwise `IfDeclined`.
+/// Implements [`Call`] for each listed request. Each row starts with the call's [`Repeat`] policy:
+/// `SlowRead` if the call is idempotent, and `IfDeclined` otherwise.
 macro_rules! calls {
     ($($(#[$doc:meta])* $repeat:ident $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
         $(#[$doc])*
@@ -29,7 +30,8 @@ macro_rules! calls {
     )+};
 }
 
-/// Implements [`Call`] for the requests that wait until the replication groups have followed.
+/// Implements [`Call`] for membership changes, which wait until the consensus groups have applied
+/// the change.
 macro_rules! membership_changes {
     ($($(#[$doc:meta])* $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
         $(#[$doc])*
@@ -48,19 +50,20 @@ membership_changes! {
     ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
     /// Promotes a learner to a voter.
     ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
-    /// Marks a member as draining, so that its shards move away, or clears the mark.
+    /// Starts or cancels draining a member. Draining moves the member's shards to other members.
     KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
 }
 
 calls! {
-    /// Lists the members. Unless it is `linearizable`, it works without a leader.
+    /// Lists the members. This works without a leader unless `linearizable` is set.
     SlowRead ClusterClient::member_list(wire::MemberListRequest) -> wire::MemberListResponse;
-    /// Adds a member. Its node must be started afterwards.
+    /// Adds a member to the cluster. Start the new member afterwards.
     IfDeclined ClusterClient::member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
     /// Updates a member's peer URLs.
     IfDeclined ClusterClient::member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
 
-    /// Grants a lease. The server picks the id if none is given. Unlike [`Client::lease`], it is not renewed.
+    /// Grants a lease. The server picks an ID if none is given. Unlike [`Client::lease`], this does
+    /// not keep the lease alive.
     IfDeclined LeaseClient::lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
     /// Revokes a lease and deletes its keys.
     IfDeclined LeaseClient::lease_revoke(wire::LeaseRevokeRequest) -> wire::LeaseRevokeResponse;
@@ -69,26 +72,27 @@ calls! {
     /// Lists all leases.
     SlowRead LeaseClient::lease_leases(wire::LeaseLeasesRequest) -> wire::LeaseLeasesResponse;
 
-    /// Drops the history before a revision.
+    /// Discards the history before a revision.
     IfDeclined KvClient::compact(wire::CompactionRequest) -> wire::CompactionResponse;
     /// Releases unused space on the responding member.
     IfDeclined MaintenanceClient::defragment(wire::DefragmentRequest) -> wire::DefragmentResponse;
-    /// Hashes the responding member's history up to `revision` (0 is the newest).
+    /// Computes a hash of the responding member's history up to `revision`, or up to the latest
+    /// revision if it is 0.
     SlowRead MaintenanceClient::hash_kv(wire::HashKvRequest) -> wire::HashKvResponse;
-    /// Transfers leadership. The request must go to the leader.
+    /// Transfers leadership. The request must be sent to the leader.
     IfDeclined MaintenanceClient::move_leader(wire::MoveLeaderRequest) -> wire::MoveLeaderResponse;
 
     /// Enables authentication.
     IfDeclined AuthClient::auth_enable(wire::AuthEnableRequest) -> wire::AuthEnableResponse;
     /// Disables authentication.
     IfDeclined AuthClient::auth_disable(wire::AuthDisableRequest) -> wire::AuthDisableResponse;
-    /// Whether authentication is enabled.
+    /// Returns whether authentication is enabled.
     SlowRead AuthClient::auth_status(wire::AuthStatusRequest) -> wire::AuthStatusResponse;
     /// Adds a user.
     IfDeclined AuthClient::user_add(wire::AuthUserAddRequest) -> wire::AuthUserAddResponse;
-    /// The roles of a user.
+    /// Returns the roles of a user.
     SlowRead AuthClient::user_get(wire::AuthUserGetRequest) -> wire::AuthUserGetResponse;
-    /// All users.
+    /// Lists all users.
     SlowRead AuthClient::user_list(wire::AuthUserListRequest) -> wire::AuthUserListResponse;
     /// Deletes a user.
     IfDeclined AuthClient::user_delete(wire::AuthUserDeleteRequest) -> wire::AuthUserDeleteResponse;
@@ -96,13 +100,14 @@ calls! {
     IfDeclined AuthClient::user_change_password(wire::AuthUserChangePasswordRequest) -> wire::AuthUserChangePasswordResponse;
     /// Grants a role to a user.
     IfDeclined AuthClient::user_grant_role(wire::AuthUserGrantRoleRequest) -> wire::AuthUserGrantRoleResponse;
-    /// Revokes a role from a user. The revocation is in effect everywhere when this returns.
+    /// Revokes a role from a user. The revocation is in effect on all members by the time the call
+    /// returns.
     IfDeclined AuthClient::user_revoke_role(wire::AuthUserRevokeRoleRequest) -> wire::AuthUserRevokeRoleResponse;
     /// Adds a role.
     IfDeclined AuthClient::role_add(wire::AuthRoleAddRequest) -> wire::AuthRoleAddResponse;
-    /// What a role permits in this keyspace.
+    /// Returns the permissions of a role in this keyspace.
     SlowRead AuthClient::role_get(wire::AuthRoleGetRequest) -> wire::AuthRoleGetResponse;
-    /// All roles.
+    /// Lists all roles.
     SlowRead AuthClient::role_list(wire::AuthRoleListRequest) -> wire::AuthRoleListResponse;
     /// Deletes a role.
     IfDeclined AuthClient::role_delete(wire::AuthRoleDeleteRequest) -> wire::AuthRoleDeleteResponse;
@@ -111,41 +116,43 @@ calls! {
     /// Revokes a permission from a role.
     IfDeclined AuthClient::role_revoke_permission(wire::AuthRoleRevokePermissionRequest) -> wire::AuthRoleRevokePermissionResponse;
 
-    /// Lists the keyspaces other than `default`, and what the responding member holds of them. If it is
-    /// `serializable`, it may be stale, but needs no leader.
+    /// Lists the keyspaces other than `default`, along with the responding member's replicas of
+    /// them. If `serializable` is set, the call works without a leader but may return stale data.
     SlowRead KeyspacesClient::list(own::ListKeyspacesRequest) -> own::KeyspacesResponse;
     /// Creates a keyspace. The response lists all keyspaces.
     IfDeclined KeyspacesClient::create(own::CreateKeyspaceRequest) -> own::KeyspacesResponse;
-    /// Deletes a keyspace, with everything in it.
+    /// Deletes a keyspace and all of its data.
     IfDeclined KeyspacesClient::remove(own::RemoveKeyspaceRequest) -> own::KeyspacesResponse;
-    /// Begins or ends the maintenance of a member. Meanwhile it keeps its vote and its shards, however long it is down.
+    /// Puts a member into maintenance, or takes it out. A member in maintenance keeps its vote and
+    /// its shards no matter how long it is down.
     IfDeclined KeyspacesClient::offline(own::OfflineRequest) -> own::KeyspacesResponse;
-    /// Sets the number of replicas of each shard of a keyspace.
+    /// Sets the number of replicas per shard for a keyspace.
     IfDeclined KeyspacesClient::replicate(own::ReplicateRequest) -> own::KeyspacesResponse;
-    /// Sets the bytes that the shards of a keyspace may hold together. 0 selects the members' `--quota-backend-bytes`.
+    /// Sets the storage quota of a keyspace in bytes, summed over its shards. 0 uses the members'
+    /// `--quota-backend-bytes` setting.
     IfDeclined KeyspacesClient::set_quota(own::SetQuotaRequest) -> own::KeyspacesResponse;
     /// Assigns the shard of `group` to `members`.
     IfDeclined KeyspacesClient::place(own::PlaceRequest) -> own::KeyspacesResponse;
-    /// Begins to give a keyspace new shards. The response has the rebuild.
+    /// Starts rebuilding a keyspace onto new shards. The response describes the rebuild.
     IfDeclined KeyspacesClient::begin_rebuild(own::BeginRebuildRequest) -> own::KeyspacesResponse;
-    /// Places those shards without beginning anything. It fails if they would not fit on the members.
+    /// Performs a dry run of a rebuild. Fails if the new shards would not fit on the members.
     SlowRead KeyspacesClient::check_rebuild(own::CheckRebuildRequest) -> own::KeyspacesResponse;
-    /// Gives those shards a part of a backup.
+    /// Uploads part of a backup to the new shards of a rebuild.
     SlowRead KeyspacesClient::upload(own::UploadRequest) -> own::UploadResponse;
-    /// Says that they have all parts.
+    /// Marks the upload for a rebuild as complete.
     SlowRead KeyspacesClient::end_upload(own::EndUploadRequest) -> own::KeyspacesResponse;
-    /// Cancels a rebuild, unless the keyspace has switched to its new shards.
+    /// Cancels a rebuild, unless the keyspace has already switched to its new shards.
     SlowRead KeyspacesClient::cancel_rebuild(own::CancelRebuildRequest) -> own::KeyspacesResponse;
-    /// Ends the delay of locks that follows a restore or a recovery of a keyspace.
+    /// Ends the lock delay that follows the restore or recovery of a keyspace.
     SlowRead KeyspacesClient::allow_locks(own::AllowLocksRequest) -> own::AllowLocksResponse;
     SlowRead KeyspacesClient::open(own::OpenClusterRequest) -> own::OpenClusterResponse;
-    /// Tells the responding member that a complete backup was stored.
+    /// Notifies the responding member that a complete backup has been stored.
     SlowRead BackupsClient::confirm(own::ConfirmBackupRequest) -> own::ConfirmBackupResponse;
     /// Returns the cluster version, and the versions that each member supports.
     SlowRead UpgradesClient::status(own::UpgradeStatusRequest) -> own::UpgradeStatusResponse;
     /// Raises the cluster version, if every member supports the new one. This cannot be undone.
     IfDeclined UpgradesClient::finish(own::FinishUpgradeRequest) -> own::FinishUpgradeResponse;
-    /// Changes the keys of the responding member's data directory.
+    /// Rotates the encryption keys of the responding member's data directory.
     IfDeclined EncryptionClient::rotate(own::RotateKeysRequest) -> own::EncryptionState;
     /// Returns the recent events of the responding member.
     SlowRead EventsClient::recent(own::RecentEventsRequest) -> own::RecentEventsResponse;
@@ -165,11 +172,12 @@ impl Call for wire::AlarmRequest {
 /// The response to a [`wire::StatusRequest`].
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
-    /// What etcd's protocol has.
+    /// The standard etcd status response.
     pub response: wire::StatusResponse,
-    /// The consensus protocol, which etcd servers do not report.
+    /// The consensus protocol. `None` for etcd servers, which do not report it.
     pub protocol: Option<String>,
-    /// The random identity of the cluster, if it has one. Clusters that were founded with the same flags differ only in it.
+    /// The random identity of the cluster, if it has one. It distinguishes clusters that were
+    /// bootstrapped with the same flags.
     pub identity: Option<String>,
 }
 
@@ -190,10 +198,11 @@ impl Call for wire::StatusRequest {
 }
 
 impl Client {
-    /// Logs in, and returns the token for calls over HTTP; `None` without a user or without authentication.
+    /// Logs in and returns an auth token for HTTP requests. Returns `None` if no user is configured
+    /// or authentication is disabled.
     #[doc(hidden)]
     pub async fn auth_token(&self) -> Result<Option<String>, Error> {
-        // Every attempt begins with the login.
+        // Every attempt logs in first, so an empty call is enough.
         self.unary(Repeat::SlowRead, |_| async { Ok(Response::new(())) }).await?;
         Ok(self.context.metadata.token().and_then(|it| Some(it.to_str().ok()?.to_owned())))
     }

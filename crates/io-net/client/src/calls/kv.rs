@@ -1,4 +1,4 @@
-//! Calls of the KV service.
+//! Implements the calls of the KV service.
 
 use crate::calls::send::Call;
 use crate::client::Client;
@@ -16,15 +16,17 @@ use proto::etcdserverpb::{
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-/// The maximum response size. A range has no limit of its own, and neither have the events of one revision.
+/// The maximum response size. Neither a range response nor the events of one revision have a size
+/// limit of their own.
 pub(super) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// A `RangeRequest` or a `TxnRequest` with the levels that it accepts. Its response also says how it was served.
+/// A `RangeRequest` or `TxnRequest` together with the consistency levels that it accepts. The
+/// response also reports how the read was served.
 #[derive(Clone, Debug)]
 pub struct AtLevel<R> {
     /// The request.
     pub request: R,
-    /// Its levels. A transaction that may write is always linearizable.
+    /// The acceptable consistency levels. A transaction that may write is always linearizable.
     pub consistency: Consistency,
 }
 
@@ -50,7 +52,7 @@ impl Call for DeleteRangeRequest {
     }
 }
 
-/// It gets the client's levels, or `eventual` if it is `serializable`.
+/// Reads a range at the client's default consistency, or at `eventual` if `serializable` is set.
 impl Call for RangeRequest {
     type Response = RangeResponse;
 
@@ -83,7 +85,7 @@ impl Call for TxnRequest {
     }
 }
 
-/// Only a transaction that cannot write says how it was served.
+/// Runs a transaction. The [`Served`] value is only returned for read-only transactions.
 impl Call for AtLevel<TxnRequest> {
     type Response = (TxnResponse, Option<Served>);
 
@@ -94,7 +96,8 @@ impl Call for AtLevel<TxnRequest> {
                 let call = |to| async { stub(to).txn(require_leader(request.clone())).await };
                 return Ok((client.write_key(key, call).await?, None));
             }
-            // etcd knows no levels, and reads from its own state if all ranges say so.
+            // etcd has no consistency levels. It serves a transaction locally if all of its ranges
+            // are serializable.
             if !consistency.is_weak() && is_serializable(&request) {
                 consistency = Consistency::EVENTUAL;
             }
@@ -114,19 +117,20 @@ impl Call for AtLevel<TxnRequest> {
     }
 }
 
-/// A read needs a leader unless it accepts a weaker level.
+/// Wraps a read in a request, which requires a leader unless the read accepts a weaker level.
 fn read_request<T>(message: T, consistency: Consistency) -> Request<T> {
     if consistency.is_weak() { Request::new(message) } else { require_leader(message) }
 }
 
-/// Whether a transaction has operations, and all are serializable ranges.
+/// Returns true if the transaction has at least one operation, and all of them are serializable
+/// ranges.
 fn is_serializable(txn: &TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
     ops.peek().is_some()
         && ops.all(|op| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable))
 }
 
-/// A key that a read-only transaction reads.
+/// Returns the first key read by a read-only transaction.
 fn first_read(txn: &TxnRequest) -> Option<&[u8]> {
     let mut ops = txn.success.iter().chain(&txn.failure);
     txn.compare.first().map(|compare| &compare.key[..]).or_else(|| {
@@ -138,15 +142,15 @@ fn first_read(txn: &TxnRequest) -> Option<&[u8]> {
     })
 }
 
-/// Marks a request so that a member that has had no leader for a while rejects it at once, and the client can try
-/// another member.
+/// Marks a request as requiring a leader. A member that has been without a leader for a while
+/// rejects it immediately, which lets the client try another member.
 pub(crate) fn require_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
 }
 
-/// A key that the transaction may write; `None` if it is read-only.
+/// Returns a key that the transaction may write, or `None` if it is read-only.
 fn written(txn: &TxnRequest) -> Option<&[u8]> {
     txn.success.iter().chain(&txn.failure).find_map(|op| match op.request.as_ref()? {
         Op::RequestPut(put) => Some(&put.key[..]),

@@ -1,4 +1,4 @@
-//! The calls of the Lease service that are retried although they write.
+//! Implements the Lease service calls that are retried even though they are writes.
 
 use crate::calls::send::Call;
 use crate::client::Client;
@@ -12,13 +12,15 @@ use proto::etcdserverpb::{
 use tonic::{Response, Status};
 
 impl Client {
-    /// Grants a lease, and retries even if that may leave an unused one to expire.
+    /// Grants a lease, with retries. A retry may leave behind an unused lease, which simply
+    /// expires.
     pub(crate) async fn lease_grant_retried(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl, id: 0 };
         self.unary(Repeat::SlowRead, rpc!(LeaseClient::lease_grant(request))).await
     }
 
-    /// Revokes a lease. If the outcome is unknown, it retries until the lease is gone.
+    /// Revokes a lease. If the outcome is unknown, retries until the lease is gone or the call
+    /// times out.
     pub(crate) async fn lease_revoke_retried(&self, id: i64) -> Result<(), Error> {
         let request = LeaseRevokeRequest { id };
         let unknown = match self.send(request).await {

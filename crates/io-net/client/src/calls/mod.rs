@@ -1,6 +1,8 @@
-//! Sends the protocol's messages: [`Client::send`](crate::Client::send) for each unary call, and the streams. Uses `retry` and `members`.
+//! The low-level gRPC API: [`Client::send`](crate::Client::send) for unary calls, plus the
+//! streaming calls. Uses `retry` and `members`.
 
-/// A closure that sends `$request` with this method of a stub, each time that it is given a connection.
+/// Builds a closure that takes a connection and sends `$request` over it using the given stub
+/// method.
 macro_rules! rpc {
     ($stub:ident::$method:ident($request:expr)) => {
         |connection| {

@@ -1,23 +1,27 @@
-//! Defines the one way to make a unary call of the protocol.
+//! Defines [`Client::send`], the entry point for all unary gRPC calls.
 
 use crate::client::Client;
 use crate::error::Error;
 
-/// A request that [`Client::send`] takes: those of the modules [`wire`](crate::wire) and [`own`](crate::own), and
-/// [`AtLevel`](crate::AtLevel).
+/// A request that can be passed to [`Client::send`].
+///
+/// This is implemented for requests in the [`wire`](crate::wire) and [`own`](crate::own) modules,
+/// and for [`AtLevel`](crate::AtLevel).
 pub trait Call: Send {
-    /// What the cluster responds with.
+    /// The response type of the request.
     type Response;
 
-    /// Makes the call, with the retries that are safe for it.
+    /// Makes the call, retrying when it is safe to do so.
     #[doc(hidden)]
     fn send(self, client: &Client) -> impl Future<Output = Result<Self::Response, Error>> + Send;
 }
 
 impl Client {
-    /// Sends a request of the protocol, and returns its response. The implementors of [`Call`] list the requests.
+    /// Sends a raw gRPC request and returns its response. See the implementors of [`Call`] for the
+    /// supported requests.
     ///
-    /// A read is retried at other members. A write takes effect at most once: see [`Error::UnknownOutcome`].
+    /// Reads are retried on other members. Writes are applied at most once; see
+    /// [`Error::UnknownOutcome`].
     pub fn send<C: Call>(
         &self,
         request: C,

@@ -1,4 +1,4 @@
-//! Sends writes with sequence numbers, so that a retried write takes effect once.
+//! Sends writes with sequence numbers, so that a retried write is applied only once.
 
 use crate::calls::kv::{require_leader, stub};
 use crate::client::Client;
@@ -11,7 +11,7 @@ use proto::metadata::NUMBER;
 use tonic::{Response, Status};
 
 impl Client {
-    /// Writes one or more keys of the shard of `key`.
+    /// Sends a write to the shard that contains `key`.
     pub(crate) async fn write_key<T, F: Future<Output = RpcResult<T>>>(
         &self,
         key: &[u8],
@@ -62,10 +62,13 @@ fn write_event<T, L>(
     }
 }
 
-/// The error after a failed registration. The caller's write was not sent, so its outcome cannot be unknown.
+/// Returns the error for a failed writer registration. The caller's write was never sent, so the
+/// error must not be an unknown outcome.
 fn unsent(failure: Option<CallFailure<Status>>) -> Error {
     match failure.map(Error::from) {
         Some(Error::UnknownOutcome { text, .. }) => Error::unavailable(text),
-        error => error.unwrap_or_else(|| Error::unavailable("no writer was registered")),
+        error => error.unwrap_or_else(|| {
+            Error::unavailable("failed to register a client ID for idempotent writes")
+        }),
     }
 }

@@ -11,13 +11,13 @@ use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
 use proto::trimaranpb::SaveRequest;
 use tonic::{Code, Response, Status, Streaming};
 
-/// The newest cluster version whose metadata the commands of this release read.
+/// The newest cluster version whose metadata this release's commands can read.
 const CLUSTER_VERSION: u32 = 2;
 
-/// The length before the checksum is a multiple of this.
+/// The size of a snapshot, excluding its checksum, is a multiple of this many bytes.
 const ALIGN_BYTES: u64 = 512;
 
-/// A backup that is being received. It has no timeout.
+/// A backup that is being streamed from a member. The stream has no timeout.
 #[derive(Debug)]
 pub struct Snapshot {
     responses: Streaming<SnapshotResponse>,
@@ -25,19 +25,22 @@ pub struct Snapshot {
     server_version: String,
 }
 
-/// A part of a backup.
+/// One chunk of a [`Snapshot`].
 #[derive(Clone, Debug)]
 pub struct SnapshotPart {
     /// The next bytes of the file.
     pub bytes: bytes::Bytes,
-    /// The remaining bytes, excluding the checksum.
+    /// The number of bytes still to come, excluding the checksum.
     pub remaining: u64,
 }
 
 impl Client {
-    /// Starts a backup of a group from an endpoint: 0 is the metadata group, 1 the keyspace `default`. With
-    /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header. An etcd
-    /// server sends its own snapshot instead.
+    /// Starts streaming a backup of one consensus group from an endpoint. Group 0 is the metadata
+    /// group, and group 1 is the `default` keyspace.
+    ///
+    /// If `partial` is set, a member that cannot reach a quorum sends its local state, and marks
+    /// the backup as partial in the file header. An etcd server sends a regular etcd snapshot
+    /// instead.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
         self.save(SaveRequest {
             group,
@@ -48,8 +51,10 @@ impl Client {
         .await
     }
 
-    /// Starts a snapshot in etcd's format from an endpoint. It has the client's keyspace, which must have one shard, and
-    /// for `default` the users.
+    /// Starts streaming a snapshot in etcd's format from an endpoint.
+    ///
+    /// The snapshot contains the client's keyspace, which must have a single shard. A snapshot of
+    /// the `default` keyspace also contains the users.
     pub async fn etcd_snapshot(&self) -> Result<Snapshot, Error> {
         self.save(SaveRequest { etcd_format: true, ..SaveRequest::default() }).await
     }
@@ -64,10 +69,11 @@ impl Client {
         }
     }
 
-    /// Connects to an endpoint and logs in. A backup has no timeout, and a frozen member accepts connections.
+    /// Returns an authenticated connection to an endpoint that is known to respond. A frozen member
+    /// still accepts connections, and would hang the backup, which has no timeout.
     async fn live_connection(&self) -> Result<MemberConnection, Error> {
         let ping = |connection: MemberConnection| async move {
-            // Any response shows that the member runs, also an error.
+            // Any response, even an error, shows that the member is alive.
             _ = MaintenanceClient::new(connection.clone()).status(StatusRequest {}).await;
             Ok(Response::new(connection))
         };
@@ -86,13 +92,15 @@ impl Snapshot {
         Ok(Self { responses, verifier: ChecksumVerifier::default(), server_version: String::new() })
     }
 
-    /// The version that the server has sent with the parts so far. Empty before etcd 3.6.
+    /// Returns the server version reported in the parts received so far. It is empty for etcd
+    /// versions before 3.6.
     #[must_use]
     pub fn server_version(&self) -> &str {
         &self.server_version
     }
 
-    /// Returns the next part; `None` once the file is complete and verified.
+    /// Returns the next part, or `None` once the whole file has been received and its checksum
+    /// verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
         match self.responses.message().await.map_err(Error::of)? {
             Some(response) => {
@@ -113,7 +121,7 @@ impl Snapshot {
 #[derive(Debug, Default)]
 struct ChecksumVerifier {
     sum: Sha256,
-    /// The last bytes so far: they may be the sum.
+    /// The most recent bytes, held back because they may be the checksum.
     last: Vec<u8>,
     before: u64,
 }
@@ -131,11 +139,16 @@ impl ChecksumVerifier {
     fn finish(self) -> Result<(), String> {
         let bytes = self.before + self.last.len() as u64;
         if self.last.len() < SHA256_BYTES || !self.before.is_multiple_of(ALIGN_BYTES) {
-            return Err(format!("the snapshot ends without its SHA-256 [bytes: {bytes}]"));
+            return Err(format!(
+                "the snapshot is truncated: SHA-256 checksum not found after {bytes} bytes"
+            ));
         }
         match self.last[..] == self.sum.finalize()[..] {
             true => Ok(()),
-            false => Err(format!("the SHA-256 of the snapshot does not match [bytes: {bytes}]")),
+            false => Err(format!(
+                "the snapshot is damaged: SHA-256 checksum does not match ({bytes} bytes \
+                 received)"
+            )),
         }
     }
 }
@@ -163,7 +176,7 @@ mod tests {
             bad[500] ^= 1;
             assert!(checked(&bad, part).is_err_and(|why| why.contains("does not match")));
             let short = checked(&file[..file.len() - 1], part);
-            assert!(short.is_err_and(|why| why.contains("ends without")));
+            assert!(short.is_err_and(|why| why.contains("checksum not found")));
         }
         assert!(ChecksumVerifier::default().finish().is_err());
     }

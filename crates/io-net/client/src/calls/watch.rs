@@ -22,31 +22,34 @@ use tonic::{Response, Status, Streaming};
 /// The capacity of the request queue: the create request and a few progress requests.
 const REQUESTS_MAX: usize = 4;
 
-/// A watch that returns the protocol's responses, from [`Client::send_watch`]. Each change comes once, in order.
+/// A low-level watch that returns raw gRPC responses, created by [`Client::send_watch`]. Changes
+/// are delivered in order, exactly once.
 ///
-/// If a member fails, the watch resumes on another one after the last delivered revision.
+/// If a member fails, the watch resumes on another member after the last delivered revision.
 #[derive(Debug)]
 pub struct WatchStream {
     client: Client,
     request: WatchCreateRequest,
     open: Option<OpenStream>,
     watch: ResumingWatch,
-    /// The generation of the token with which a stream was last requested.
+    /// The generation of the auth token used to open the most recent stream.
     generation: AtomicU64,
     following: Option<Following>,
 }
 
-/// A stream at one member.
+/// An open watch stream to one member.
 #[derive(Debug)]
 struct OpenStream {
     at: Target<MemberSlot>,
     responses: Streaming<WatchResponse>,
-    /// Dropping it would end the stream.
+    /// The request side of the stream. Dropping it would close the stream.
     requests: mpsc::Sender<WatchRequest>,
 }
 
 impl Client {
-    /// Like [`Client::watch`], with the protocol's messages. Nothing is sent before the first [`WatchStream::next`].
+    /// Creates a watch from a raw gRPC request. See [`Client::watch`] for the high-level API.
+    ///
+    /// No request is sent until the first call to [`WatchStream::next`].
     #[must_use]
     pub fn send_watch(&self, request: WatchCreateRequest) -> WatchStream {
         WatchStream {
@@ -61,11 +64,11 @@ impl Client {
 }
 
 impl WatchStream {
-    /// Returns the next response: first the confirmation of creation, then events. Later responses without events
-    /// report progress.
+    /// Returns the next response. The first response confirms that the watch was created. Later
+    /// responses contain events, or are progress notifications if they have none.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
-            // The stream stays in `self` during the wait, which makes this cancel safe.
+            // Keeping the stream in `self` while waiting makes this method cancel safe.
             let Some(open) = self.open.as_mut() else {
                 self.reopen().await?;
                 continue;
@@ -91,13 +94,13 @@ impl WatchStream {
         }
     }
 
-    /// The first revision that the responses so far do not cover.
+    /// Returns the first revision not covered by the responses so far.
     #[must_use]
     pub const fn next_revision(&self) -> i64 {
         self.watch.cursor.next
     }
 
-    /// Whether it has a stream at a member.
+    /// Returns true if a stream to a member is currently open.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.open.is_some()
@@ -116,7 +119,7 @@ impl WatchStream {
         self.watch.step(now(), input, self.generation.load(Relaxed), &mut login.lock())
     }
 
-    /// Tries each member once. An error ends the watch.
+    /// Tries to open a stream on each member in turn. An error ends the watch.
     async fn reopen(&mut self) -> Result<(), Error> {
         if now() < self.watch.deadline() {
             sleep_until(instant(self.watch.deadline())).await;
@@ -145,8 +148,9 @@ async fn open(
 ) -> Result<OpenStream, CallFailure<Status>> {
     let shard = client.shard_of(&request.key);
     let mut plan = CallPlan { shard, ..CallPlan::new(Placement::Sticky, Repeat::Stream) };
-    // Any member relays a watch and follows a change of leader at once, whereas this client needs a ping to notice a
-    // frozen one. Only the watches of all shards are too many for one member.
+    // Any member can relay a watch and follows a leader change immediately, whereas this client
+    // only notices a frozen leader when a ping fails. So only per-shard watches go to the leaders,
+    // because together they would overload a single member.
     if client.shard.is_some() && client.shard_number(&request.key).await.is_ok() {
         plan.placement = Placement::Leader;
     }
@@ -166,7 +170,8 @@ async fn open(
     Ok(OpenStream { at: opened.member, responses, requests })
 }
 
-/// A server that stops may cancel its streams with a text of its own.
+/// Treats a cancelled stream as a transport error, since a server that shuts down may cancel its
+/// streams with an arbitrary message.
 fn resumable(status: Status) -> Status {
     match status.code() {
         tonic::Code::Cancelled => Cause::Transport.unavailable(status.message()),
@@ -174,7 +179,7 @@ fn resumable(status: Status) -> Status {
     }
 }
 
-/// The error for a watch that a member has cancelled.
+/// Returns the error for a watch that was cancelled by a member.
 fn cancellation(response: WatchResponse) -> Error {
     if response.compact_revision != 0 {
         return Error::Compacted { oldest: response.compact_revision };

@@ -1,4 +1,4 @@
-//! Shares the members between tasks, and performs what their calls and their discovery ask for.
+//! Shares the member table between tasks, and executes the actions of calls and discovery.
 
 use super::clock::{instant, now, within};
 use base::Time;
@@ -13,46 +13,48 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use tokio::time::timeout_at;
 
-/// The members of one client or proxy. A call that succeeds at once locks them when it begins and when it ends.
+/// The member table of a client or proxy, behind a mutex. A call that succeeds on its first attempt
+/// takes the lock twice: when it starts and when it ends.
 #[derive(Debug)]
 pub struct SharedMembers<L>(Mutex<Members<L>>);
 
-/// The result of a call that has succeeded.
+/// The result of a successful call.
 #[derive(Debug)]
 pub struct ServedCall<T, L> {
-    /// What the successful attempt has returned.
+    /// The value returned by the successful attempt.
     pub value: T,
-    /// Where that attempt went.
+    /// The member that served the call.
     pub member: Target<L>,
-    /// How many attempts the call has begun.
+    /// The number of attempts that were started.
     pub attempts: u32,
 }
 
-/// Cancels its call when the caller drops the future.
+/// A guard that cancels the call if the caller drops the future.
 struct RunningCall<'a, L: Link, E: AttemptError> {
     call: Call<L, E>,
     members: &'a SharedMembers<L>,
 }
 
-/// A seed that differs between clients.
+/// Returns a random seed, so that different clients make different choices.
 #[must_use]
 pub fn random_seed() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }
 
 impl<L: Link> SharedMembers<L> {
-    /// Begins with the configured endpoints.
+    /// Creates the member table from the configured endpoints.
     #[must_use]
     pub fn new(endpoints: Vec<L>, profile: Profile, policy: Option<Policy>) -> Self {
         Self(Mutex::new(Members::new(now(), endpoints, profile, policy, random_seed())))
     }
 
-    /// The members, for one step.
+    /// Locks the member table. Hold the lock for only one state machine step.
     pub fn lock(&self) -> MutexGuard<'_, Members<L>> {
         self.0.lock()
     }
 
-    /// Runs `send` at members until it succeeds, or the plan allows no further attempt. It gets the end of its attempt.
+    /// Calls `send` for one member after another until an attempt succeeds or the plan allows no
+    /// more attempts. `send` receives the target and the attempt's deadline.
     pub async fn call<T, E: AttemptError, F>(
         &self,
         plan: CallPlan<'_>,
@@ -74,7 +76,7 @@ impl<L: Link> SharedMembers<L> {
             action = call.step(now, CallEvent::Tick, members);
             RunningCall { call, members: self }
         };
-        // Only an attempt that begins beside another one is allocated.
+        // The first attempt is stored inline. Only concurrent attempts need an allocation.
         let mut inline = pin!(None);
         let mut others = Vec::new();
         let mut attempts = 0;
@@ -98,8 +100,8 @@ impl<L: Link> SharedMembers<L> {
         }
     }
 
-    /// Runs a discovery until it ends, or until `released` completes between two rounds. `perform` returns the response
-    /// if the action is a request.
+    /// Runs `discovery` until it ends, or until `released` completes between two rounds. `perform`
+    /// executes an action, and returns the response if the action is a request.
     pub async fn discover<F>(
         &self,
         mut discovery: Discovery,
@@ -141,7 +143,7 @@ impl<L: Link, E: AttemptError> Drop for RunningCall<'_, L, E> {
     }
 }
 
-/// Removes the first attempt that ends, and returns its result.
+/// Waits for the first attempt to finish, removes it, and returns its result.
 fn first_to_end<F: Future>(
     mut inline: Pin<&mut Option<F>>,
     others: &mut Vec<Pin<Box<F>>>,

@@ -1,12 +1,15 @@
-//! Keeps the session token, which makes `session` reads see everything that the client has written or read.
+//! Tracks the session token, which guarantees that `session` reads observe everything the client
+//! has written or read.
 //!
-//! After a restore, a token names positions in logs that no longer exist, and the cluster refuses it. The read is then
-//! repeated linearizably. That shows all that is left of the session, so its positions replace those of the shards it read.
+//! After a restore, the token refers to log positions that no longer exist, and the cluster rejects
+//! it. The client then *repairs* the session by retrying the read as a linearizable read. That read
+//! observes all of the session's writes that survived, so its positions replace the old ones for
+//! the shards that it covered.
 
 use base::consistency::SessionToken;
 use parking_lot::Mutex;
 
-/// What one session has seen of one keyspace.
+/// The state of one session in one keyspace.
 #[derive(Debug, Default)]
 pub struct SessionState(Mutex<Tokens>);
 
@@ -14,22 +17,25 @@ pub struct SessionState(Mutex<Tokens>);
 struct Tokens {
     all: Option<SessionToken>,
     is_under_repair: bool,
-    /// What the session has seen since the running repair began. Its read may not show that.
+    /// The positions observed since the current repair started. The repair's read may not reflect
+    /// them.
     during_repair: Option<SessionToken>,
 }
 
-/// Must exist from before the linearizable read that repairs a session until its response.
+/// A guard for a session repair. It must be held from before the linearizable read is sent until
+/// its response arrives.
 #[derive(Debug)]
 pub struct SessionRepair<'a>(&'a SessionState);
 
 impl SessionState {
-    /// The token for the next `session` read; `None` before the first response.
+    /// Returns the token for the next `session` read, or `None` before the first response.
     #[must_use]
     pub fn token(&self) -> Option<SessionToken> {
         self.0.lock().all.clone()
     }
 
-    /// Adds what `token` has seen. A token of another cluster or keyspace replaces the present one.
+    /// Merges `token` into the session. A token from a different cluster or keyspace replaces the
+    /// current one.
     pub fn merge(&self, token: SessionToken) {
         let mut tokens = self.0.lock();
         if tokens.is_under_repair {
@@ -38,7 +44,7 @@ impl SessionState {
         merge(&mut tokens.all, token);
     }
 
-    /// Begins a repair, unless one is running.
+    /// Starts a repair. Returns `None` if one is already in progress.
     #[must_use]
     pub fn begin_repair(&self) -> Option<SessionRepair<'_>> {
         let is_running = std::mem::replace(&mut self.0.lock().is_under_repair, true);
@@ -47,7 +53,7 @@ impl SessionState {
 }
 
 impl SessionRepair<'_> {
-    /// Ends the repair with the token of its read.
+    /// Completes the repair with the token returned by the linearizable read.
     pub fn finish(self, read: SessionToken) {
         let mut tokens = self.0.0.lock();
         let Tokens { all, during_repair, .. } = &mut *tokens;

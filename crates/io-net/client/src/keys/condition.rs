@@ -1,31 +1,34 @@
-//! Defines the conditions of transactions.
+//! Defines transaction conditions.
 
 use crate::keys::entry::{Entry, copy};
 use proto::etcdserverpb::Compare;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// A condition on one key, for [`Put::when`](crate::Put::when), [`Delete::when`](crate::Delete::when) and
-/// [`Txn::when`](crate::Txn::when). Any other comparison of the protocol converts from a [`Compare`].
+/// A condition on a single key, for use with [`Put::when`](crate::Put::when),
+/// [`Delete::when`](crate::Delete::when) and [`Txn::when`](crate::Txn::when).
+///
+/// For other comparisons, build a raw [`Compare`] and convert it with `into`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Condition(pub(crate) Compare);
 
 impl Condition {
-    /// The key exists and has this value.
+    /// Creates a condition that holds if the key exists and has the given value.
     pub fn value(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         Self::equal(key, CompareTarget::Value, TargetUnion::Value(copy(value)))
     }
 
-    /// The key does not exist.
+    /// Creates a condition that holds if the key does not exist.
     pub fn absent(key: impl AsRef<[u8]>) -> Self {
         Self::created_at(key, 0)
     }
 
-    /// The key exists.
+    /// Creates a condition that holds if the key exists.
     pub fn exists(key: impl AsRef<[u8]>) -> Self {
         Self(Compare { result: CompareResult::Greater.into(), ..Self::absent(key).0 })
     }
 
-    /// The key has not been written or deleted since this entry was read, not even with the same value.
+    /// Creates a condition that holds if the key has not been written or deleted since `entry` was
+    /// read. Writing the same value again counts as a change.
     #[must_use]
     pub fn unchanged(entry: &Entry) -> Self {
         Self::equal(&entry.key, CompareTarget::Mod, TargetUnion::ModRevision(entry.mod_revision))

@@ -1,10 +1,10 @@
-//! Defines a stored key with its value, and converts keys and headers.
+//! Defines [`Entry`], and helpers for converting keys and response headers.
 
 use bytes::Bytes;
 use proto::etcdserverpb::ResponseHeader;
 use proto::mvccpb::KeyValue;
 
-/// A key, its value and its history.
+/// A key-value pair and its revision metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Entry {
@@ -12,24 +12,24 @@ pub struct Entry {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The revision that created the key.
+    /// The revision at which the key was created.
     pub create_revision: i64,
-    /// The revision of the last write of the key.
+    /// The revision at which the key was last modified.
     pub mod_revision: i64,
     /// The number of writes since the key was created, starting at 1.
     pub version: i64,
-    /// The id of the lease that the key is attached to.
+    /// The ID of the lease that the key is attached to, if any.
     pub lease: Option<i64>,
 }
 
 impl Entry {
-    /// The key as text. Invalid UTF-8 becomes U+FFFD.
+    /// Returns the key as a string. Invalid UTF-8 is replaced with U+FFFD.
     #[must_use]
     pub fn key_text(&self) -> String {
         String::from_utf8_lossy(&self.key).into_owned()
     }
 
-    /// The value as text. Invalid UTF-8 becomes U+FFFD.
+    /// Returns the value as a string. Invalid UTF-8 is replaced with U+FFFD.
     #[must_use]
     pub fn value_text(&self) -> String {
         String::from_utf8_lossy(&self.value).into_owned()
@@ -51,8 +51,12 @@ impl From<Entry> for KeyValue {
     }
 }
 
-/// The `range_end` of the keys that begin with `prefix`, for a [`wire`](crate::wire) request: the prefix without
-/// trailing 0xff bytes, with its last byte incremented. If nothing is left, it is a zero byte, which means no end.
+/// Returns the `range_end` that selects all keys starting with `prefix` in a [`wire`](crate::wire)
+/// request.
+///
+/// The result is the prefix with any trailing 0xff bytes removed and the last remaining byte
+/// incremented. If no bytes remain, the result is a single zero byte, which means that the range
+/// has no upper bound.
 #[must_use]
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();

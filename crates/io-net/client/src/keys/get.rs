@@ -10,7 +10,8 @@ use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::SortOrder;
 
-/// A read, from [`Client::get`]. `.await` sends it and gives a [`GetResponse`].
+/// A read request, created by [`Client::get`]. Awaiting it sends the request and returns a
+/// [`GetResponse`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
@@ -18,23 +19,26 @@ pub struct Get {
     pub(crate) request: RangeRequest,
 }
 
-/// What a [`Get`] found.
+/// The response to a [`Get`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GetResponse {
-    /// The entries, in the order of their keys. It is empty if no key exists.
+    /// The matching entries, sorted by key. Empty if no key matches.
     pub entries: Vec<Entry>,
     /// The number of keys in the range, regardless of [`Get::limit`].
     pub count: u64,
-    /// The revision of the store when it was read. Pass it to [`WatchRequest::after`](crate::WatchRequest::after)
-    /// to see every later change. A read of several shards has no usable revision.
+    /// The revision of the store at the time of the read. Pass it to
+    /// [`WatchRequest::after`](crate::WatchRequest::after) to see all later changes. The revision
+    /// is not usable if the read spans multiple shards.
     pub revision: i64,
-    /// The level that the read got, how old its data may be, and the node that answered.
+    /// How the read was served: its consistency level, the maximum age of the data, and the member
+    /// that responded.
     pub served: Served,
 }
 
 impl Client {
-    /// Reads a key, or with [`Get::prefix`] all keys that begin with it. A missing key is not an error.
+    /// Reads a key. Use [`Get::prefix`] to read all keys that start with it. A missing key is not
+    /// an error.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Get {
         let request = RangeRequest { key: copy(key), ..RangeRequest::default() };
         Get { client: self.clone(), request }
@@ -45,32 +49,32 @@ ranged!(Get);
 awaitable!(Get -> GetResponse);
 
 impl Get {
-    /// Sets the levels that this read accepts, in place of the client's: a [`Level`](crate::Level) or a
-    /// [`Consistency`].
+    /// Overrides the client's default consistency for this read. Accepts a single
+    /// [`Level`](crate::Level) or a [`Consistency`].
     pub fn consistency(mut self, consistency: impl Into<Consistency>) -> Self {
         self.client.consistency = consistency.into();
         self
     }
 
-    /// Returns at most this many entries. 0 is no limit.
+    /// Limits the number of entries returned. 0 means no limit.
     pub fn limit(mut self, entries: u32) -> Self {
         self.request.limit = entries.into();
         self
     }
 
-    /// Returns the greatest key first.
+    /// Returns the entries in descending key order.
     pub fn descending(mut self) -> Self {
         self.request.set_sort_order(SortOrder::Descend);
         self
     }
 
-    /// Reads the store as it was at an earlier revision, which must not have been compacted.
+    /// Reads the keys as of an earlier revision. The revision must not have been compacted.
     pub fn at_revision(mut self, revision: i64) -> Self {
         self.request.revision = revision;
         self
     }
 
-    /// Leaves the values empty.
+    /// Returns only the keys, with empty values.
     pub fn keys_only(mut self) -> Self {
         self.request.keys_only = true;
         self
@@ -95,19 +99,20 @@ impl Get {
 }
 
 impl GetResponse {
-    /// The first entry; `None` if the key does not exist.
+    /// Returns the first entry, or `None` if no key matched.
     #[must_use]
     pub fn entry(&self) -> Option<&Entry> {
         self.entries.first()
     }
 
-    /// The value of the first entry; `None` if the key does not exist.
+    /// Returns the value of the first entry, or `None` if no key matched.
     #[must_use]
     pub fn value(&self) -> Option<Bytes> {
         self.entry().map(|entry| entry.value.clone())
     }
 
-    /// The value of the first entry as text; `None` if the key does not exist. Invalid UTF-8 becomes U+FFFD.
+    /// Returns the value of the first entry as a string, or `None` if no key matched. Invalid UTF-8
+    /// is replaced with U+FFFD.
     #[must_use]
     pub fn value_text(&self) -> Option<String> {
         self.entry().map(Entry::value_text)

@@ -1,10 +1,11 @@
-//! The short calls for keys. Each returns a request that takes options and is sent by `.await`. Uses `calls`.
+//! The high-level key-value API. Each method returns a request builder that is sent when it is
+//! awaited. Uses `calls`.
 
-/// Makes a request awaitable: `.await` runs its method `send`. Adds the option `timeout`.
+/// Implements `IntoFuture` for a request by calling its `send` method, and adds a `timeout` option.
 macro_rules! awaitable {
     ($request:ident -> $response:ty) => {
         impl $request {
-            /// Sets the deadline of this call, retries included, in place of the client's.
+            /// Overrides the client's timeout for this call. The timeout includes retries.
             pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
                 self.client.timeouts.command = timeout.min(crate::timeouts::TIMEOUT_MAX);
                 self
@@ -26,16 +27,18 @@ macro_rules! awaitable {
 macro_rules! ranged {
     ($request:ident) => {
         impl $request {
-            /// Selects all keys that begin with the key. The empty key selects all keys.
+            /// Treats the key as a prefix, and selects all keys that start with it. An empty prefix
+            /// selects all keys.
             pub fn prefix(self) -> Self {
                 let end = crate::keys::entry::prefix_end(&self.request.key);
                 self.up_to(end)
             }
 
-            /// Selects the keys from the key up to `end`, which is excluded. `"\0"` is no end.
+            /// Selects the range from the key (inclusive) to `end` (exclusive). An `end` of `"\0"`
+            /// means no upper bound.
             pub fn up_to(mut self, end: impl AsRef<[u8]>) -> Self {
                 if self.request.key.is_empty() {
-                    // The smallest key; the protocol has no empty one.
+                    // The protocol does not allow an empty key, so use the smallest valid one.
                     self.request.key = bytes::Bytes::from_static(&[0]);
                 }
                 self.request.range_end = crate::keys::entry::copy(end);

@@ -13,10 +13,11 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{RequestOp, TxnRequest};
 
-/// A transaction, from [`Client::txn`]. `.await` sends it and gives a [`TxnResponse`].
+/// A transaction, created by [`Client::txn`]. Awaiting it sends the request and returns a
+/// [`TxnResponse`].
 ///
-/// It checks its conditions and runs one of two branches, atomically. In a keyspace with several shards, all its keys
-/// must be in one shard.
+/// A transaction atomically evaluates its conditions and then runs one of two branches. In a
+/// sharded keyspace, all of its keys must be in the same shard.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Txn {
@@ -25,27 +26,28 @@ pub struct Txn {
     consistency: Consistency,
 }
 
-/// An operation of a [`Txn`]: a [`Put`], [`Get`] or [`Delete`] that has not been awaited. The transaction's client,
-/// timeout and consistency apply to it.
+/// An operation in a [`Txn`], converted from a [`Put`], [`Get`] or [`Delete`] that has not been
+/// awaited. It uses the client, timeout and consistency of the transaction.
 #[derive(Clone, Debug)]
 pub struct Operation(Request);
 
-/// What a [`Txn`] did.
+/// The response to a [`Txn`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TxnResponse {
-    /// Whether all conditions held. A condition that does not hold is not an error.
+    /// Whether all conditions held. A failed condition is not an error.
     pub succeeded: bool,
-    /// The entries that each get of the branch that ran has found.
+    /// The entries returned by each get in the branch that ran.
     pub gets: Vec<Vec<Entry>>,
     /// The revision of the store after the transaction.
     pub revision: i64,
-    /// How a transaction of only gets was served; `None` if it has a put or a delete.
+    /// How a read-only transaction was served. `None` if the transaction contains a put or delete.
     pub served: Option<Served>,
 }
 
 impl Client {
-    /// Begins a transaction. It is linearizable, whatever the client's default for reads is.
+    /// Creates a transaction. Transactions are linearizable by default, regardless of the client's
+    /// consistency setting.
     pub fn txn(&self) -> Txn {
         let consistency = Consistency::LINEARIZABLE;
         Txn { client: self.clone(), request: TxnRequest::default(), consistency }
@@ -67,20 +69,22 @@ impl Txn {
         self
     }
 
-    /// Adds an operation that runs if a condition does not hold.
+    /// Adds an operation that runs if any condition does not hold.
     pub fn otherwise(mut self, operation: impl Into<Operation>) -> Self {
         self.request.failure.push(RequestOp { request: Some(operation.into().0) });
         self
     }
 
-    /// Sets the levels that a transaction of only gets accepts. One that may write is always linearizable.
+    /// Sets the consistency of a read-only transaction. A transaction that may write is always
+    /// linearizable.
     pub fn consistency(mut self, consistency: impl Into<Consistency>) -> Self {
         self.consistency = consistency.into();
         self
     }
 
     async fn send(mut self) -> Result<TxnResponse, Error> {
-        // etcd checks the conditions of a transaction without operations on state that may be stale.
+        // If a transaction has no operations, etcd evaluates its conditions against possibly stale
+        // state. Add a read to prevent that.
         let is_empty = self.request.success.is_empty() && self.request.failure.is_empty();
         if is_empty && let Some(condition) = self.request.compare.first() {
             let read = self.client.get(&condition.key).count_only();
@@ -101,15 +105,16 @@ impl Txn {
 }
 
 impl Put {
-    /// Writes only if the condition holds, which [`TxnResponse::succeeded`] tells. With [`Condition::value`] or
-    /// [`Condition::unchanged`] this is a compare-and-swap.
+    /// Makes the write conditional. Check [`TxnResponse::succeeded`] to see whether it was applied.
+    /// Use [`Condition::value`] or [`Condition::unchanged`] for a compare-and-swap.
     pub fn when(self, condition: Condition) -> Txn {
         self.client.txn().when(condition).then(self)
     }
 }
 
 impl Delete {
-    /// Deletes only if the condition holds, which [`TxnResponse::succeeded`] tells.
+    /// Makes the deletion conditional. Check [`TxnResponse::succeeded`] to see whether it was
+    /// applied.
     pub fn when(self, condition: Condition) -> Txn {
         self.client.txn().when(condition).then(self)
     }

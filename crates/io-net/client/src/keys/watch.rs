@@ -1,4 +1,4 @@
-//! Delivers the changes of keys one by one.
+//! Watches keys and delivers their changes one event at a time.
 
 use crate::calls::watch::WatchStream;
 use crate::client::Client;
@@ -7,8 +7,10 @@ use crate::keys::entry::{Entry, copy};
 use proto::etcdserverpb::WatchCreateRequest;
 use proto::mvccpb::{self, event::EventType};
 
-/// The options of a watch, from [`Client::watch`]. `.await` gives the [`Watch`] once the cluster has opened it, so it
-/// sees every write that begins after that.
+/// A watch request, created by [`Client::watch`].
+///
+/// Awaiting it returns a [`Watch`] once the cluster has created it, so the watch sees every write
+/// that starts afterwards.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct WatchRequest {
@@ -16,28 +18,32 @@ pub struct WatchRequest {
     pub(crate) request: WatchCreateRequest,
 }
 
-/// The changes of some keys, in order, each exactly once. If a node fails, the watch resumes on another one. It ends
-/// when it is dropped.
+/// A stream of changes to a key or range, delivered in order and exactly once.
+///
+/// If a member fails, the watch resumes on another member. Dropping the watch cancels it.
 #[derive(Debug)]
 pub struct Watch {
     stream: WatchStream,
-    /// The rest of the last response.
+    /// The events from the last response that have not been returned yet.
     events: std::vec::IntoIter<mvccpb::Event>,
 }
 
-/// A change of one key.
+/// A change to a single key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// The key was created or written.
+    /// The key was created or updated.
     Put(Entry),
-    /// The key was deleted, or its lease ended. The entry has only the key, and the revision of the deletion in
-    /// [`Entry::mod_revision`].
+    /// The key was deleted, either explicitly or because its lease ended. The entry contains only
+    /// the key and, in [`Entry::mod_revision`], the revision of the deletion.
     Delete(Entry),
 }
 
 impl Client {
-    /// Watches a key, or with [`WatchRequest::prefix`] all keys that begin with it. In a keyspace with several shards,
-    /// the keys must be in one shard, unless you ask for [`WatchRequest::each_shard`].
+    /// Watches a key for changes. Use [`WatchRequest::prefix`] to watch all keys that start with
+    /// it.
+    ///
+    /// In a sharded keyspace, all watched keys must be in the same shard, unless you use
+    /// [`WatchRequest::each_shard`].
     pub fn watch(&self, key: impl AsRef<[u8]>) -> WatchRequest {
         let request = WatchCreateRequest { key: copy(key), ..WatchCreateRequest::default() };
         WatchRequest { client: self.clone(), request }
@@ -48,8 +54,8 @@ ranged!(WatchRequest);
 awaitable!(WatchRequest -> Watch);
 
 impl WatchRequest {
-    /// Begins with the first change after this revision. With the revision of a get, no change is missed between the
-    /// get and the watch.
+    /// Starts the watch at the first change after `revision`. Pass the revision of a get to avoid
+    /// missing changes between the get and the watch.
     pub fn after(mut self, revision: i64) -> Self {
         self.request.start_revision = revision.saturating_add(1);
         self
@@ -58,19 +64,21 @@ impl WatchRequest {
     async fn send(self) -> Result<Watch, Error> {
         let mut stream = self.client.send_watch(self.request);
         let created = tokio::time::timeout(self.client.timeouts.command, stream.next()).await;
-        let late = |_| Error::unavailable("no node opened the watch in time");
+        let late = |_| Error::unavailable("timed out waiting for the watch to be created");
         let events = created.map_err(late)??.events.into_iter();
         Ok(Watch { stream, events })
     }
 }
 
 impl Watch {
-    /// Waits for the next change, without a deadline and through outages. Cancel safe.
+    /// Waits for the next change. This method has no timeout, keeps waiting during outages, and is
+    /// cancel safe.
     ///
     /// # Errors
     ///
-    /// An error ends the watch. [`Error::Compacted`] means that the cluster no longer has the next change: read the
-    /// keys again, and watch after that read.
+    /// Any error ends the watch. [`Error::Compacted`] means that the next change has been removed
+    /// from the history. To recover, read the keys again and start a new watch after the revision
+    /// of that read.
     pub async fn next(&mut self) -> Result<Event, Error> {
         loop {
             let Some(event) = self.events.next() else {
@@ -94,7 +102,7 @@ impl From<mvccpb::Event> for Event {
 }
 
 impl Event {
-    /// The entry of either kind of change.
+    /// Returns the entry that was put or deleted.
     #[must_use]
     pub const fn entry(&self) -> &Entry {
         let (Self::Put(entry) | Self::Delete(entry)) = self;

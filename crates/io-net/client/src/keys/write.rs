@@ -5,7 +5,8 @@ use crate::error::Error;
 use crate::keys::entry::{Entry, copy, revision};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 
-/// A write, from [`Client::put`]. `.await` sends it and gives a [`PutResponse`].
+/// A write request, created by [`Client::put`]. Awaiting it sends the request and returns a
+/// [`PutResponse`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Put {
@@ -13,17 +14,18 @@ pub struct Put {
     pub(crate) request: PutRequest,
 }
 
-/// What a [`Put`] did.
+/// The response to a [`Put`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PutResponse {
     /// The revision of this write.
     pub revision: i64,
-    /// The entry that it replaced, if there was one and [`Put::return_previous`] was set.
+    /// The previous entry, if the key existed and [`Put::return_previous`] was set.
     pub previous: Option<Entry>,
 }
 
-/// A deletion, from [`Client::delete`]. `.await` sends it and gives a [`DeleteResponse`].
+/// A delete request, created by [`Client::delete`]. Awaiting it sends the request and returns a
+/// [`DeleteResponse`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
@@ -31,7 +33,7 @@ pub struct Delete {
     pub(crate) request: DeleteRangeRequest,
 }
 
-/// What a [`Delete`] did.
+/// The response to a [`Delete`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DeleteResponse {
@@ -44,15 +46,19 @@ pub struct DeleteResponse {
 }
 
 impl Client {
-    /// Writes a key. Keys and values are bytes: `&str`, `String`, `&[u8]` and `Vec<u8>` all work. The key must not be
-    /// empty.
+    /// Sets the value of a key. The key must not be empty.
+    ///
+    /// Keys and values are arbitrary bytes, so you can pass `&str`, `String`, `&[u8]` or `Vec<u8>`.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put {
         let request = PutRequest { key: copy(key), value: copy(value), ..PutRequest::default() };
         Put { client: self.clone(), request }
     }
 
-    /// Deletes a key, or with [`Delete::prefix`] all keys that begin with it. A missing key is not an error. In a
-    /// keyspace with several shards, the keys must be in one shard, unless you ask for [`Delete::each_shard`].
+    /// Deletes a key. Use [`Delete::prefix`] to delete all keys that start with it. A missing key
+    /// is not an error.
+    ///
+    /// In a sharded keyspace, all keys must be in the same shard, unless you use
+    /// [`Delete::each_shard`].
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         let request = DeleteRangeRequest { key: copy(key), ..DeleteRangeRequest::default() };
         Delete { client: self.clone(), request }
@@ -62,7 +68,8 @@ impl Client {
 awaitable!(Put -> PutResponse);
 
 impl Put {
-    /// Attaches the key to the lease with this [id](crate::Lease::id). The key is deleted when the lease ends.
+    /// Attaches the key to the lease with the given [ID](crate::Lease::id). The key is deleted when
+    /// the lease expires or is revoked.
     pub fn lease(mut self, id: i64) -> Self {
         self.request.lease = id;
         self

@@ -1,5 +1,5 @@
-//! Opens plain or TLS connections for the gRPC library, and records why a member rejected one, because the library
-//! discards the reason.
+//! Opens plaintext or TLS connections for the gRPC library. Also records why a member rejected a
+//! connection, because the library discards the reason.
 
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -20,13 +20,14 @@ pub struct Transport {
     pub security: Option<Arc<Security>>,
     /// Whether addresses without a scheme use `https://`.
     pub secure: bool,
-    /// It is asked before a member is dialled.
+    /// An alternative route that is tried before dialing a member's client port.
     pub detour: Option<Arc<dyn Detour>>,
 }
 
-/// Another way to members than their client ports.
+/// A way to reach members without dialing their client ports.
 pub trait Detour: std::fmt::Debug + Send + Sync {
-    /// A connection to the member at `url`; `None` if that is to be dialled.
+    /// Opens a connection to the member at `url`. Returns `None` if the member should be dialed
+    /// directly.
     fn open<'a>(
         &'a self,
         url: &'a str,
@@ -58,8 +59,8 @@ pub(crate) struct Connector {
     pub(crate) rejection: RejectionReason,
 }
 
-/// Why the last connection was closed before its first response, if known. The member processed nothing that was sent
-/// over it.
+/// The reason the last connection was closed before its first response, if known. The member did
+/// not process any request sent on that connection.
 type RejectionReason = Arc<Mutex<Option<String>>>;
 
 impl Service<Uri> for Connector {
@@ -87,7 +88,7 @@ impl Service<Uri> for Connector {
 #[derive(Debug)]
 pub(crate) struct MonitoredStream {
     stream: Stream,
-    /// Records the rejection; `None` after the first read.
+    /// Where to record a rejection. `None` after the first read.
     rejection: Option<RejectionReason>,
 }
 
@@ -106,7 +107,7 @@ impl AsyncRead for MonitoredStream {
             let reason = match outcome {
                 Err(why) => TlsFailure::of(why).map(|fault| fault.to_string()),
                 Ok(()) if self.stream.is_secure() || !tls::needs_tls(received) => None,
-                Ok(()) => Some("it needs TLS: write https://".to_owned()),
+                Ok(()) => Some("the server requires TLS; use an https:// endpoint".to_owned()),
             };
             if reason.is_some() {
                 *rejection.lock() = reason;

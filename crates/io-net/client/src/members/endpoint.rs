@@ -9,12 +9,14 @@ use std::time::Duration;
 use tls::{Options, Security, Target};
 use tonic::transport::{self, Channel};
 
-/// Pings detect an unresponsive member on an open connection. etcd servers reject more than one ping in 5 s.
+/// HTTP/2 pings detect an unresponsive member on an open connection. etcd servers allow at most one
+/// ping every 5 seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Servers also reject pings on idle connections. TCP keepalive detects a dead idle connection before a write is sent
-/// over it and ends with an unknown outcome.
+/// The number of TCP keepalive probes. Servers reject pings on idle connections, so TCP keepalive
+/// is needed to detect a dead idle connection. Otherwise, the next write sent on it would have an
+/// unknown outcome.
 const PROBES: u32 = 2;
 
 /// Dials one member.
@@ -26,7 +28,8 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// Opens a connection. The lookup of its address and the connection have a dial timeout each.
+    /// Opens a connection. The dial timeout applies separately to the address lookup and to
+    /// connecting.
     pub(crate) async fn connect(&self) -> Result<Channel, Box<dyn std::error::Error>> {
         if self.connector.transport.detour.is_none() {
             self.connector.target.resolve(self.lookup_timeout).await?;
@@ -34,14 +37,15 @@ impl Dialer {
         Ok(self.endpoint.connect_with_connector(self.connector.clone()).await?)
     }
 
-    /// Why the member rejected the last connection without processing any request.
+    /// Takes the reason, if any, why the member rejected the last connection without processing a
+    /// request.
     pub(crate) fn rejection(&self) -> Option<String> {
         self.connector.rejection.lock().take()
     }
 }
 
-/// Reads `host:port`, `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. As in Go, an empty
-/// host is this machine.
+/// Parses `host:port`, `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. As
+/// in Go, an empty host means localhost.
 pub(crate) fn parse(
     text: &str,
     timeouts: &Timeouts,
@@ -53,19 +57,20 @@ pub(crate) fn parse(
         None if transport.secure => ("https", text),
         None => ("http", text),
         Some((scheme @ ("http" | "https"), address)) => (scheme, address),
-        // The connector dials the socket. The library needs some authority for its requests.
+        // The connector dials the socket, but the gRPC library still needs a placeholder authority
+        // for its requests.
         Some(("unix", _)) => ("http", "localhost:0"),
         Some(("unixs", _)) => ("https", "localhost:0"),
         Some(_) => return Err(bad("unknown scheme; use http://, https:// or unix://")),
     };
     let address = address.trim_end_matches('/');
     if !address.contains(':') {
-        return Err(bad("it has no port; use host:port"));
+        return Err(bad("missing port; expected host:port"));
     }
     let host = if address.starts_with(':') { "localhost" } else { "" };
     let url = format!("{scheme}://{host}{address}");
     let endpoint =
-        transport::Endpoint::from_shared(url.clone()).map_err(|_| bad("use host:port"))?;
+        transport::Endpoint::from_shared(url.clone()).map_err(|_| bad("expected host:port"))?;
     let endpoint = endpoint
         .connect_timeout(timeouts.dial)
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -100,9 +105,11 @@ mod tests {
 
     #[test]
     fn malformed_endpoint_is_rejected_with_the_reason() {
-        for (text, part) in
-            [("ftp://a:1", "use http://"), ("localhost", "no port"), ("a b:1", "use host:port")]
-        {
+        for (text, part) in [
+            ("ftp://a:1", "use http://"),
+            ("localhost", "missing port"),
+            ("a b:1", "expected host:port"),
+        ] {
             let error = parse(text, &Timeouts::default(), &Transport::default()).err();
             let error = error.map(|error| error.to_string());
             assert!(error.as_deref().unwrap_or_default().contains(part), "{text}: {error:?}");

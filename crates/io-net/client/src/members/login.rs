@@ -1,4 +1,4 @@
-//! Holds the credentials of a client, and authenticates with its password.
+//! Holds a client's credentials and performs password authentication.
 
 use client_core::{Login, LoginAction, LoginTurn};
 use parking_lot::{Mutex, MutexGuard};
@@ -14,14 +14,14 @@ use tonic::transport::Channel;
 /// The metadata key of the auth token.
 pub(crate) const TOKEN: &str = "token";
 
-/// A user with a password, a token that was issued elsewhere, or nobody.
+/// A client's credentials: a user name and password, an externally issued token, or none.
 pub(crate) struct SharedLogin {
     state: Mutex<Login<AsciiMetadataValue>>,
     request: AuthenticateRequest,
     turn_ended: Notify,
 }
 
-/// Wakes the attempts that wait when a login ends or is cancelled.
+/// A guard that wakes the waiting attempts when a login finishes or is cancelled.
 struct RunningLogin<'a> {
     turn: Option<LoginTurn>,
     ended: &'a Notify,
@@ -34,7 +34,7 @@ impl Drop for RunningLogin<'_> {
     }
 }
 
-/// Leaves the secrets out.
+/// Omits the password and the token.
 impl fmt::Debug for SharedLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("SharedLogin(..)")
@@ -65,7 +65,7 @@ impl SharedLogin {
         self.state.lock()
     }
 
-    /// Logs in if [`Login::on_connected`] says so, and returns the generation of the token.
+    /// Logs in if [`Login::on_connected`] requires it, and returns the generation of the token.
     pub(crate) async fn ensure(
         &self,
         url: &str,
@@ -84,7 +84,8 @@ impl SharedLogin {
             }
         };
         let request = self.request.clone();
-        let invalid = |_| Status::internal("the token is not valid ASCII");
+        let invalid =
+            |_| Status::internal("the server returned an auth token that is not valid ASCII");
         let token = match AuthClient::new(channel.clone()).authenticate(request).await {
             Ok(response) => Some(response.into_inner().token.parse().map_err(invalid)?),
             Err(status) if Cause::of(&status) == Cause::AuthDisabled => None,

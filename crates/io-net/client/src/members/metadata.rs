@@ -23,8 +23,9 @@ pub(crate) struct CallMetadata {
     number: Option<MetadataValue<Ascii>>,
     consistency: Option<MetadataValue<Ascii>>,
     session: Option<MetadataValue<Ascii>>,
-    /// Whether the server needs the deadline to say in time what it is waiting for: a weak level without a limit, or
-    /// a membership change.
+    /// Whether to send the deadline, so that the server can report what it is waiting for before
+    /// the call times out. This is set for membership changes, and for weak consistency levels
+    /// without a latency limit.
     needs_deadline: bool,
     timeout: Option<MetadataValue<Ascii>>,
     /// The credentials for password authentication.
@@ -32,23 +33,23 @@ pub(crate) struct CallMetadata {
 }
 
 impl CallMetadata {
-    /// For calls with these credentials in the keyspace `default`.
+    /// Creates the metadata for calls to the `default` keyspace with the given credentials.
     pub(crate) fn new(login: SharedLogin) -> Self {
         Self { login: Arc::new(login), ..Self::default() }
     }
 
-    /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
+    /// Returns a copy for another keyspace, or `None` if `name` is not a valid metadata value.
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
         Some(Self { keyspace, login: self.login.clone(), ..Self::default() })
     }
 
-    /// Names the shard with this group, if any.
+    /// Restricts calls to the shard with this group ID, if any.
     pub(crate) fn in_shard(self, group: Option<u64>) -> Self {
         Self { group: group.map(MetadataValue::from), ..self }
     }
 
-    /// The token of the last login.
+    /// Returns the auth token from the last login.
     pub(crate) fn token(&self) -> Option<MetadataValue<Ascii>> {
         self.login.lock().token().cloned()
     }
@@ -58,18 +59,19 @@ impl CallMetadata {
         Self { number: number.to_string().parse().ok(), ..self }
     }
 
-    /// Asks for a session token. It sends none, because only `session` reads need one, and a token that a restore has
-    /// made invalid must not fail other calls.
+    /// Requests a session token in the response without sending the current one. Only `session`
+    /// reads need to send it, and a token invalidated by a restore must not cause other calls to
+    /// fail.
     pub(crate) fn in_session(self) -> Self {
         Self { session: Some(MetadataValue::from_static("")), ..self }
     }
 
-    /// Tells the server the deadline of each attempt.
+    /// Sends the deadline of each attempt to the server.
     pub(crate) fn with_deadline(self) -> Self {
         Self { needs_deadline: true, ..self }
     }
 
-    /// Adds the levels of a read, and the session's token if one of them needs it.
+    /// Adds the consistency levels of a read, and the session token if any level needs it.
     pub(crate) fn reading(mut self, consistency: Consistency, session: &SessionState) -> Self {
         if consistency != Consistency::LINEARIZABLE {
             self.consistency = consistency.to_string().parse().ok();
@@ -84,13 +86,14 @@ impl CallMetadata {
         self
     }
 
-    /// Like `on`, for an attempt that ends at `deadline`.
+    /// Like `on`, but for an attempt that ends at `deadline`.
     pub(crate) fn until(&self, deadline: Option<Time>, channel: Channel) -> MemberConnection {
         let mut metadata = self.clone();
         if self.needs_deadline
             && let Some(deadline) = deadline
         {
-            // Rounded up, so that the header compresses and the caller's own timer ends the attempt. It has 8 digits.
+            // Round up, so that the header compresses well and the client's own timer fires first.
+            // gRPC limits the value to 8 digits.
             let left = deadline.millis_since(now());
             let ms = (left + 5).next_multiple_of(10).min(99_999_999);
             metadata.timeout = format!("{ms}m").parse().ok();

@@ -1,4 +1,4 @@
-//! Connections to the members, and the metadata of calls. Uses `driver`.
+//! Manages member connections and call metadata. Uses `driver`.
 
 pub(crate) mod connector;
 pub(crate) mod endpoint;

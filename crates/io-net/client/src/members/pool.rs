@@ -1,4 +1,4 @@
-//! Keeps the connection to one member.
+//! Manages the connection to one member.
 
 use crate::error::Error;
 use crate::members::connector::Transport;
@@ -18,7 +18,8 @@ pub(crate) struct MemberSlot {
     transport: Transport,
     pub(crate) dialer: Dialer,
     channel: tokio::sync::Mutex<Option<Channel>>,
-    /// Counts responses on all connections to it, plus connections dropped as unresponsive.
+    /// The number of responses received from this member, plus the number of connections dropped as
+    /// unresponsive.
     responses: AtomicU64,
 }
 
@@ -53,8 +54,7 @@ impl MemberSlot {
         })
     }
 
-    /// An open connection. An error means that none could be opened, so that
-    /// nothing was sent.
+    /// Returns the connection, opening it if necessary. An error means that no request was sent.
     pub(crate) async fn channel(&self) -> Result<Channel, Failure<Status>> {
         let mut held = self.channel.lock().await;
         if let Some(channel) = held.as_ref() {
@@ -74,8 +74,8 @@ impl MemberSlot {
         self.responses.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Drops the connection if the response count is still `responses`. Only one of the calls waiting on a dead
-    /// connection succeeds here; the others must not drop its replacement.
+    /// Drops the connection if the response count is still `responses`. Of all the calls waiting on
+    /// a dead connection, only the first drops it, so that the others cannot drop its replacement.
     pub(crate) async fn disconnect_if_silent(&self, responses: u64) {
         let order = Ordering::Relaxed;
         if self.responses.compare_exchange(responses, responses + 1, order, order).is_ok() {
@@ -89,12 +89,12 @@ impl MemberSlot {
     }
 }
 
-/// The failure of an attempt whose connection could not be opened for this error.
+/// Classifies the failure of an attempt that could not open a connection.
 pub(crate) fn unsent(why: String, error: &(dyn std::error::Error + 'static)) -> Failure<Status> {
     if TlsFailure::of(error).is_some() { Failure::Handshake(why) } else { Failure::Unsent(why) }
 }
 
-/// The innermost reason, which is the one a person can act on.
+/// Returns the message of the innermost error, which is the most actionable one.
 fn root_cause(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
@@ -108,10 +108,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn silent_connection_is_closed_once_and_a_responsive_one_is_kept() {
+    async fn unresponsive_connection_is_closed_once_and_a_responsive_one_is_kept() {
         let timeouts = Timeouts::default();
         let transport = Transport::default();
-        let slot = MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
+        let slot =
+            MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("the address is valid");
         let lazy = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
         let open = async || *slot.channel.lock().await = Some(lazy.connect_lazy());
         let is_open = async || slot.channel.lock().await.is_some();
@@ -121,10 +122,10 @@ mod tests {
         assert!(!is_open().await);
         open().await;
         slot.disconnect_if_silent(begun).await;
-        assert!(is_open().await, "the next one is not theirs");
+        assert!(is_open().await, "the replacement connection must be kept");
         let begun = slot.responses();
         slot.record_response();
         slot.disconnect_if_silent(begun).await;
-        assert!(is_open().await, "it lives");
+        assert!(is_open().await, "a responsive connection must be kept");
     }
 }

@@ -11,24 +11,27 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, sleep_until, timeout_at};
 
-/// A lease that is renewed in the background, from [`Client::lease`].
+/// A lease that is kept alive in the background, created by [`Client::lease`].
 ///
-/// The cluster deletes the keys that are [attached](crate::Put::lease) to it when it is revoked, or when no renewal
-/// has arrived for its TTL. Dropping it revokes it in the background. If the program ends before that is done, the
-/// lease expires.
+/// The cluster deletes the keys [attached](crate::Put::lease) to the lease when it is revoked, or
+/// when it has not been renewed within its TTL.
+///
+/// Dropping a `Lease` revokes it in the background. If the process exits before the revocation
+/// completes, the lease expires after its TTL instead.
 #[derive(Debug)]
 #[must_use = "dropping a lease revokes it"]
 pub struct Lease {
     pub(crate) client: Client,
     id: i64,
-    /// Changes with each renewal. Closes when the lease has expired, or may have.
+    /// Updated on each renewal. The channel closes when the lease has expired or may have expired.
     validity: watch::Receiver<LeaseValidity>,
     keeper: JoinHandle<()>,
     revoke_on_drop: bool,
 }
 
 impl Client {
-    /// Grants a lease and keeps it alive. The TTL is rounded up to whole seconds and to the cluster's minimum.
+    /// Grants a lease and keeps it alive in the background. The TTL is rounded up to whole seconds,
+    /// and to at least the cluster's minimum TTL.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let ttl = i64::try_from(ttl.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i64::MAX);
         let requested_at = now();
@@ -41,27 +44,31 @@ impl Client {
 }
 
 impl Lease {
-    /// Its id, for [`Put::lease`](crate::Put::lease).
+    /// Returns the lease ID, for use with [`Put::lease`](crate::Put::lease).
     #[must_use]
     pub const fn id(&self) -> i64 {
         self.id
     }
 
-    /// The TTL that the cluster has granted.
+    /// Returns the TTL granted by the cluster.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.validity.borrow().length
     }
 
-    /// Returns when a renewal finds the lease gone, or when it may have expired because no renewal succeeded for a
-    /// whole TTL. A shorter outage has no effect. Cancel safe.
+    /// Waits until the lease is lost.
+    ///
+    /// The lease is lost when a renewal finds that it no longer exists, or when no renewal has
+    /// succeeded for an entire TTL. Shorter outages have no effect. This method is cancel safe.
     pub async fn lost(&self) {
         let mut validity = self.validity.clone();
         while validity.changed().await.is_ok() {}
     }
 
-    /// Returns when the lease may expire within `margin`, because renewals have failed. Work that must not outlast
-    /// the lease has that long to end. The margin should be well below two thirds of the TTL.
+    /// Waits until failed renewals have left the lease within `margin` of expiring.
+    ///
+    /// Work that must not outlive the lease then has `margin` left to stop. The margin should be
+    /// well below two thirds of the TTL.
     pub async fn expiring(&self, margin: Duration) {
         loop {
             let left = self.validity.borrow().until - now();
@@ -72,14 +79,19 @@ impl Lease {
         }
     }
 
-    /// Revokes the lease, which deletes its keys at once. A lease that is already gone is [`Error::LeaseLost`].
+    /// Revokes the lease, which immediately deletes its keys.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::LeaseLost`] if the lease has already expired or been revoked.
     pub async fn revoke(mut self) -> Result<(), Error> {
         let revoked = self.client.lease_revoke_retried(self.id).await;
         self.revoke_on_drop = false;
         revoked
     }
 
-    /// Stops the renewals without revoking the lease, so that its keys expire after the TTL. Returns its id.
+    /// Stops renewing the lease without revoking it, and returns its ID. The attached keys expire
+    /// after the TTL.
     pub fn detach(mut self) -> i64 {
         self.revoke_on_drop = false;
         self.id
@@ -99,7 +111,7 @@ impl Drop for Lease {
     }
 }
 
-/// Renews a lease until it may have expired.
+/// Renews a lease until it is lost.
 async fn keep_alive(
     client: Client,
     id: i64,

@@ -1,12 +1,14 @@
-//! Implements locks and elections as a queue of keys under a name, each attached to its owner's lease. The oldest key
-//! holds the lock, and every other key waits for its predecessor.
+//! Implements locks and elections as a queue of keys under a common prefix.
+//!
+//! Each key is attached to its owner's lease. The owner of the oldest key holds the lock, and every
+//! other owner waits for the preceding key to be deleted.
 //!
 //! ```text
-//!   backup/694d81417a2ec109   created at 17   has it
-//!   backup/694d81417a2ec10e   created at 19   waits for the one above
+//!   backup/694d81417a2ec109   created at revision 17   holds the lock
+//!   backup/694d81417a2ec10e   created at revision 19   waits for the key above
 //! ```
 //!
-//! etcd's clients use the same layout, so they can share a queue with this client.
+//! etcd clients use the same layout, so they can share a lock with this client.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -26,11 +28,13 @@ use std::time::Duration;
 /// The default TTL of a lock's lease.
 const TTL: Duration = Duration::from_secs(10);
 
-/// The options of a lock or a campaign, from [`Client::lock`] or [`Client::campaign`]. `.await` waits without a
-/// deadline and gives the [`Lock`]. Waiters get it in the order of their arrival.
+/// A request to acquire a lock or win an election, created by [`Client::lock`] or
+/// [`Client::campaign`].
 ///
-/// Dropping the future leaves the queue in the background. If the cluster is out of reach for longer than the client's
-/// timeout, the wait may end with an error.
+/// Awaiting it waits indefinitely and returns the [`Lock`]. Waiters acquire the lock in the order
+/// in which they arrived. If the future is dropped, the client leaves the queue in the background.
+///
+/// The wait may fail if the cluster is unreachable for longer than the client's timeout.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct LockRequest {
@@ -39,11 +43,14 @@ pub struct LockRequest {
     ttl: Duration,
 }
 
-/// A lock that this client holds, or its leadership of an election.
+/// A lock held by this client, or its leadership in an election.
 ///
-/// A holder that is paused or cut off for longer than the TTL loses the lock, and may notice too late. Protect writes
-/// to the store with [`Lock::held`], and other resources with [`Lock::fence`]. Dropping the lock releases it in the
-/// background; call [`Lock::release`] before the program ends, or the next waiter waits for the TTL.
+/// A holder that is paused or partitioned for longer than the TTL loses the lock, and may not
+/// notice in time. Guard writes to the store with [`Lock::held`], and access to external resources
+/// with [`Lock::fence`].
+///
+/// Dropping the lock releases it in the background. Call [`Lock::release`] before the process
+/// exits, or the next waiter will have to wait for the TTL to expire.
 #[derive(Debug)]
 #[must_use = "dropping a lock releases it"]
 pub struct Lock {
@@ -52,15 +59,15 @@ pub struct Lock {
     fence: i64,
 }
 
-/// The successive leaders of an election, from [`Client::leaders`].
+/// An observer of the leader changes in an election, created by [`Client::leaders`].
 #[derive(Debug)]
 pub struct Leaders {
     queue: Queue,
-    /// The create and mod revisions of the leader key that was returned last.
+    /// The create and mod revisions of the most recently returned leader key.
     last_reported: Option<(i64, i64)>,
 }
 
-/// The keys below a name.
+/// The queue of keys under the name of a lock or election.
 #[derive(Clone, Debug)]
 struct Queue {
     client: Client,
@@ -68,43 +75,53 @@ struct Queue {
 }
 
 impl Client {
-    /// Acquires the lock `name`. It uses the keys below `name/`, which must be in one shard. It is not reentrant.
+    /// Acquires the lock called `name`.
+    ///
+    /// The lock uses the keys under `name/`, which must all be in the same shard. It is not
+    /// reentrant.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> LockRequest {
         self.campaign(name, "")
     }
 
-    /// Campaigns to lead the election `name`. An election is a lock whose holder publishes a value, such as its
-    /// address, which [`Client::leader`] and [`Client::leaders`] return.
+    /// Campaigns for leadership in the election called `name`.
+    ///
+    /// An election is a lock whose holder publishes a value, such as its address. Other clients can
+    /// read the value with [`Client::leader`] and [`Client::leaders`].
     pub fn campaign(&self, name: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> LockRequest {
         LockRequest { queue: Queue::new(self, name), value: copy(value), ttl: TTL }
     }
 
-    /// Returns the entry of the current leader of the election `name`; `None` if nobody campaigns.
+    /// Returns the entry of the current leader in the election called `name`, or `None` if there
+    /// are no candidates.
     pub async fn leader(&self, name: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
         Ok(Queue::new(self, name).first().await?.entries.pop())
     }
 
-    /// Observes the leaders of the election `name`. Nothing is sent before the first [`Leaders::next`].
+    /// Observes the leader changes in the election called `name`. No request is sent until the
+    /// first call to [`Leaders::next`].
     #[must_use]
     pub fn leaders(&self, name: impl AsRef<[u8]>) -> Leaders {
         Leaders { queue: Queue::new(self, name), last_reported: None }
     }
 
-    /// A linearizable read, whatever the client's default is: a stale one could give a lock to two holders.
+    /// Creates a linearizable read regardless of the client's default, because a stale read could
+    /// grant a lock to two holders.
     fn get_current(&self, key: &[u8]) -> Get {
         self.get(key).consistency(Consistency::LINEARIZABLE)
     }
 }
 
 impl LockRequest {
-    /// Sets how long the lock outlives a holder that has crashed or is cut off. The default is 10 s.
+    /// Sets the TTL of the lock's lease, which is how long the lock remains held after its holder
+    /// crashes or is partitioned. The default is 10 seconds.
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
     }
 
-    /// Waits for the lock until `give_up` completes, such as `tokio::time::sleep(limit)`. Then it leaves the queue and
-    /// returns `None`.
+    /// Waits for the lock until the `give_up` future completes, for example
+    /// `tokio::time::sleep(limit)`. If `give_up` completes first, leaves the queue and returns
+    /// `None`.
     pub async fn until(self, give_up: impl Future) -> Result<Option<Lock>, Error> {
         let lease = self.queue.client.lease(self.ttl).await?;
         let key = [&self.queue.prefix, format!("{:x}", lease.id()).as_bytes()].concat();
@@ -122,8 +139,9 @@ impl LockRequest {
         outcome.map(|_| None).map_err(|error| error.of_queue().of_lease())
     }
 
-    /// Creates the key, and returns its create revision. It keeps trying, because a restored keyspace delays its locks. If the
-    /// cluster is out of reach, the loss of the lease ends that.
+    /// Creates the key and returns its create revision. Retries indefinitely, because a restored
+    /// keyspace has a lock delay. If the cluster stays unreachable, the caller stops waiting when
+    /// the lease is lost.
     async fn enqueue(&self, key: &[u8], lease: i64) -> Result<i64, Error> {
         let client = &self.queue.client;
         let put = client.put(key, &self.value).lease(lease).when(Condition::absent(key));
@@ -133,7 +151,7 @@ impl LockRequest {
         if response.succeeded {
             return Ok(response.revision);
         }
-        // An earlier attempt has created it.
+        // An earlier attempt already created the key.
         let own = client.get_current(key).await?;
         own.entry().map(|it| it.create_revision).ok_or(Error::LeaseLost)
     }
@@ -150,7 +168,7 @@ impl LockRequest {
             let Some(last) = found.entry() else { break };
             wait_for(client.watch(&last.key).after(found.revision), is_deletion).await?;
         }
-        // The own key may have been deleted during the wait.
+        // Our own key may have been deleted while we were waiting.
         let own = client.get_current(key).await?;
         own.entry().map(|own| own.create_revision).filter(|it| *it == fence).ok_or(Error::LeaseLost)
     }
@@ -167,35 +185,39 @@ impl IntoFuture for LockRequest {
 }
 
 impl Lock {
-    /// The fencing token: the create revision of the holder's key, which exceeds that of every earlier holder. A
-    /// protected resource should reject a request with a lower token than the highest that it has seen.
+    /// Returns the fencing token, which is greater than the token of every previous holder. It is
+    /// the create revision of the holder's key.
+    ///
+    /// A protected resource should reject any request whose token is lower than the highest token
+    /// it has seen.
     #[must_use]
     pub const fn fence(&self) -> i64 {
         self.fence
     }
 
-    /// The condition that this holder still has the lock, for [`Put::when`](crate::Put::when) and transactions.
+    /// Returns a condition that holds only while this client still has the lock, for use with
+    /// [`Put::when`](crate::Put::when) and transactions.
     #[must_use]
     pub fn held(&self) -> Condition {
         Condition::created_at(&self.key, self.fence)
     }
 
-    /// The holder's key.
+    /// Returns the holder's key in the lock's queue.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// The lock's own lease. Keys that are attached to it are deleted with the lock.
+    /// Returns the lock's lease. Keys attached to it are deleted when the lock is released.
     pub const fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    /// Returns when another client may hold the lock: its key was deleted, or its lease is [lost](Lease::lost).
-    /// Cancel safe.
+    /// Waits until another client may hold the lock, because the holder's key was deleted or its
+    /// lease was [lost](Lease::lost). This method is cancel safe.
     pub async fn lost(&self) {
         let deleted = async {
-            // While the cluster does not answer, the lease decides.
+            // While the cluster is unreachable, rely on the lease to detect the loss.
             while self.wait_for_deletion().await.is_err() {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -206,7 +228,11 @@ impl Lock {
         }
     }
 
-    /// Releases the lock, or resigns from the election. [`Error::LeaseLost`] means that its lease had ended before.
+    /// Releases the lock, or resigns from the election.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::LeaseLost`] if the lock's lease had already expired or been revoked.
     pub async fn release(self) -> Result<(), Error> {
         self.lease.revoke().await
     }
@@ -224,8 +250,10 @@ impl Lock {
 }
 
 impl Leaders {
-    /// Returns the entry of the current leader, then waits for the leader or its value to change. Rapid changes are
-    /// coalesced. Cancel safe.
+    /// Returns the entry of the current leader. Subsequent calls wait until the leader or its value
+    /// changes.
+    ///
+    /// Rapid changes are coalesced. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Entry, Error> {
         let Queue { client, prefix } = &self.queue;
         loop {
@@ -251,7 +279,7 @@ impl Queue {
         Self { client: client.clone(), prefix: [name.as_ref(), b"/"].concat() }
     }
 
-    /// A request for the oldest key.
+    /// Builds a request for the oldest key in the queue.
     fn oldest(&self) -> Get {
         let mut get = self.client.get_current(&self.prefix).prefix().limit(1);
         get.request.set_sort_order(SortOrder::Ascend);

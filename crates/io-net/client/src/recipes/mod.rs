@@ -1,4 +1,5 @@
-//! What is built from several calls: leases, locks, elections, and work over shards. Uses `keys` and `calls`.
+//! Higher-level operations built from multiple calls: leases, locks, elections and multi-shard
+//! operations. Uses `keys` and `calls`.
 
 pub(crate) mod each_shard;
 pub(crate) mod lease;

@@ -1,4 +1,4 @@
-//! Plans calls, and makes each attempt at a member.
+//! Plans calls and sends their attempts to members.
 
 use crate::client::Client;
 use crate::driver::{Failure, ServedCall, now, within};
@@ -19,18 +19,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
-/// A connection without any response for this long may be dead, so the next call opens a new one. It exceeds any
-/// round trip. Pings detect this too, but only after most callers have timed out.
+/// How long a connection may go without any response before it is presumed dead and replaced. This
+/// exceeds any round-trip time. Pings also detect dead connections, but only after most callers
+/// have timed out.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
-/// What a method of a stub returns.
+/// The return type of a gRPC stub method.
 pub(crate) type RpcResult<T> = Result<Response<T>, Status>;
 
 type AnyMessage = Box<dyn Any + Send>;
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Client {
-    /// Makes a call that any member serves equally well.
+    /// Makes a unary call that any member can serve.
     pub(crate) async fn unary<T: Any + Send, F: Future<Output = RpcResult<T>> + Send + 'static>(
         &self,
         repeat: Repeat,
@@ -44,8 +45,8 @@ impl Client {
         Ok(*message.downcast().expect("the call returns its own type of message"))
     }
 
-    /// Requests a membership change. The member holds the request while the change is in progress, and says shortly
-    /// before the deadline what it is waiting for.
+    /// Requests a membership change. The member holds the request while the change is in progress,
+    /// and reports what it is waiting for shortly before the deadline.
     pub(crate) async fn change_members<T, F: Future<Output = RpcResult<T>>>(
         &self,
         call: impl Fn(MemberConnection) -> F,
@@ -55,7 +56,8 @@ impl Client {
         Ok(self.run(plan, &metadata, &call).await?.value.into_inner())
     }
 
-    /// Has no type parameters, so that the retries are compiled once, and not for each of fifty requests.
+    /// Makes a type-erased unary call, so that the retry logic is compiled once rather than for
+    /// each of about fifty request types.
     fn unary_erased<'a>(
         &'a self,
         repeat: Repeat,
@@ -68,17 +70,18 @@ impl Client {
         })
     }
 
-    /// The metadata of calls on keys. Each adds to the session, or a later `session` read could miss a write.
+    /// Returns the metadata for key-value calls. Every such call updates the session, since a later
+    /// `session` read could otherwise miss a write.
     pub(crate) fn key_metadata(&self) -> CallMetadata {
         self.shard_metadata().in_session()
     }
 
-    /// The shard of a call on `key`.
+    /// Returns the shard that a call for `key` is routed to.
     pub(crate) fn shard_of<'a>(&self, key: &'a [u8]) -> ShardChoice<'a> {
         self.shard.map_or(ShardChoice::Key(key), |it| ShardChoice::Number(it.number))
     }
 
-    /// Runs a call in this client's keyspace, with its timeout.
+    /// Runs a call with this client's keyspace and timeout.
     pub(crate) async fn run<T, F: Future<Output = RpcResult<T>>>(
         &self,
         plan: CallPlan<'_>,
@@ -98,17 +101,19 @@ impl Client {
     }
 }
 
-/// Has a call compiled and optimised once, in this crate. The body of an `async fn` is compiled where it is polled.
+/// Boxes a call so that it is compiled and optimized once, in this crate. Otherwise, the body of an
+/// `async fn` is compiled in every crate that polls it.
 pub(crate) fn boxed<'a, T>(call: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
     Box::pin(call)
 }
 
-/// Parses one value in the metadata of a response.
+/// Parses the value of `key` in the response metadata.
 pub(crate) fn metadata_value<V: FromStr, T>(response: &Response<T>, key: &str) -> Option<V> {
     response.metadata().get(key)?.to_str().ok()?.parse().ok()
 }
 
-/// Repeats a call that is safe to repeat, for at most `limit`. `report` gets each error that leads to a repetition.
+/// Retries an idempotent call for at most `limit`. `report` is called with each error that triggers
+/// a retry.
 pub async fn through_outage<T, F: IntoFuture<Output = Result<T, Error>>>(
     limit: Duration,
     call: impl Fn() -> F,
@@ -137,7 +142,7 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
     call: &impl Fn(MemberConnection) -> F,
 ) -> Result<Response<T>, Failure> {
     let connected = within(until, pin!(slot.channel())).await;
-    let channel = connected.ok_or_else(|| Failure::Unsent("no connection in time".into()))??;
+    let channel = connected.ok_or_else(|| Failure::Unsent("connection timed out".into()))??;
     let begun = Instant::now();
     let responses = slot.responses();
     let mut is_logging_in = false;
@@ -151,7 +156,8 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
             is_logging_in = false;
             may_use_former_token = false;
             let status = match call(metadata.until(until, channel.clone())).await {
-                // The owner of a stream handles refusals, since they may also come later.
+                // The owner of a stream handles token rejections, since they can also arrive
+                // mid-stream.
                 Err(status) if repeat != Repeat::Stream => status,
                 outcome => return outcome,
             };
@@ -166,7 +172,7 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
             slot.disconnect_if_silent(responses).await;
         }
         if is_logging_in && repeat.is_write() {
-            return Err(Failure::of_login(Cause::Transport.unavailable("no login in time")));
+            return Err(Failure::of_login(Cause::Transport.unavailable("login timed out")));
         }
         return Err(Failure::Silent);
     };

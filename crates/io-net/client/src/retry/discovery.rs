@@ -1,4 +1,4 @@
-//! Makes the requests by which the core discovers members and shards.
+//! Sends the requests that `client_core` uses to discover members and shards.
 
 use crate::client::Client;
 use crate::driver::{PROXIED, instant, now, refusing_member};
@@ -17,11 +17,11 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
 use tokio::time::{sleep_until, timeout};
 
-/// The client follows the members until this is dropped.
+/// A guard that keeps periodic member discovery running until it is dropped.
 pub(crate) type Following = oneshot::Sender<()>;
 
 impl Client {
-    /// What a call on a key needs to know.
+    /// Returns the discovery interest of a key-value call, which needs the shard map.
     pub(crate) fn map_interest(&self) -> Interest<'_> {
         Interest { keyspace: Some(self.context.keyspace()), ..Interest::default() }
     }
@@ -34,17 +34,17 @@ impl Client {
         }
     }
 
-    /// Follows the members for the holder of a lease or a watch.
+    /// Starts periodic member discovery on behalf of a lease or watch.
     pub(crate) fn follow_members(&self) -> Option<Following> {
         (!self.plain).then(|| self.spawn_discovery(Discovery::follow(Interest::default())))
     }
 
-    /// The position of the shard of `key`, for which it fetches the map if necessary.
+    /// Returns the index of the shard that contains `key`, fetching the shard map if necessary.
     pub(crate) async fn shard_number(&self, key: &[u8]) -> Result<usize, Error> {
         self.maybe_discover(self.map_interest());
         let known =
             || self.members.lock().shard_number(self.context.keyspace(), self.shard_of(key));
-        // The keyspace `default` has one shard.
+        // The `default` keyspace has a single shard, so it needs no map.
         if !self.plain && self.context.name.is_some() && known().is_none() {
             self.discover(Discovery::once(self.map_interest()), pending::<()>()).await?;
         }
@@ -58,7 +58,7 @@ impl Client {
             if let Some(start) = discovery.deadline().filter(|at| now() < *at) {
                 sleep_until(instant(start)).await;
             }
-            // A program that has dropped its client meanwhile needs no members.
+            // Skip discovery if the application has dropped its client in the meantime.
             if Arc::strong_count(&client.members) > 1 {
                 _ = client.discover(discovery, released).await;
             }
@@ -66,7 +66,7 @@ impl Client {
         following
     }
 
-    /// Returns the first error of a request.
+    /// Runs `discovery`, and returns the first error from any of its requests.
     async fn discover(&self, discovery: Discovery, released: impl Future) -> Result<(), Error> {
         let first_error = &OnceLock::new();
         let perform = |action| async move {
@@ -99,7 +99,8 @@ impl Client {
         };
         let plan = CallPlan::new(Placement::Sticky, Repeat::SlowRead);
         let served = self.run(plan, &self.context.metadata, &list).await?;
-        // A call that went past a proxy would lose its keyspace.
+        // Ignore the members listed by a proxy. A call that bypassed the proxy would lose the
+        // keyspace that the proxy selects.
         if served.value.metadata().contains_key(PROXIED) {
             return Ok(MemberListing::default());
         }
@@ -110,7 +111,8 @@ impl Client {
         let Some(name) = &self.context.name else {
             return Ok(ShardLayout::Single(self.send(StatusRequest {}).await?.response.leader));
         };
-        // A shard works without a leader of the metadata. Only that knows for sure that a keyspace does not exist.
+        // Try a serializable read first, because shards keep working while the metadata group has
+        // no leader. Only that leader can confirm that a keyspace does not exist.
         for serializable in [true, false] {
             let request = ListKeyspacesRequest { serializable, lock_lifetimes: false };
             let listed = self.send(request).await?.keyspaces;
@@ -118,7 +120,7 @@ impl Client {
                 return Ok(ShardLayout::Sharded(keyspace.into()));
             }
         }
-        // The call itself gets the error.
+        // The keyspace does not exist. The actual call will report the error.
         Ok(ShardLayout::Sharded(Box::default()))
     }
 

@@ -1,4 +1,4 @@
-//! Makes the attempts of calls and the requests of discovery over gRPC. Uses `driver` and `members`.
+//! Sends call attempts and discovery requests over gRPC. Uses `driver` and `members`.
 
 pub(crate) mod call;
 pub(crate) mod discovery;

@@ -1,4 +1,5 @@
-//! Reads keys at a consistency level: weak reads are spread over the members, and hedged if they are late.
+//! Reads keys at a given consistency level. Weak reads are balanced across the members, and hedged
+//! if they are slow.
 
 use crate::client::Client;
 use crate::driver::{ServedCall, now};
@@ -11,22 +12,23 @@ use proto::cause::Cause;
 use proto::metadata::{AGE, CONSISTENCY, SESSION};
 use std::time::Duration;
 
-/// How a read was served.
+/// Information about how a read was served.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Served {
     /// The endpoint that responded, as it was configured or discovered.
     pub endpoint: String,
-    /// The level that the read got. The data may be fresher than that promises.
+    /// The consistency level at which the read was served. The data may be fresher than this level
+    /// guarantees.
     pub level: Level,
-    /// How old the data may be, if that is known. It is zero for a linearizable read.
+    /// An upper bound on the age of the data, if known. Zero for a linearizable read.
     pub age: Option<Duration>,
 }
 
 impl Client {
-    /// Runs a `Range` or a read-only `Txn` on the shard of `key`.
+    /// Runs a `Range` or a read-only `Txn` on the shard that contains `key`.
     ///
-    /// etcd ignores the levels and reads linearizably, unless `call` sets `serializable`. It may do so only if
-    /// `consistency` begins with `eventual`.
+    /// etcd ignores the consistency levels and reads linearizably unless `serializable` is set.
+    /// `call` may only set that flag if the first level in `consistency` is `eventual`.
     pub(crate) async fn read_key<T, F: Future<Output = RpcResult<T>>>(
         &self,
         key: &[u8],

@@ -1,4 +1,5 @@
-//! The integration tests of `client`, in one program so that they are compiled and linked once.
+//! The integration tests for `client`, combined into one binary so that they are compiled and
+//! linked only once.
 
 mod member;
 mod outcome;

@@ -1,5 +1,5 @@
-//! What a caller is told when members are dead, silent or hang up: whether its
-//! write can have happened.
+//! Tests the errors returned when members are down, unresponsive or close the connection, and in
+//! particular whether a write is reported as possibly applied.
 
 use crate::member::{Member, Then, told};
 use std::sync::Arc;
@@ -12,15 +12,16 @@ use trimaran_client::wire::{
 };
 use trimaran_client::{AtLevel, Client, Consistency, Error, Policy};
 
-/// Silence is waited for to its end; a slow machine must have connected before.
+/// The timeout for tests that wait for it to expire. It must be long enough for a slow machine to
+/// connect.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Whoever hangs up is not waited for.
+/// A long timeout for tests that do not expect it to expire.
 const PATIENT: Duration = Duration::from_secs(60);
 
-/// A member that nobody listens for.
+/// Returns the address of a closed port.
 async fn dead() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    listener.local_addr().expect("its number").to_string()
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind");
+    listener.local_addr().expect("no local address").to_string()
 }
 
 fn put() -> PutRequest {
@@ -29,37 +30,44 @@ fn put() -> PutRequest {
 
 #[tokio::test]
 async fn calls_to_closed_ports_fail_as_unreachable() {
-    let client =
-        Client::builder([dead().await, dead().await]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send(put()).await.expect_err("nobody is there");
+    let client = Client::builder([dead().await, dead().await])
+        .timeout(TIMEOUT)
+        .build()
+        .expect("invalid settings");
+    let error = client.send(put()).await.expect_err("the ports are closed");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = client.send(RangeRequest::default()).await.expect_err("nobody is there");
+    let error = client.send(RangeRequest::default()).await.expect_err("the ports are closed");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = client.send_watch(WatchCreateRequest::default()).next().await.expect_err("nobody");
+    let error = client
+        .send_watch(WatchCreateRequest::default())
+        .next()
+        .await
+        .expect_err("the ports are closed");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_write_that_is_not_answered_has_an_unknown_outcome() {
+async fn a_write_without_a_response_has_an_unknown_outcome() {
     let deaf = |method: &str, _| match method {
         "Txn" => told(&TxnResponse::default()),
         _ => Then::Silence,
     };
     let member = Member::new(deaf).await;
-    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send(put()).await.expect_err("it is silent");
+    let client =
+        Client::builder([&member.address]).timeout(TIMEOUT).build().expect("invalid settings");
+    let error = client.send(put()).await.expect_err("no response is sent");
     assert!(
         matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == member.address)
     );
-    let error = client.send(RangeRequest::default()).await.expect_err("it is silent");
+    let error = client.send(RangeRequest::default()).await.expect_err("no response is sent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
-/// As when a firewall has forgotten it.
+/// This happens when a firewall drops the state of a connection, for example.
 #[tokio::test]
 #[ignore = "long"]
-async fn a_connection_that_is_dead_is_not_used_again() {
+async fn a_dead_connection_is_not_reused() {
     let heals = Arc::new(AtomicBool::new(false));
     let healed = Arc::clone(&heals);
     let deaf_at_first = move |_: &str, _| match healed.load(Ordering::SeqCst) {
@@ -67,26 +75,28 @@ async fn a_connection_that_is_dead_is_not_used_again() {
         true => told(&RangeResponse::default()),
     };
     let member = Member::new(deaf_at_first).await;
-    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send(RangeRequest::default()).await.expect_err("it is silent");
+    let client =
+        Client::builder([&member.address]).timeout(TIMEOUT).build().expect("invalid settings");
+    let error = client.send(RangeRequest::default()).await.expect_err("no response is sent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     heals.store(true, Ordering::SeqCst);
-    client.send(RangeRequest::default()).await.expect("the next connection is heard");
+    client.send(RangeRequest::default()).await.expect("a new connection should work");
 }
 
-/// Nobody has heard of the write itself before somebody counts it.
+/// The write itself is only sent after a member has registered the writer.
 #[tokio::test]
 #[ignore = "long"]
 async fn write_is_not_sent_if_writer_registration_times_out() {
     let member = Member::new(|_, _| Then::Silence).await;
-    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
-    let error = client.send(put()).await.expect_err("it is silent");
+    let client =
+        Client::builder([&member.address]).timeout(TIMEOUT).build().expect("invalid settings");
+    let error = client.send(put()).await.expect_err("no response is sent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(member.heard("Put").is_empty());
 }
 
-/// The first member hangs up when it has heard the write, the second one answers: it is the same
-/// write to both, and the next one has the next number.
+/// The first member closes the connection after receiving the write, and the second one responds.
+/// Both must see the same sequence number, and the next write must use the next number.
 #[tokio::test]
 async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     let hangs_up = |method: &str, _| match method {
@@ -96,14 +106,14 @@ async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     let first = Member::new(hangs_up).await;
     let second = Member::new(|_, _| told(&PutResponse::default())).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
-    client.send(put()).await.expect("the second one answers");
-    client.send(put()).await.expect("and again");
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("invalid settings");
+    client.send(put()).await.expect("the second member should respond");
+    client.send(put()).await.expect("the next write should succeed");
     let cut = first.heard("Put");
     let numbers = second.heard("Put");
     let parts = |number: &Option<String>| {
-        let number = number.as_ref().expect("it has a number");
-        let (client, sequence) = number.split_once('.').expect("two parts");
+        let number = number.as_ref().expect("missing sequence number");
+        let (client, sequence) = number.split_once('.').expect("malformed sequence number");
         (client.to_owned(), sequence.to_owned())
     };
     assert_eq!(cut[..], numbers[..1]);
@@ -112,7 +122,7 @@ async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     assert_eq!((one.0, &*one.1, &*two.1), (two.0, "2", "3"));
 }
 
-/// etcd's servers do not count: what was cut off there is not sent again.
+/// etcd does not deduplicate writes, so an interrupted write must not be resent.
 #[tokio::test]
 async fn write_is_not_retried_if_the_server_does_not_deduplicate() {
     let plain = |method: &str, _| match method {
@@ -122,13 +132,13 @@ async fn write_is_not_retried_if_the_server_does_not_deduplicate() {
     let first = Member::new(plain).await;
     let second = Member::new(plain).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
-    let error = client.send(put()).await.expect_err("it hung up");
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("invalid settings");
+    let error = client.send(put()).await.expect_err("the connection was closed");
     assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
     assert_eq!((first.heard("Put"), second.heard("Put").len()), (vec![None], 0));
 }
 
-/// What the second try is refused does not say that the first one changed nothing.
+/// A rejected retry does not prove that the first attempt had no effect.
 #[tokio::test]
 async fn rejected_retry_after_a_lost_response_has_an_unknown_outcome() {
     let full = "etcdserver: mvcc: database space exceeded";
@@ -138,14 +148,16 @@ async fn rejected_retry_after_a_lost_response_has_an_unknown_outcome() {
         _ => Then::Refuse(8, full),
     };
     let member = Member::new(script).await;
-    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
-    let error = client.send(put()).await.expect_err("it is refused");
+    let client =
+        Client::builder([&member.address]).timeout(PATIENT).build().expect("invalid settings");
+    let error = client.send(put()).await.expect_err("the write is rejected");
     assert!(matches!(&error, Error::UnknownOutcome { text, .. } if text == full), "{error:?}");
-    let error = client.send(put()).await.expect_err("it is refused");
+    let error = client.send(put()).await.expect_err("the write is rejected");
     assert!(matches!(&error, Error::Rejected { text, .. } if text == full), "{error:?}");
 }
 
-/// A cluster remembers so many writers: who was idle for long begins anew.
+/// A cluster tracks a limited number of writers, so a writer that was idle for too long has to
+/// register again.
 #[tokio::test]
 async fn client_registers_a_new_writer_after_a_sequence_gap_error() {
     let script = |method: &str, nth| match (method, nth) {
@@ -154,16 +166,17 @@ async fn client_registers_a_new_writer_after_a_sequence_gap_error() {
         _ => told(&PutResponse::default()),
     };
     let member = Member::new(script).await;
-    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
-    client.send(put()).await.expect("it is answered");
-    client.send(put()).await.expect("it is answered");
+    let client =
+        Client::builder([&member.address]).timeout(PATIENT).build().expect("invalid settings");
+    client.send(put()).await.expect("the call should succeed");
+    client.send(put()).await.expect("the call should succeed");
     let numbers = member.heard("Put");
     assert_eq!((member.heard("Txn").len(), numbers.len()), (2, 3));
-    assert_ne!(numbers[0], numbers[2], "another writer");
+    assert_ne!(numbers[0], numbers[2], "a new writer must be used");
 }
 
-/// The member that was given says who leads; from then on that one is asked, though nobody gave
-/// its address.
+/// The configured member reports the leader. Later calls go to the leader, even though its address
+/// was never configured.
 #[tokio::test]
 async fn calls_go_straight_to_the_leader_once_it_is_known() {
     let header = wire::ResponseHeader { member_id: 7, ..Default::default() };
@@ -183,27 +196,28 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
         "Status" => told(&StatusResponse { leader: 7, ..Default::default() }),
         _ => told(&RangeResponse::default()),
     });
-    let client = Client::builder([given.await.address]).timeout(PATIENT).build().expect("a client");
+    let client =
+        Client::builder([given.await.address]).timeout(PATIENT).build().expect("invalid settings");
     while leader.heard("Range").is_empty() {
-        client.send(RangeRequest::default()).await.expect("it is answered");
+        client.send(RangeRequest::default()).await.expect("the call should succeed");
     }
 }
 
 /// The first member is paused.
 #[tokio::test]
-async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
+async fn a_weak_read_is_hedged_and_an_unresponsive_member_is_ejected() {
     let paused = Member::new(|_, _| Then::Silence).await;
     let live = Member::new(|_, _| told(&RangeResponse::default())).await;
     let client = Client::builder([&paused.address, &live.address])
         .timeout(PATIENT)
         .policy(Policy::RoundRobin)
         .build()
-        .expect("a client");
+        .expect("invalid settings");
     for _ in 0..12 {
         let read = client
             .send(AtLevel { request: RangeRequest::default(), consistency: Consistency::EVENTUAL })
             .await;
-        assert_eq!(read.expect("the live one answers").1.endpoint, live.address);
+        assert_eq!(read.expect("the live member should respond").1.endpoint, live.address);
     }
     assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));
 }
@@ -214,18 +228,19 @@ async fn a_watch_opens_at_the_next_member_if_the_first_is_paused() {
     let created = wire::WatchResponse { created: true, ..Default::default() };
     let live = Member::new(move |_, _| told(&created)).await;
     let builder = Client::builder([&paused.address, &live.address]).timeout(PATIENT);
-    let client = builder.connect_timeout(Duration::from_secs(2)).build().expect("a client");
-    client.watch("k").await.expect("the live one opens it");
+    let client = builder.connect_timeout(Duration::from_secs(2)).build().expect("invalid settings");
+    client.watch("k").await.expect("the live member should create the watch");
 }
 
 #[test]
 fn builder_rejects_an_empty_endpoint_list() {
     let none: [&str; 0] = [];
-    let error = Client::builder(none).timeout(TIMEOUT).build().expect_err("nobody was named");
+    let error = Client::builder(none).timeout(TIMEOUT).build().expect_err("there are no endpoints");
     assert!(matches!(error, Error::BadEndpoint { .. }), "{error:?}");
 }
 
-/// It learned of no other member while it was idle, and was stranded when its endpoint failed.
+/// Regression test: an idle client never discovered the other members, and was stranded when its
+/// endpoint failed.
 #[tokio::test]
 async fn a_client_with_one_endpoint_lists_the_members_without_a_further_call() {
     let (methods, mut heard) = tokio::sync::mpsc::unbounded_channel();
@@ -234,16 +249,16 @@ async fn a_client_with_one_endpoint_lists_the_members_without_a_further_call() {
         told(&RangeResponse::default())
     });
     let client =
-        Client::builder([member.await.address]).timeout(PATIENT).build().expect("a client");
-    client.get("k").await.expect("it is answered");
+        Client::builder([member.await.address]).timeout(PATIENT).build().expect("invalid settings");
+    client.get("k").await.expect("the call should succeed");
     for expected in ["Range", "MemberList"] {
-        let method = tokio::time::timeout(PATIENT, heard.recv()).await.expect("a call comes");
+        let method = tokio::time::timeout(PATIENT, heard.recv()).await.expect("no call arrived");
         assert_eq!(method.as_deref(), Some(expected));
     }
 }
 
 #[tokio::test]
-async fn a_login_at_a_hung_member_holds_up_no_call_at_another() {
+async fn a_login_on_a_hung_member_does_not_block_calls_to_other_members() {
     let has_begun = Arc::new(tokio::sync::Notify::new());
     let notifier = Arc::clone(&has_begun);
     let hung = Member::new(move |_, _| {
@@ -254,13 +269,15 @@ async fn a_login_at_a_hung_member_holds_up_no_call_at_another() {
     let refusal = "etcdserver: authentication failed, invalid user ID or password";
     let healthy = Member::new(move |_, _| Then::Refuse(3, refusal)).await;
     let builder = Client::builder([&hung.address, &healthy.address]).user("user", "password");
-    let client = builder.timeout(10 * PATIENT).connect_timeout(TIMEOUT).build().expect("a client");
+    let client =
+        builder.timeout(10 * PATIENT).connect_timeout(TIMEOUT).build().expect("invalid settings");
     let patient = client.clone();
     let _waiting = tokio::spawn(async move { patient.send(RangeRequest::default()).await });
     has_begun.notified().await;
-    // A watch leaves a silent member after the time for a connection, long before the read does.
+    // A watch gives up on an unresponsive member after the connect timeout, long before the read
+    // does.
     let mut watch = client.send_watch(WatchCreateRequest::default());
-    let result = tokio::time::timeout(PATIENT, watch.next()).await.expect("it is not held up");
+    let result = tokio::time::timeout(PATIENT, watch.next()).await.expect("the watch was blocked");
     assert!(result.is_err());
     assert!(!healthy.heard("Authenticate").is_empty());
 }

@@ -1,6 +1,7 @@
-//! Checks that the code of the README is that of the examples `hello` and `tour`, which the tests of `cli` run.
+//! Checks that the code in the README matches the `hello` and `tour` examples, which are run by the
+//! `cli` tests.
 
-/// The code without its imports and its layout.
+/// Strips imports and whitespace from `code`.
 fn essence(code: &str) -> String {
     let lines = code.lines().filter(|line| !line.starts_with("use "));
     lines.flat_map(str::split_whitespace).collect()

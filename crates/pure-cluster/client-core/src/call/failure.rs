@@ -1,73 +1,74 @@
-//! Classifies the failure of an attempt, and of a whole call, by the effect that it may have had.
+//! Classifies failed attempts and calls by whether they may have taken effect.
 
 use super::plan::Repeat;
 use alloc::string::String;
 use proto::cause::{CallEffect, Cause, RetryAdvice};
 
-/// The start of a proxy's error for a call that reached no member.
+/// The prefix of the error that a proxy returns when it cannot reach any member.
 pub const UNREACHABLE: &str = "trimaran proxy: no member is reachable";
 
-/// The error of a member without a leader. Other members may have one.
+/// The error returned by a member that has no leader. Other members may still have one.
 pub const NO_LEADER: &str = "etcdserver: no leader";
 
-/// The gRPC codes that matter here.
+/// The gRPC status codes used in this module.
 const DEADLINE_EXCEEDED: i32 = 4;
 const UNAVAILABLE: i32 = 14;
 
-/// A driver's error, which a call keeps for its caller.
+/// The driver's error type. A call stores the error in order to return it to the caller.
 pub trait AttemptError {
-    /// Why the attempt has failed.
+    /// Returns the cause of the failure.
     fn cause(&self) -> Cause;
-    /// The gRPC code.
+    /// Returns the gRPC status code.
     fn code(&self) -> i32;
-    /// The message, for people.
+    /// Returns the human-readable message.
     fn text(&self) -> &str;
-    /// The error for an attempt without a response.
+    /// Creates the error for an attempt that received no response.
     fn silence(text: String) -> Self;
 }
 
-/// Why an attempt failed.
+/// The reason an attempt failed.
 #[derive(Debug)]
 pub enum Failure<E> {
-    /// The member did not get the call.
+    /// The request never reached the member.
     Unsent(String),
-    /// The same, because the TLS handshake failed.
+    /// The request never reached the member, because the TLS handshake failed.
     Handshake(String),
-    /// The call had no effect, and another member may serve it.
+    /// The request had no effect, and another member may be able to serve it.
     Declined(E),
-    /// The call may have had its effect.
+    /// The request may have taken effect.
     Unknown(E),
-    /// The same, and no response came in time.
+    /// The attempt timed out. The request may have taken effect.
     Silent,
-    /// The member had been serving a blocking query when it failed, so earlier failures no longer count.
+    /// The member failed while it was serving a blocking query. This resets the call's count of
+    /// earlier failures.
     Interrupted(E),
-    /// Every member would respond like this.
+    /// The error is not retryable, because every member would return it.
     Final(E),
 }
 
-/// Why a call failed.
+/// The reason a call failed.
 #[derive(Debug)]
 pub enum CallFailure<E> {
-    /// No member got the call.
+    /// The request did not reach any member.
     Unreachable {
-        /// Why, for each of them.
+        /// The error for each member that was tried.
         tried: String,
-        /// Whether the TLS handshake with one of them failed.
+        /// Whether the TLS handshake failed with at least one member.
         has_tls_failure: bool,
     },
-    /// The call was a read, or had no effect.
+    /// The call had no effect, either because it was a read or because it was rejected.
     Refused(E),
-    /// The call was a write, and may have had its effect.
+    /// The call was a write that may have been applied.
     Unknown {
         /// The last member that may have applied it.
         member: String,
-        /// The last error.
+        /// The most recent error.
         status: E,
     },
 }
 
 impl<E: AttemptError> From<E> for Failure<E> {
-    /// For an error that a member or a proxy has sent.
+    /// Classifies an error that was sent by a member or a proxy.
     fn from(error: E) -> Self {
         let cause = error.cause();
         if error.code() != UNAVAILABLE || cause.retry() != RetryAdvice::Elsewhere {
@@ -84,11 +85,12 @@ impl<E: AttemptError> From<E> for Failure<E> {
 }
 
 impl<E: AttemptError> Failure<E> {
-    /// For an error from a gRPC library, which may stand for a broken connection whatever its code is. A write is
-    /// therefore refused only by a cause that says so.
+    /// Classifies an error returned by the gRPC library. Any status code may indicate a broken
+    /// connection here, so a write counts as rejected only if the cause guarantees that it had no
+    /// effect.
     pub fn of_library(error: E, repeat: Repeat) -> Self {
         let cause = error.cause();
-        // The proxy itself runs, and its members may be back soon.
+        // The proxy itself is running, and its members may be back soon.
         if cause == Cause::Unreachable && repeat.is_idempotent() {
             return Self::Declined(error);
         }
@@ -98,7 +100,8 @@ impl<E: AttemptError> Failure<E> {
         if is_uncertain { Self::Unknown(error) } else { error.into() }
     }
 
-    /// For the error of the login with which an attempt began. The call itself had no effect.
+    /// Classifies an error from the login at the start of an attempt. The request itself was not
+    /// sent.
     pub fn of_login(error: E) -> Self {
         if error.cause().retry() == RetryAdvice::Elsewhere {
             Self::Declined(error)
@@ -107,7 +110,8 @@ impl<E: AttemptError> Failure<E> {
         }
     }
 
-    /// Whether it counts against the member. A caller must not be able to eject members by asking for what none can do.
+    /// Returns true if the failure counts against the member. A caller must not be able to get
+    /// members ejected by sending requests that no member can serve.
     pub(super) fn is_members_fault(&self) -> bool {
         match self {
             Self::Final(_) => false,
@@ -121,7 +125,8 @@ impl<E: AttemptError> Failure<E> {
 }
 
 impl<E: AttemptError> CallFailure<E> {
-    /// The cause of the whole call. That of its last error says nothing about earlier attempts of a write.
+    /// Returns the cause of the call as a whole. This can differ from the cause of the last error,
+    /// which does not account for earlier attempts of a write.
     pub fn cause(&self) -> Cause {
         match self {
             Self::Unreachable { .. } => Cause::Unreachable,
@@ -131,7 +136,7 @@ impl<E: AttemptError> CallFailure<E> {
     }
 }
 
-/// For a driver that shows no texts.
+/// Lets a driver that does not display messages use a bare `Cause` as its error type.
 impl AttemptError for Cause {
     fn cause(&self) -> Cause {
         *self

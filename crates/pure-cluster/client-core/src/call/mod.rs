@@ -1,8 +1,9 @@
-//! Decides whether, where and when a call is sent again or hedged, and whether a write may have been applied. Uses
-//! `members`.
+//! Decides whether, where and when to retry or hedge a call, and tracks whether a write may have
+//! been applied. Uses `members`.
 //!
-//! A write without a number is never sent after an attempt that may have had its effect, and no later refusal hides such
-//! an attempt from the caller. A member that hangs must not use up the time of a call that can go elsewhere.
+//! A write without a sequence number is never resent after an attempt that may have been applied,
+//! and a later rejection never hides such an attempt from the caller. A member that hangs must not
+//! consume the entire timeout of a call that another member could serve.
 
 pub(crate) mod failure;
 pub(crate) mod outage;
@@ -22,60 +23,64 @@ use plan::{CallPlan, Repeat};
 use proto::cause::{CallEffect, Cause};
 use round::Round;
 
-/// The pause between two rounds of the members, so that an election is not flooded.
+/// The delay between two rounds over the members, to avoid flooding the cluster during an election.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// After this time a call without a deadline begins no further round.
+/// How long a call without a deadline keeps starting new rounds.
 pub const RETRY_TIME: Duration = Duration::from_secs(10);
 
-/// An urgent call without a response after this time goes to another member too, to at most so many at once.
+/// How long an urgent call waits for a response before it is also sent to another member, and the
+/// limit on its concurrent attempts.
 const URGENT_PATIENCE: Duration = Duration::from_millis(400);
 const URGENT_ATTEMPTS_MAX: usize = 3;
 
-/// One attempt of a call. The driver gives it back with its result, unless the call has ended.
+/// One attempt of a call. The driver passes it back together with its result, unless the call has
+/// already ended.
 #[derive(Debug)]
 pub struct Attempt<L> {
-    /// Where it goes.
+    /// The member to send the request to.
     pub target: Target<L>,
-    /// When the driver gives it up, as [`Failure::Unsent`] or [`Failure::Silent`].
+    /// The time at which the driver abandons the attempt and reports [`Failure::Unsent`] or
+    /// [`Failure::Silent`]. `None` means no time limit.
     pub until: Option<Time>,
     begun: Time,
 }
 
-/// What happens to a [`Call`].
+/// An input to a [`Call`].
 #[derive(Debug)]
 pub enum CallEvent<'a, L, E> {
-    /// Its deadline has come.
+    /// The deadline has been reached.
     Tick,
-    /// An attempt has succeeded, which ends the call.
+    /// An attempt succeeded. This ends the call.
     Served(&'a Attempt<L>),
-    /// An attempt has failed.
+    /// An attempt failed.
     Failed(&'a Attempt<L>, Failure<E>),
-    /// The caller has gone, which ends the call. Without this event its attempts would count as load for ever.
+    /// The caller cancelled the call. Without this event, its attempts would count toward the
+    /// members' load forever.
     Cancelled,
 }
 
-/// What the driver of a [`Call`] does.
+/// An action for the driver of a [`Call`] to perform.
 #[derive(Debug)]
 pub enum CallAction<L, E> {
-    /// Begin this attempt, beside those in flight.
+    /// Start this attempt, in addition to any that are in flight.
     Send(Attempt<L>),
-    /// Drop the attempts in flight, and give this to the caller.
+    /// Cancel the attempts in flight, and return this failure to the caller.
     Fail(CallFailure<E>),
 }
 
-/// An attempt that is scheduled.
+/// A scheduled attempt.
 #[derive(Clone, Copy, Debug)]
 struct NextAttempt {
     at: Time,
     is_hedge: bool,
 }
 
-/// The progress of one call.
+/// The state machine for one call, which may take several attempts.
 #[derive(Debug)]
 pub struct Call<L, E> {
     repeat: Repeat,
-    /// The calls of a proxy have none.
+    /// The deadline of the call. Proxy calls have none.
     ends_at: Option<Time>,
     timeout: Option<Duration>,
     begun: Time,
@@ -84,12 +89,12 @@ pub struct Call<L, E> {
     failed: u32,
     /// The error to report.
     error: Option<E>,
-    /// The last member that may have applied the write. `error` is then its error.
+    /// The last member that may have applied the write. If set, `error` came from this member.
     applied_at: Option<String>,
 }
 
 impl<L: Link, E: AttemptError> Call<L, E> {
-    /// Begins a call. Its first tick is due at once.
+    /// Starts a call. Its first tick is due immediately.
     pub fn new(now: Time, plan: &CallPlan<'_>, members: &mut Members<L>) -> Self {
         members.balancer.begin_call();
         let ends_at = match members.profile {
@@ -111,17 +116,17 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
     }
 
-    /// When it needs a tick.
+    /// Returns the time of the next tick, if one is needed.
     pub fn deadline(&self) -> Option<Time> {
         self.next.map(|next| next.at)
     }
 
-    /// Whether it takes no more events.
+    /// Returns true if the call has ended and accepts no more events.
     pub fn has_ended(&self) -> bool {
         self.next.is_none() && self.round.in_flight().is_empty()
     }
 
-    /// Takes one event. That leads to one action at most, so it needs no buffer.
+    /// Processes an event. An event results in at most one action, so no output buffer is needed.
     pub fn step(
         &mut self,
         now: Time,
@@ -161,7 +166,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         assert!(
             self.repeat.is_idempotent()
                 || self.applied_at.is_none() && self.round.in_flight().len() == 1,
-            "a write without a number takes effect once"
+            "a write without a sequence number must not be applied twice"
         );
         if self.repeat.is_load()
             && let Some(load) = members.load(target.key)
@@ -171,7 +176,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         Some(Attempt { until: self.attempt_end(now, &target, members), target, begun: now })
     }
 
-    /// When a library gives up an attempt, so that the other members get their share of the call's time.
+    /// Returns the time at which the client library abandons an attempt, so that the other members
+    /// get their share of the call's timeout.
     fn attempt_end(
         &mut self,
         now: Time,
@@ -183,7 +189,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let has_choice =
             members.configured > 1 || !self.round.route.is_plain && members.has_choice();
         let Some(ends_at) = self.ends_at else {
-            // A paused member accepts the connection and never responds. The last one may just be slow.
+            // A paused member accepts the connection but never responds. The last member gets more
+            // time, since it may just be slow.
             let is_last = self.round.peek(now, members).is_none();
             return has_choice.then_some(now + if is_last { timeout.max(dial) } else { dial });
         };
@@ -213,7 +220,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
     }
 
-    /// Records the response that ends the call. The attempts that it has overtaken count as failures.
+    /// Records the response that ends the call. Older attempts that are still in flight count as
+    /// failures.
     fn on_success(&self, now: Time, attempt: &Attempt<L>, members: &mut Members<L>) {
         let Target { key, reason, .. } = attempt.target;
         if !self.repeat.is_one_round()
@@ -221,21 +229,23 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         {
             load.succeed((reason == ChosenAs::Balanced).then(|| now - attempt.begun), now);
         }
-        // A weak read succeeds at a member that is cut off, too.
+        // A weak read also succeeds on a partitioned member, so it does not show that the member is
+        // serving.
         if self.round.route.is_sticky && reason == ChosenAs::Any {
             members.set_state(key, MemberState::Serving);
             members.prefer(key);
         }
         for overtaken in self.round.older_than(key) {
             self.count_failure(now, overtaken.key, members);
-            // A library hedges only weak reads, so early that a healthy leader may lose.
+            // The client library hedges only weak reads, and does so early enough that a healthy
+            // leader may lose the race.
             if members.profile == Profile::Proxy {
                 self.avoid(overtaken, MemberState::Silent, members);
             }
         }
     }
 
-    /// Records a failed attempt. An error is the result of the call.
+    /// Records a failed attempt. Returns an error if this failure ends the call.
     fn on_failure(
         &mut self,
         now: Time,
@@ -244,9 +254,11 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         members: &mut Members<L>,
     ) -> Result<(), CallFailure<E>> {
         self.end_attempt(target.key, members);
-        // A member that got nothing has had no work, so leaving it is free.
+        // A request that was never sent put no load on the member, so the retry is not charged to
+        // the budget.
         let is_unsent = matches!(failure, Failure::Unsent(_) | Failure::Handshake(_));
-        // A member that cannot open a stream or complete a login must not stay the first choice.
+        // A member that cannot open a stream or complete a login must not remain the preferred
+        // member.
         let is_stuck = matches!(&failure, Failure::Declined(error)
             if self.repeat == Repeat::Stream || error.cause().effect() == CallEffect::Unknown);
         if failure.is_members_fault() || is_stuck && self.round.route.is_sticky {
@@ -272,7 +284,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
                 failures.unreachable.push(format!("{name}: {}", error.text()));
             }
             Failure::Silent if self.repeat == Repeat::Stream => {
-                failures.unreachable.push(format!("{name}: no response in time"));
+                failures.unreachable.push(format!("{name}: timed out waiting for a response"));
             }
             Failure::Declined(error) if self.repeat != Repeat::IfUnsent => {
                 failures.was_declined = true;
@@ -281,7 +293,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
                 }
             }
             Failure::Declined(error) | Failure::Unknown(error) => self.on_lost(name, error)?,
-            // The deadline usually cuts off the last attempt of a read, which must not hide why the others failed.
+            // The last attempt of a read is usually cut short by the deadline. Do not let that
+            // timeout hide why the earlier attempts failed.
             Failure::Silent if !self.repeat.is_write() && self.error.is_some() => {
                 failures.was_lost = true
             }
@@ -300,7 +313,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         Ok(())
     }
 
-    /// Records an attempt that may have had its effect.
+    /// Records an attempt that may have taken effect.
     fn on_lost(&mut self, member: &str, error: E) -> Result<(), CallFailure<E>> {
         self.round.failures.was_lost = true;
         self.applied_at = self.repeat.is_write().then(|| member.into());
@@ -311,7 +324,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         Ok(())
     }
 
-    /// A read that some member could not serve at its levels says so, whatever fails afterwards.
+    /// Stores the error to report. A "consistency not met" error takes precedence over any other
+    /// error that follows it.
     fn remember(&mut self, error: E) {
         let is_not_met = |error: &E| error.cause() == Cause::ConsistencyNotMet;
         if is_not_met(&error) || !self.error.as_ref().is_some_and(is_not_met) {
@@ -327,10 +341,12 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
     }
 
-    /// Directs later calls to other members, and has the shard map fetched again if another one may lead now.
+    /// Steers later calls to other members, and marks the shard map for a refresh if the leader may
+    /// have changed.
     fn avoid(&self, target: &Target<L>, state: MemberState, members: &mut Members<L>) {
         let route = &self.round.route;
-        // No success of a balanced call restores a state, and only listed members get probes.
+        // A successful balanced call does not reset a member's state, and only listed members are
+        // probed. Any other member would never recover.
         let can_recover =
             target.reason != ChosenAs::Balanced || route.holders().contains(&target.key);
         if route.is_sticky && can_recover {
@@ -343,7 +359,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
     }
 
-    /// When the attempt after a failed one begins, if there is one.
+    /// Returns the start time of the next attempt after a failure, or `None` if the call should not
+    /// be retried.
     fn retry_time(&mut self, now: Time, is_free: bool, members: &mut Members<L>) -> Option<Time> {
         self.failed += u32::from(!is_free);
         let mut pause = Duration::ZERO;
@@ -371,17 +388,18 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         if self.ends_at.is_none() {
             return is_uncertain && now < self.begun + RETRY_TIME;
         }
-        // The member that has declined a write may be restarting.
+        // The member that declined the write may be restarting.
         is_uncertain || failures.was_declined || self.repeat.is_write() && self.error.is_some()
     }
 
-    /// How long to wait for the attempts in flight before another one begins beside them.
+    /// Returns how long to wait for the attempts in flight before starting a hedged attempt, or
+    /// `None` if the call is not hedged.
     fn hedge_delay(&mut self, now: Time, members: &mut Members<L>) -> Option<Duration> {
         let newest = self.round.in_flight().last()?.key;
         match self.repeat {
             Repeat::Numbered | Repeat::Read if self.ends_at.is_none() => Some(LEADER_PATIENCE),
             Repeat::Urgent => Some(URGENT_PATIENCE),
-            // A plain client spreads nothing unless it has a policy.
+            // A plain client does not balance calls unless it has a policy.
             Repeat::WeakRead if !self.round.route.is_plain || members.policy.is_some() => {
                 let next = self.round.peek(now, members)?.key;
                 let mut latency = |key| members.load(key)?.report().latency;
@@ -397,13 +415,14 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
         let late = self.round.in_flight();
         if self.repeat == Repeat::Urgent {
-            // The caller may give up before any attempt ends, and its next call must begin elsewhere.
+            // The caller may give up before any attempt finishes, and its next call must start on a
+            // different member.
             for target in late {
                 self.avoid(target, MemberState::Silent, members);
             }
             return late.len() < URGENT_ATTEMPTS_MAX;
         }
-        // Leaving ejected members behind costs nothing of the budget.
+        // Hedging away from ejected members is not charged to the retry budget.
         let is_free = late.iter().all(|it| !members.is_healthy(it.key));
         let is_allowed = is_free || members.balancer.try_spend();
         members.balancer.extra.hedges += u64::from(is_allowed);
@@ -416,7 +435,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         match self.error.take() {
             Some(error) if !is_unreachable => self.conclude(error),
             _ if self.round.has_no_members() => CallFailure::Unreachable {
-                tried: "no server is known".into(),
+                tried: "no known servers".into(),
                 has_tls_failure: false,
             },
             _ => CallFailure::Unreachable {
@@ -426,7 +445,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         }
     }
 
-    /// The error of one attempt of a write says nothing about the earlier ones, or about those in flight.
+    /// Builds the final failure. The error of one attempt does not rule out that an earlier or
+    /// concurrent attempt applied the write.
     fn conclude(&mut self, status: E) -> CallFailure<E> {
         let pending = self.round.in_flight().first().filter(|_| self.repeat.is_write());
         match self.applied_at.take().or_else(|| pending.map(|it| it.link.url().into())) {

@@ -1,16 +1,18 @@
-//! Repeats a whole call through an outage.
+//! Retries an entire call until an outage is over.
 //!
-//! A [`Call`](crate::Call) ends at its timeout, and at once if it reaches nobody. That is too soon for a step of longer
-//! work, such as a page of an upload. The caller must know that its call does no harm if it takes effect twice.
+//! A [`Call`](crate::Call) fails when it times out, or immediately if no member is reachable. That
+//! is too early for one step of a long-running operation, such as one page of an upload. The caller
+//! must ensure that its call is safe to apply twice.
 
 use base::Time;
 use core::time::Duration;
 use proto::cause::{Cause, RetryAdvice};
 
-/// The pause before a call that has failed is made again.
+/// The delay before a failed call is retried.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// When to repeat a call that has failed with this cause; `None` if that is its result.
+/// Returns the time at which to retry a call that failed with `cause`, or `None` if the failure is
+/// final.
 #[must_use]
 pub fn repetition_time(now: Time, cause: Cause, gives_up_at: Time) -> Option<Time> {
     let is_transient = cause.retry() == RetryAdvice::Elsewhere
@@ -23,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_repeated_until_it_is_refused_or_its_time_is_up() {
+    fn a_call_is_retried_until_it_is_rejected_or_times_out() {
         let end = Time::ZERO + RETRY_PAUSE;
         for cause in [Cause::Unreachable, Cause::OutcomeUnknown, Cause::TooManyRequests] {
             assert_eq!(repetition_time(Time::ZERO, cause, end), Some(end));

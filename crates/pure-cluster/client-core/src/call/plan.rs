@@ -1,4 +1,4 @@
-//! Describes where a call goes, and when it may be sent again.
+//! Describes how a call is routed and when it may be retried.
 
 use crate::members::cache::DEFAULT_KEYSPACE;
 use crate::members::shards::ShardChoice;
@@ -6,63 +6,70 @@ use base::Time;
 use base::consistency::{Consistency, Level};
 use core::time::Duration;
 
-/// When a call may be sent again.
+/// The retry policy of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Repeat {
-    /// Only if it did not reach the member: it has several steps, and an error may come after the first.
+    /// Retried only if the request never reached the member. The request has several steps, and may
+    /// fail after the first one has taken effect.
     IfUnsent,
-    /// Only if it certainly had no effect.
+    /// Retried only if the request is known to have had no effect.
     IfDeclined,
-    /// Always, also beside a late attempt: it has a number, and takes effect once.
+    /// Always retried, and may be hedged. The write has a sequence number, so it is applied only
+    /// once.
     Numbered,
-    /// Always, but it may take long, so it is not hedged.
+    /// Always retried, but not hedged, because it may take a long time.
     SlowRead,
-    /// Always, also beside a late attempt.
+    /// Always retried, and may be hedged.
     Read,
-    /// Always, and it is hedged early, because any member can serve it alone.
+    /// Always retried, and hedged early, because any member can serve it locally.
     WeakRead,
-    /// Always. The member holds it on purpose, so it is not hedged, and does not count as load.
+    /// Always retried. The member holds the request deliberately, so it is not hedged and does not
+    /// count as load.
     Blocking,
-    /// Once at each member, one after the other. It opens a stream, whose owner decides about another round.
+    /// Tried once on each member in turn. The call opens a stream, and the owner of the stream
+    /// decides whether to start another round.
     Stream,
-    /// Once at each member, soon and regardless of the budget: an agent's host fails if its heartbeats are late.
+    /// Tried once on each member in quick succession, ignoring the retry budget. An agent's host is
+    /// marked as failed if its heartbeats are late.
     Urgent,
 }
 
-/// Which member a call prefers.
+/// The member that a call tries first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Placement {
-    /// The leader of its shard.
+    /// The leader of the call's shard.
     Leader,
-    /// The leader, unless a policy is configured.
+    /// The leader, unless a load-balancing policy is configured.
     Strong,
-    /// The policy's choice among the members that hold its shard.
+    /// The member that the load-balancing policy picks among the holders of the shard.
     Spread,
-    /// The member that has served the last such call.
+    /// The member that served the previous sticky call.
     Sticky,
 }
 
-/// How one call is tried.
+/// The routing, retry and timeout settings of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct CallPlan<'a> {
-    /// Which member it prefers.
+    /// The member to try first.
     pub placement: Placement,
-    /// When it may be sent again.
+    /// The retry policy.
     pub repeat: Repeat,
-    /// The name of its keyspace.
+    /// The name of the target keyspace.
     pub keyspace: &'a [u8],
-    /// Its shard.
+    /// The target shard.
     pub shard: ShardChoice<'a>,
-    /// The time for a library's call, in place of that in its profile. Its attempts get shares of it.
+    /// Overrides the timeout in the client library's profile. The timeout is divided among the
+    /// attempts.
     pub timeout: Option<Duration>,
-    /// The end of a library's call, if that is not one timeout after its start.
+    /// The deadline of a client library call. If `None`, the deadline is one timeout after the
+    /// start of the call.
     pub deadline: Option<Time>,
-    /// Whether it goes only to the configured endpoints.
+    /// Whether to use only the configured endpoints.
     pub is_plain: bool,
 }
 
 impl<'a> CallPlan<'a> {
-    /// For a call without a key.
+    /// Creates a plan for a call that has no key.
     #[must_use]
     pub const fn new(placement: Placement, repeat: Repeat) -> Self {
         let shard = ShardChoice::Key(&[]);
@@ -77,7 +84,7 @@ impl<'a> CallPlan<'a> {
         }
     }
 
-    /// For a read that accepts these levels.
+    /// Creates a plan for a read that accepts the given consistency levels.
     #[must_use]
     pub fn read(levels: Consistency) -> Self {
         let is_strong = levels.first().level == Level::Linearizable;
@@ -85,7 +92,7 @@ impl<'a> CallPlan<'a> {
         Self::new(placement, if levels.is_weak() { Repeat::WeakRead } else { Repeat::Read })
     }
 
-    /// The same in the shard of `key`.
+    /// Routes the call to the shard that contains `key`.
     #[must_use]
     pub const fn on_key(self, key: &'a [u8]) -> Self {
         Self { shard: ShardChoice::Key(key), ..self }
@@ -93,28 +100,31 @@ impl<'a> CallPlan<'a> {
 }
 
 impl Repeat {
-    /// Whether it ends after one round. Its owner repeats it through an outage, so its failures eject no member.
+    /// Returns true if the call ends after one round. Its owner retries it throughout an outage, so
+    /// its failures do not eject members.
     pub(super) const fn is_one_round(self) -> bool {
         matches!(self, Self::Stream | Self::Urgent)
     }
 
-    /// Whether its attempts count as work of the member.
+    /// Returns true if the attempts count toward the member's load.
     pub(super) const fn is_load(self) -> bool {
         !matches!(self, Self::Blocking | Self::Stream | Self::Urgent)
     }
 
-    /// Whether the call changes something, so that a lost response leaves its outcome unknown.
+    /// Returns true if the call is a write, meaning that a lost response leaves its outcome
+    /// unknown.
     #[must_use]
     pub const fn is_write(self) -> bool {
         matches!(self, Self::IfUnsent | Self::IfDeclined | Self::Numbered)
     }
 
-    /// Whether it may be sent after an attempt that may have had its effect.
+    /// Returns true if the call may be resent after an attempt that may have taken effect.
     pub(crate) const fn is_idempotent(self) -> bool {
         !matches!(self, Self::IfUnsent | Self::IfDeclined)
     }
 
-    /// Whether it does not wait long for a paused member. Only such a call may be the trial of an ejected one.
+    /// Returns true if the call moves on quickly when a member is paused. Only such calls are used
+    /// to test whether an ejected member has recovered.
     pub(super) const fn is_impatient(self) -> bool {
         matches!(self, Self::Numbered | Self::Read | Self::WeakRead)
     }

@@ -1,4 +1,5 @@
-//! Goes through the members once. It orders them only when the first choice does not suffice.
+//! Iterates over the members once. The full order is computed lazily, only if the first choice is
+//! not enough.
 
 use super::plan::{CallPlan, Placement, Repeat};
 use crate::members::member::{ChosenAs, Link, MemberKey, MemberState, Target};
@@ -8,18 +9,18 @@ use crate::members::table::{Members, Profile};
 use alloc::{string::String, sync::Arc, vec::Vec};
 use base::Time;
 
-/// Where one call may go.
+/// The routing information for one call.
 #[derive(Debug)]
 pub(super) struct CallRoute {
-    /// The shard map as it was when the call began.
+    /// The shard map at the start of the call.
     pub(super) map: Option<Arc<ShardMap>>,
     shard: usize,
     pub(super) is_plain: bool,
-    /// Whether members are ordered by their states. Otherwise the policy orders them, by their loads.
+    /// Whether members are ordered by state. If false, the policy orders them by load.
     pub(super) is_sticky: bool,
-    /// Whether the latencies of that order are measured.
+    /// Whether to record the latency of attempts that follow this order.
     is_balanced: bool,
-    /// Whether an ejected member keeps its place in the order. Otherwise it comes last.
+    /// Whether an ejected member keeps its place in the order. If false, it is tried last.
     allows_trials: bool,
 }
 
@@ -27,23 +28,24 @@ pub(super) struct CallRoute {
 #[derive(Debug)]
 pub(super) struct Round<L> {
     pub(super) route: CallRoute,
-    /// First those that have failed, then those with an attempt in flight, the oldest first, then the untried ones.
+    /// The members in three sections: failed attempts, attempts in flight (oldest first), and
+    /// members not tried yet.
     targets: Vec<Target<L>>,
     ended: usize,
     started: usize,
-    /// Whether `targets` has all members.
+    /// Whether `targets` contains all members.
     is_complete: bool,
     pub(super) failures: RoundFailures,
 }
 
-/// How the attempts of one round have failed.
+/// A summary of the failed attempts in one round.
 #[derive(Debug, Default)]
 pub(super) struct RoundFailures {
-    /// Why each member was unreachable.
+    /// The error for each unreachable member.
     pub(super) unreachable: Vec<String>,
     pub(super) has_tls_failure: bool,
     pub(super) was_declined: bool,
-    /// Whether an attempt may have had its effect.
+    /// Whether any attempt may have taken effect.
     pub(super) was_lost: bool,
 }
 
@@ -56,7 +58,7 @@ impl CallRoute {
         self.shard().map_or(&[], |it| &it.holders)
     }
 
-    /// The members to try before the others.
+    /// Returns the members to try first.
     fn first<L: Link>(
         &self,
         now: Time,
@@ -73,7 +75,8 @@ impl CallRoute {
             }
             (_, policy) => policy.unwrap_or_default(),
         };
-        // A holder that has failed waits for the probe that follows the next listing.
+        // A holder that has failed is skipped until it passes the probe that follows the next
+        // member listing.
         let is_serving_holder =
             |key, state| state == MemberState::Serving && self.holders().contains(&key);
         let has_holder = members.entries.iter().any(|(key, entry)| {
@@ -93,7 +96,8 @@ impl CallRoute {
     ) -> Option<Target<L>> {
         let key = self.shard()?.leader.filter(|key| members.is_available(now, *key))?;
         let entry = members.entries.get(&key)?;
-        // A library's idle connection to the leader may be dead, which a call that cannot be repeated must not find out.
+        // The client library's idle connection to the leader may be dead. Do not risk a call on it
+        // that cannot be retried.
         let is_usable =
             !self.is_sticky || repeat.is_idempotent() && entry.state == MemberState::Serving;
         let is_measured = !self.is_sticky && repeat == Repeat::WeakRead;
@@ -101,7 +105,7 @@ impl CallRoute {
         is_usable.then(|| entry.target(key, reason))
     }
 
-    /// All members, in the order of a round.
+    /// Returns all members in the order in which a round tries them.
     fn all<L: Link>(&self, now: Time, members: &mut Members<L>) -> Vec<Target<L>> {
         if self.is_sticky {
             return members.sticky_order(now, self.is_plain);
@@ -137,7 +141,7 @@ impl<L: Link> Round<L> {
         Self { route, targets, ended: 0, started: 0, is_complete: false, failures }
     }
 
-    /// Begins the next round, without the members that have an attempt in flight.
+    /// Starts the next round, leaving out the members that still have an attempt in flight.
     pub(super) fn restart(&mut self) {
         self.targets = self.in_flight().to_vec();
         self.ended = 0;
@@ -146,7 +150,7 @@ impl<L: Link> Round<L> {
         self.failures = RoundFailures::default();
     }
 
-    /// Begins the next round, with `last` at its end.
+    /// Starts the next round, in which `last` is tried last.
     pub(super) fn restart_with_last(
         &mut self,
         now: Time,
@@ -158,7 +162,7 @@ impl<L: Link> Round<L> {
         self.targets.split_at_mut(self.started).1.sort_by_key(|it| it.key == last);
     }
 
-    /// The member to try next.
+    /// Returns the member to try next, if any.
     pub(super) fn peek(&mut self, now: Time, members: &mut Members<L>) -> Option<&Target<L>> {
         if self.started == self.targets.len() && !self.is_complete {
             self.is_complete = true;
@@ -167,24 +171,28 @@ impl<L: Link> Round<L> {
             if !self.route.allows_trials && !self.route.is_sticky {
                 rest.sort_by_key(|it| !members.is_healthy(it.key));
             }
-            // It keeps the vector of `all`, so that a call without a first choice allocates no other.
+            // Reuse the vector returned by `all`, so that a call without a first choice allocates
+            // only once.
             rest.splice(..0, self.targets.drain(..));
             self.targets = rest;
         }
         self.targets.get(self.started)
     }
 
-    /// Takes the member for a new attempt.
+    /// Returns the next member and marks its attempt as in flight.
     pub(super) fn start(&mut self, now: Time, members: &mut Members<L>) -> Option<Target<L>> {
         let target = self.peek(now, members)?.clone();
         self.started += 1;
         Some(target)
     }
 
-    /// Records that the attempt at this member has ended.
+    /// Records that the attempt on this member has ended.
     pub(super) fn end(&mut self, key: MemberKey) {
         let position = self.ended + self.older_than(key).count();
-        assert!(position < self.started, "an attempt ends once, and before its call");
+        assert!(
+            position < self.started,
+            "an attempt must end exactly once, and before its call ends"
+        );
         if let Some(moved) = self.targets.get_mut(self.ended..=position) {
             moved.rotate_right(1);
             self.ended += 1;
@@ -195,17 +203,18 @@ impl<L: Link> Round<L> {
         self.targets.get(self.ended..self.started).unwrap_or_default()
     }
 
-    /// The attempts in flight that began before that at this member.
+    /// Returns the attempts in flight that started before the attempt on this member.
     pub(super) fn older_than(&self, key: MemberKey) -> impl Iterator<Item = &Target<L>> {
         self.in_flight().iter().take_while(move |it| it.key != key)
     }
 
-    /// Whether there was nobody to try, as at an agent that has not joined yet.
+    /// Returns true if there was no member to try, for example on an agent that has not joined a
+    /// cluster yet.
     pub(super) const fn has_no_members(&self) -> bool {
         self.is_complete && self.targets.is_empty()
     }
 
-    /// Whether every member was tried, and none got the call.
+    /// Returns true if every member was tried and none of them received the request.
     pub(super) const fn has_reached_nobody(&self) -> bool {
         self.is_complete && self.failures.unreachable.len() == self.targets.len()
     }

@@ -1,4 +1,4 @@
-//! Runs the retry policy against three scripted members, in simulated time.
+//! Tests the retry policy against three scripted members, in simulated time.
 
 use crate::members::shards::ShardMap;
 use crate::*;
@@ -7,18 +7,20 @@ use base::Time;
 use proto::cause::Cause;
 use std::time::Duration;
 
-/// The proxy has no deadline, and the client has one.
+/// Proxy calls have no deadline, while client library calls do.
 const PROXY: Option<Duration> = None;
 const CLIENT: Option<Duration> = Some(Duration::from_secs(5));
 
-/// A call's kind and deadline, its script, and its transcript (see [`Cluster::run`]).
+/// A test case: the retry policy, the deadline, the script and the expected transcript (see
+/// [`Cluster::run`]).
 type Row = (Repeat, Option<Duration>, &'static str, &'static str);
 
 struct Cluster(Members<String>);
 
 const LEADER: MemberKey = MemberKey(0);
 
-/// `None` is success. The errors take the way of a member's status.
+/// Converts a script word to a failure, or `None` for success. Errors are classified as if a member
+/// had returned them.
 fn result(word: &str) -> Option<Failure<Cause>> {
     Some(match word {
         "ok" => return None,
@@ -45,9 +47,13 @@ impl Cluster {
         Self(members)
     }
 
-    /// Runs a call that prefers the leader. Each word of the script is the result of one attempt, and the last one
-    /// repeats; after `hang` none comes. The transcript has each attempt, with its millisecond if that is later, and the
-    /// end. The order is partly random, so `a` is the leader, `b` the first other member, and `*` any repeated one.
+    /// Runs a call that prefers the leader, and returns its transcript.
+    ///
+    /// Each word of the script is the result of one attempt, and the last word repeats. `hang`
+    /// means that the attempt never completes. The transcript lists each attempt, with its start
+    /// time in milliseconds unless that is 0, followed by the result of the call. Since the order
+    /// is partly random, `a` is the leader, `b` is the first other member tried, and `*` is any
+    /// member that was tried before.
     fn run(&mut self, repeat: Repeat, deadline: Option<Duration>, script: &str) -> String {
         let members = &mut self.0;
         members.profile =
@@ -102,7 +108,8 @@ impl Cluster {
         transcript + &end
     }
 
-    /// The ejection is over when a call begins, so the leader is on trial.
+    /// Ejects the leader. The ejection expires before the next call starts, which leaves the leader
+    /// on trial.
     fn eject_leader(&mut self) {
         (0..3).for_each(|_| self.0.load(LEADER).unwrap().fail(Time::ZERO));
     }
@@ -116,7 +123,7 @@ fn check(rows: &[Row]) {
 }
 
 #[test]
-fn a_write_is_sent_again_only_if_it_cannot_take_effect_twice() {
+fn a_write_is_retried_only_if_it_cannot_be_applied_twice() {
     for deadline in [PROXY, CLIENT] {
         check(&[
             (IfUnsent, deadline, "unsent ok", "a b ok"),
@@ -141,7 +148,7 @@ fn a_write_is_sent_again_only_if_it_cannot_take_effect_twice() {
 }
 
 #[test]
-fn a_refusal_does_not_decide_the_outcome_of_other_attempts_of_a_write() {
+fn a_rejection_does_not_decide_the_outcome_of_other_write_attempts() {
     check(&[
         (Numbered, CLIENT, "leaderless denied", "a b refused: PermissionDenied"),
         (Numbered, CLIENT, "lost leaderless denied", "a b c unknown at a: PermissionDenied"),
@@ -154,7 +161,7 @@ fn a_refusal_does_not_decide_the_outcome_of_other_attempts_of_a_write() {
 }
 
 #[test]
-fn only_a_call_with_a_deadline_is_retried_after_a_round_of_refusals() {
+fn only_a_call_with_a_deadline_is_retried_after_all_members_decline() {
     let election = "leaderless leaderless leaderless ok";
     let short = Some(Duration::from_millis(10));
     check(&[
@@ -172,7 +179,7 @@ fn only_a_call_with_a_deadline_is_retried_after_a_round_of_refusals() {
 }
 
 #[test]
-fn late_attempts_are_hedged_by_their_kind() {
+fn slow_attempts_are_hedged_according_to_the_retry_policy() {
     check(&[
         (Read, PROXY, "hang", "a b@500 c@1000 waits"),
         (Numbered, PROXY, "hang ok", "a b@500 ok"),
@@ -211,7 +218,7 @@ fn without_a_budget_only_the_first_retry_and_leaving_an_ejected_member_are_free(
 }
 
 #[test]
-fn members_are_ejected_for_their_own_failures_and_tried_only_by_impatient_calls() {
+fn members_are_ejected_for_their_own_failures_and_tested_only_by_hedged_calls() {
     let table =
         [("lost", true), ("leaderless", true), ("hang", true), ("stale", false), ("denied", false)];
     for (word, is_ejected) in table {

@@ -1,33 +1,37 @@
-//! Decides when another cluster has taken the place of the one that a proxy or an agent follows
+//! Detects when the cluster that a proxy or agent follows has been replaced by another one
 //! (docs/decisions/0090-startup.md).
 //!
-//! A restore must be followed without a restart, but one emptied server must not draw a client from its cluster.
+//! A client must switch to a restored cluster without being restarted, but a single wiped server
+//! must not pull it away from its current cluster.
 
 use crate::members::member::{ChosenAs, Link, MemberKey, MemberState, Target};
 use crate::members::table::Members;
 use alloc::vec::Vec;
 use base::ClusterIdentity;
 
-/// Collects the identities that all addresses show, after a connection has shown an unexpected one, or to confirm a choice.
+/// Collects the cluster identity reported by every known address. A survey runs after a connection
+/// has reported an unexpected identity, or to confirm an earlier choice.
 #[derive(Debug, Default)]
 pub struct IdentitySurvey {
-    /// `None` until a server has shown one.
+    /// The identity currently followed, or `None` if no server has reported one yet.
     former: Option<ClusterIdentity>,
-    /// Whether any address shows the identity that is followed.
+    /// Whether any address reported the identity currently followed.
     has_former: bool,
-    /// How many addresses are configured, with the silent ones.
+    /// The number of configured addresses, including unresponsive ones.
     configured_count: usize,
-    /// In the order of the responses.
+    /// The identities reported by the configured addresses, in order of arrival.
     configured: Vec<Option<ClusterIdentity>>,
-    /// One for each discovered address that has been a server's, also if it is silent now.
+    /// One entry for each discovered address that was once verified as a server, even if it is
+    /// unresponsive now.
     discovered: Vec<Option<ClusterIdentity>>,
 }
 
 impl IdentitySurvey {
-    /// With fewer configured addresses, no majority of them overrules a cluster that responds.
+    /// The minimum number of configured addresses for a majority of them to override a cluster that
+    /// still responds.
     pub const VOTING_ADDRESSES_MIN: usize = 3;
 
-    /// Begins a survey, and adds the addresses to ask to `out`.
+    /// Starts a survey, and appends the addresses to query to `out`.
     pub fn new<L>(
         former: Option<ClusterIdentity>,
         members: &Members<L>,
@@ -37,7 +41,8 @@ impl IdentitySurvey {
         Self { former, configured_count: members.configured, ..Self::default() }
     }
 
-    /// Records the response of one address, or `None` for its silence. Returns whether further ones can matter.
+    /// Records the response from one address, or `None` if it did not respond. Returns true if
+    /// further responses could change the result.
     pub fn step<L: Link>(
         &mut self,
         key: MemberKey,
@@ -45,7 +50,7 @@ impl IdentitySurvey {
         members: &mut Members<L>,
     ) -> bool {
         if self.former.is_some() && response.flatten() == self.former {
-            // A server that an agent only remembers may be the only way to its cluster.
+            // A server remembered from the agent's last run may be its only route to the cluster.
             members.verify(key);
             self.has_former = true;
         }
@@ -61,7 +66,8 @@ impl IdentitySurvey {
         self.configured_count >= Self::VOTING_ADDRESSES_MIN
     }
 
-    /// The identity to follow from now on. A server without one is new or wiped, and displaces no cluster.
+    /// Returns the identity to follow from now on. A server without an identity is new or wiped,
+    /// and never replaces a cluster.
     #[must_use]
     pub fn successor(&self) -> Option<ClusterIdentity> {
         let former = self.former;
@@ -75,18 +81,21 @@ impl IdentitySurvey {
         if let Some(identity) = self.configured.iter().flatten().next() {
             return Some(*identity);
         }
-        // Any machine may inherit one address. A cluster that has most of them was restored or founded there.
+        // An unrelated machine can inherit a single address. If a cluster has most of the
+        // addresses, it was restored or bootstrapped there.
         majority(&self.discovered, self.discovered.len()).or(former)
     }
 
-    /// Whether a later survey could overrule [`Self::successor`], because no identity has most of the configured addresses.
+    /// Returns true if no identity has a majority of the configured addresses, so that a later
+    /// survey could override [`Self::successor`].
     #[must_use]
     pub fn is_undecided(&self) -> bool {
         self.has_vote() && majority(&self.configured, self.configured_count).is_none()
     }
 }
 
-/// The identity that most of `total` addresses show, and at least two.
+/// Returns the identity reported by a majority of `total` addresses, provided that at least two
+/// reported it.
 fn majority(shown: &[Option<ClusterIdentity>], total: usize) -> Option<ClusterIdentity> {
     shown.iter().flatten().copied().find(|identity| {
         let count = shown.iter().filter(|it| **it == Some(*identity)).count();
@@ -120,7 +129,7 @@ mod tests {
         assert_eq!(next(&[None], &[new]), old);
     }
 
-    /// A proxy whose first server had no identity never asked again.
+    /// Regression test: a proxy whose first server had no identity never checked again.
     #[test]
     fn a_cluster_without_an_identity_is_provisional_until_most_addresses_agree() {
         let home = Some(ClusterIdentity(1));

@@ -1,7 +1,9 @@
-//! Lists the members and fetches shard maps. Uses `members` and `call`.
+//! Discovers the members of the cluster and fetches shard maps. Uses `members` and `call`.
 //!
-//! The members of a healthy cluster may all be replaced while a client only waits for a watch or renews a lease. Such a
-//! client therefore *follows* the members on a timer. Any other lists them after a call, if the last list is old.
+//! Every member of a healthy cluster may be replaced while a client is only waiting on a watch or
+//! renewing a lease. Such a client therefore *follows* the membership by listing the members
+//! periodically. Other clients list the members after a call, and only if their list is out of
+//! date.
 
 pub(crate) mod identity;
 #[cfg(test)]
@@ -17,78 +19,84 @@ use alloc::{sync::Arc, vec::Vec};
 use base::{Time, mutant};
 use core::time::Duration;
 
-/// The pause after a client was not allowed to list the members. Each refusal is a line in a member's audit log.
+/// How long to wait after a request to list the members was denied. Each denial adds a line to the
+/// member's audit log.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
-/// A library with one endpoint lists the members this long after its first success, because it has no other way to the
-/// cluster. A command that makes one call has exited by then.
+/// The delay between the first successful call and the first member listing, for a client library
+/// with a single endpoint. Such a client needs other members to fail over to, but a CLI command
+/// that makes one call will have exited by then.
 const FIRST_LISTING_DELAY: Duration = Duration::from_millis(500);
 
-/// Calls before a library first fetches a shard map. For a short-lived client, that costs more than an extra hop.
+/// The number of calls that the client library makes before it first fetches a shard map. For a
+/// short-lived client, fetching the map costs more than an extra hop.
 const CALLS_BEFORE_MAP: u32 = 16;
 
-/// How often an agent lists the members, how often while it searches for its cluster, and the time limit for a list.
+/// An agent's member listing interval, its interval while it is searching for its cluster, and the
+/// timeout of one listing.
 const AGENT_INTERVAL: Duration = Duration::from_secs(10);
 const AGENT_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const AGENT_TIMEOUT: Duration = Duration::from_millis(2_500);
 
-/// In whose name the members are listed, which decides what follows a refusal.
+/// The credentials used to list the members. They determine how a denial is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Credentials {
-    /// All callers of the client would be refused alike, so all pause.
+    /// All callers share the client's credentials, so a denial pauses discovery for all of them.
     #[default]
     Common,
-    /// A proxy has no user, and asks in the name of a caller. Only that caller pauses.
+    /// A proxy has no user of its own, and uses the credentials of a caller. A denial pauses
+    /// discovery only for that caller.
     Borrowed,
-    /// A proxy asks in nobody's name, until the cluster wants a user.
+    /// A proxy sends no credentials, until the cluster requires authentication.
     Anonymous,
-    /// An agent asks with its token, which may get the right at any time.
+    /// An agent uses its own token, which may be granted the permission at any time.
     Agent,
 }
 
-/// What a caller needs to be kept current.
+/// The cluster information that a caller needs to keep up to date.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Interest<'a> {
-    /// The keyspace whose shard map it needs, besides the members.
+    /// The keyspace whose shard map is needed in addition to the member list, if any.
     pub keyspace: Option<&'a [u8]>,
-    /// In whose name the driver asks.
+    /// The credentials that the driver uses for discovery requests.
     pub credentials: Credentials,
     /// The hash of an auth token that the client cannot renew.
     pub token: Option<u64>,
-    /// Whether it holds a lease or a watch.
+    /// Whether the caller holds a lease or a watch.
     pub is_lasting: bool,
 }
 
-/// What happens to a [`Discovery`].
+/// An input to a [`Discovery`].
 #[derive(Debug)]
 pub enum DiscoveryEvent {
-    /// Its deadline has come. The driver has given up a request that was under way.
+    /// The deadline has been reached. The driver has abandoned any request in flight.
     Tick,
     /// The response to [`DiscoveryAction::List`].
     Listed(MemberListing),
     /// The response to [`DiscoveryAction::Map`].
     Mapped(ShardLayout),
-    /// The caller may not make the request.
+    /// The request was denied.
     Refused,
-    /// The request has failed for another reason.
+    /// The request failed for any other reason.
     Failed,
 }
 
-/// What the driver of a [`Discovery`] does.
+/// An action for the driver of a [`Discovery`] to perform.
 #[derive(Debug)]
 pub enum DiscoveryAction<L> {
-    /// List the members, by a call.
+    /// Make a call to list the members.
     List,
-    /// Fetch the shards of the keyspace, by a call.
+    /// Make a call to fetch the shards of the keyspace.
     Map,
     /// Run this probe in the background.
     Probe(MemberProbe<L>),
-    /// Use the caller's token at this member, in the background. A member lets a token expire that it does not see, so
-    /// one that only the leader saw would fail at the next failover.
+    /// Send the caller's token to this member in the background. Each member expires tokens that it
+    /// has not seen recently, so a token that was only sent to the leader would be rejected after
+    /// the next failover.
     ExtendToken(Arc<L>),
 }
 
-/// The work that one caller has claimed.
+/// The discovery work that one caller has claimed.
 #[derive(Clone, Copy, Debug)]
 struct Claim {
     lists: bool,
@@ -103,7 +111,8 @@ enum DiscoveryPhase {
     Ended,
 }
 
-/// Discovers members for one caller, once or on a timer. It has ended when it has neither a deadline nor a request.
+/// The state machine that discovers members for one caller, either once or periodically. It has
+/// ended when it has no deadline and no request in flight.
 #[derive(Debug)]
 pub struct Discovery {
     keyspace: Option<Vec<u8>>,
@@ -131,7 +140,8 @@ impl Interest<'_> {
 }
 
 impl Discovery {
-    /// One round, if it is due after a call. Otherwise nothing is allocated.
+    /// Creates a single discovery round after a call, if one is due. Otherwise returns `None`
+    /// without allocating.
     pub fn if_due<L>(now: Time, interest: Interest<'_>, members: &mut Members<L>) -> Option<Self> {
         let claim = interest.claim(now, true, members);
         let needs_others = interest.keyspace.is_none() && members.configured == 1;
@@ -145,7 +155,7 @@ impl Discovery {
         Some(Self { phase, ..Self::once(interest) })
     }
 
-    /// One round, for a call that cannot begin without the shard map.
+    /// Creates a single discovery round for a call that cannot start without the shard map.
     #[must_use]
     pub fn once(interest: Interest<'_>) -> Self {
         Self {
@@ -158,14 +168,14 @@ impl Discovery {
         }
     }
 
-    /// Rounds on a timer, for as long as the driver keeps it.
+    /// Creates a discovery that repeats periodically until the driver drops it.
     #[must_use]
     pub fn follow(interest: Interest<'_>) -> Self {
         let phase = DiscoveryPhase::Waiting { until: Time::ZERO };
         Self { follows: true, phase, ..Self::once(interest) }
     }
 
-    /// When it needs a tick.
+    /// Returns the time of the next tick, if one is needed.
     #[must_use]
     pub const fn deadline(&self) -> Option<Time> {
         match self.phase {
@@ -176,7 +186,8 @@ impl Discovery {
         }
     }
 
-    /// Takes one event. At most one of the actions is a request, and it comes last.
+    /// Processes an event and appends the resulting actions to `out`. At most one action is a
+    /// request, and it is always the last.
     pub fn step<L: Link>(
         &mut self,
         now: Time,
@@ -219,7 +230,7 @@ impl Discovery {
         let claim = match self.phase {
             DiscoveryPhase::Claimed(claim) => claim,
             DiscoveryPhase::Asking { .. } => return self.on_failed(now, members, out),
-            // A caller that has never had a success must not be able to fill the caches.
+            // A caller that has never made a successful call must not be able to fill the caches.
             _ if credentials != Credentials::Anonymous
                 && keyspace.is_some_and(|it| !members.cache.has_served(it, token)) =>
             {
@@ -236,7 +247,7 @@ impl Discovery {
         if !claim.lists {
             return self.end_round(now, members);
         }
-        // The calls of a library have deadlines of their own.
+        // Client library calls have their own deadlines.
         let limit = if credentials == Credentials::Agent { AGENT_TIMEOUT } else { RETRY_TIME };
         let until = (members.profile == Profile::Proxy).then_some(now + limit);
         self.phase = DiscoveryPhase::Asking { until };
@@ -252,7 +263,7 @@ impl Discovery {
                 members.cache.entry(name).requested_at = Some(until)
             }
             (Credentials::Borrowed | Credentials::Anonymous, Some(name)) => {
-                // The next caller may have the right, and need not wait.
+                // The next caller may have permission, so it should not have to wait.
                 let cached = members.cache.entry(name);
                 cached.is_suspect |= self.follows || cached.map.is_none();
                 self.paused_until = until;

@@ -1,4 +1,4 @@
-//! Runs discovery and the choice of members against scripted lists.
+//! Tests discovery and member selection against scripted member lists.
 
 use crate::*;
 use base::Time;
@@ -22,7 +22,8 @@ fn listed(ids: &[u64]) -> DiscoveryEvent {
     DiscoveryEvent::Listed(MemberListing { voters: voters(ids), ..MemberListing::default() })
 }
 
-/// Runs the next round, whose request ends with `event`. `answer` gets the id of each probed address.
+/// Runs the next discovery round, completing its request with `event`. `answer` is called with the
+/// ID of each probed address.
 fn round(
     discovery: &mut Discovery,
     members: &mut Members<String>,
@@ -46,7 +47,7 @@ fn urls(members: &Members<String>) -> Vec<&str> {
 }
 
 #[test]
-fn a_follower_learns_of_replacements_without_calls_and_with_an_expired_token() {
+fn periodic_discovery_finds_new_members_without_calls_and_with_an_expired_token() {
     let members = &mut members(LIBRARY);
     let follower = &mut Discovery::follow(Interest::default());
     round(follower, members, listed(&[1, 2, 3]), |_| Some(ProbeAnswer::Member(2)));
@@ -55,9 +56,10 @@ fn a_follower_learns_of_replacements_without_calls_and_with_an_expired_token() {
     assert_eq!(urls(members), ["https://1", "https://4"]);
 }
 
-/// A lock or a watch was lost if its only endpoint failed in the first five seconds.
+/// Regression test: a lock or watch was lost if the client's only endpoint failed within the first
+/// five seconds.
 #[test]
-fn a_lasting_client_lists_the_members_at_once_and_only_once() {
+fn a_long_lived_client_lists_the_members_immediately_and_only_once() {
     let members = &mut members(LIBRARY);
     let lasting = Interest { is_lasting: true, ..Interest::default() };
     let mut planned = Discovery::if_due(START, Interest::default(), members).unwrap();
@@ -68,7 +70,8 @@ fn a_lasting_client_lists_the_members_at_once_and_only_once() {
     assert!(out.is_empty() && planned.deadline().is_none());
 }
 
-/// It knew no other member until it made a call after five seconds.
+/// Regression test: the client did not discover other members until it made a call at least five
+/// seconds after it started.
 #[test]
 fn a_client_with_one_endpoint_lists_the_members_soon_but_not_with_its_first_call() {
     let members = &mut members(LIBRARY);
@@ -80,7 +83,8 @@ fn a_client_with_one_endpoint_lists_the_members_soon_but_not_with_its_first_call
     assert_eq!(planned.deadline(), None);
 }
 
-/// Every renewal waited for it first, until a lock was lost.
+/// Regression test: every lease renewal tried the hung endpoint first, which eventually lost a
+/// lock.
 #[test]
 fn the_only_endpoint_gets_half_of_the_time_and_comes_last_after_it_has_hung() {
     let members = &mut members(LIBRARY);
@@ -95,12 +99,13 @@ fn the_only_endpoint_gets_half_of_the_time_and_comes_last_after_it_has_hung() {
         assert_eq!(attempt.until, Some(START + TIMEOUT / 2));
         call.step(START, CallEvent::Failed(&attempt, Failure::Silent), members);
     }
-    assert_eq!(urls(members).len(), 2, "a member that fails is not forgotten");
+    assert_eq!(urls(members).len(), 2, "a failed member must not be forgotten");
 }
 
-/// A renewal waited at the silent addresses of removed members, until its lease was lost.
+/// Regression test: a renewal waited on the unresponsive addresses of removed members until the
+/// lease expired.
 #[test]
-fn the_endpoint_of_a_removed_member_comes_after_the_present_members() {
+fn the_endpoint_of_a_removed_member_is_tried_after_the_current_members() {
     let members = &mut members(LIBRARY);
     let follower = &mut Discovery::follow(Interest::default());
     round(follower, members, listed(&[1]), |_| None);
@@ -112,7 +117,7 @@ fn the_endpoint_of_a_removed_member_comes_after_the_present_members() {
 }
 
 #[test]
-fn a_refusal_pauses_only_the_callers_with_those_credentials() {
+fn a_denial_pauses_only_the_callers_with_those_credentials() {
     for credentials in [Credentials::Common, Credentials::Borrowed] {
         let members = &mut members(Profile::Proxy);
         let interest = Interest { keyspace: Some(b"k"), credentials, ..Interest::default() };
@@ -124,8 +129,8 @@ fn a_refusal_pauses_only_the_callers_with_those_credentials() {
 }
 
 #[test]
-fn an_agent_takes_a_survivor_only_if_no_remembered_server_lists_a_majority() {
-    // A server that lists only itself has bootstrapped again.
+fn an_agent_trusts_a_survivor_only_if_no_remembered_server_lists_a_majority() {
+    // A server that lists only itself has re-bootstrapped.
     for (third, trusted) in [(vec![3], "https://2"), (vec![1, 3], "https://3")] {
         let members = &mut members(Profile::Proxy);
         members.remember(voters(&[1, 2, 3]));
@@ -139,7 +144,7 @@ fn an_agent_takes_a_survivor_only_if_no_remembered_server_lists_a_majority() {
     }
 }
 
-/// Makes the first attempt of a call, which fails at the URL `dead`.
+/// Makes the first attempt of a call. The attempt fails if it goes to the URL `dead`.
 fn first_attempt(
     plan: &CallPlan<'_>,
     dead: &str,
@@ -155,9 +160,9 @@ fn first_attempt(
     attempt
 }
 
-/// Weak reads went to it again and again, until it was ejected.
+/// Regression test: weak reads kept going to a failed holder until it was ejected.
 #[test]
-fn a_holder_that_has_failed_gets_no_weak_read_until_it_answers_a_probe() {
+fn a_failed_holder_gets_no_weak_reads_until_it_passes_a_probe() {
     let members = &mut members(LIBRARY);
     let follower = &mut Discovery::follow(Interest::default());
     let mut mapper =
@@ -177,9 +182,10 @@ fn a_holder_that_has_failed_gets_no_weak_read_until_it_answers_a_probe() {
     }
 }
 
-/// A slow read with a long timeout was cut off by the client's timeout again and again.
+/// Regression test: a slow read with a long timeout of its own was repeatedly cut off by the
+/// client's default timeout.
 #[test]
-fn an_attempt_gets_its_time_from_the_timeout_of_its_own_call() {
+fn an_attempt_uses_the_timeout_of_its_own_call() {
     for timeout in [TIMEOUT / 10, TIMEOUT * 10] {
         for repeat in [Repeat::Read, Repeat::IfDeclined] {
             let plan =

@@ -1,4 +1,5 @@
-//! Orders members by a policy, and keeps the budget for retries and hedged attempts.
+//! Orders members according to a load-balancing policy, and tracks the budget for retries and
+//! hedged attempts.
 
 use super::load::Standing;
 use super::policy::Policy;
@@ -6,47 +7,49 @@ use alloc::vec::Vec;
 use base::prng::Prng;
 use core::time::Duration;
 
-/// How long a call waits for a shard's leader before it also tries other members, which know the current leader.
+/// How long a call waits for the leader of its shard before it also tries other members, which can
+/// forward it to the current leader.
 pub(crate) const LEADER_PATIENCE: Duration = Duration::from_millis(500);
 
-/// A weak read is hedged after this many times the latency of the next member, and no sooner than [`HEDGE_DELAY_MIN`]
-/// (Dean and Barroso, "The Tail at Scale", 2013).
+/// A weak read is hedged after this multiple of the next member's latency, but no sooner than
+/// [`HEDGE_DELAY_MIN`] (Dean and Barroso, "The Tail at Scale", 2013).
 const HEDGE_FACTOR: u32 = 4;
 const HEDGE_DELAY_MIN: Duration = Duration::from_millis(25);
 
-/// Each call earns one credit, and each extra attempt costs this many.
+/// The cost of an extra attempt in credits. Each call earns one credit.
 const RETRY_CREDITS: u32 = 10;
 const CREDITS_MAX: u32 = 256 * RETRY_CREDITS;
 
-/// A retry beyond the budget waits for a random time in this range.
+/// Once the budget is exhausted, a retry waits for a random time in this range.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
-/// Latencies count as equal unless one exceeds twice the other by this much. Otherwise noise would decide.
+/// Two latencies are considered equal unless one is more than twice the other plus this tolerance.
+/// This keeps noise from driving the choice.
 const LATENCY_TOLERANCE: Duration = Duration::from_millis(1);
 
-/// Balances the calls of one client or proxy.
+/// The load balancer of one client or proxy.
 #[derive(Debug)]
 pub(crate) struct Balancer {
     prng: Prng,
-    /// Counts the choices of round robin.
+    /// The round-robin counter.
     turn: usize,
     credits: u32,
     pub(crate) extra: ExtraAttempts,
 }
 
-/// Counts the attempts beyond the first of each call, for metrics.
+/// Metrics on the attempts made after the first attempt of each call.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExtraAttempts {
-    /// Those that followed a failed one.
+    /// The number of attempts made after a failed attempt.
     pub retries: u64,
-    /// Those that ran beside a late one.
+    /// The number of attempts started while a slow attempt was still in flight.
     pub hedges: u64,
-    /// Those that the budget has delayed.
+    /// The number of attempts delayed by the retry budget.
     pub throttled: u64,
 }
 
-/// A member in one choice.
+/// A member that is being considered for a call.
 pub(super) struct Candidate<M> {
     member: M,
     standing: Standing,
@@ -66,8 +69,9 @@ impl Balancer {
         Self { prng, turn, credits: CREDITS_MAX, extra: ExtraAttempts::default() }
     }
 
-    /// The order in which a call tries members: the policy's choice, then the others at random, so that a failover
-    /// spreads over the survivors. Ejected members come last.
+    /// Returns the order in which a call tries the members. The policy's choice comes first. The
+    /// rest are shuffled, so that a failover spreads the load over the surviving members. Ejected
+    /// members come last.
     pub(super) fn order<M>(&mut self, policy: Policy, mut all: Vec<Candidate<M>>) -> Vec<M> {
         for candidate in &mut all {
             candidate.is_admitted = self.prng.chance(candidate.standing.percent, 100);
@@ -81,7 +85,7 @@ impl Balancer {
         all.into_iter().map(|it| it.member).collect()
     }
 
-    /// How long a weak read waits before it is also sent to a member with this latency.
+    /// Returns how long a weak read waits before it is hedged to a member with the given latency.
     pub(crate) fn hedge_delay(latency: Option<Duration>) -> Duration {
         latency.map_or(LEADER_PATIENCE, |it| (it * HEDGE_FACTOR).max(HEDGE_DELAY_MIN))
     }
@@ -91,13 +95,17 @@ impl Balancer {
         self.credits = (self.credits + 1).min(CREDITS_MAX);
     }
 
-    /// Takes one attempt from the budget, if it has one.
+    /// Charges one attempt to the budget. Returns false if the budget is exhausted.
     pub(crate) fn try_spend(&mut self) -> bool {
         self.credits.checked_sub(RETRY_CREDITS).map(|left| self.credits = left).is_some()
     }
 
-    /// How long a call must wait for its next attempt after `failed` ones. Its first retry is free, because one dead
-    /// member fails all calls in flight at once. Beyond the budget a call is slowed down, and ends at its deadline.
+    /// Returns the backoff before the next attempt of a call that has failed `failed` times, if
+    /// any.
+    ///
+    /// The first retry is free, because a single dead member fails all calls in flight at once.
+    /// When the budget is exhausted, calls are only slowed down, and keep retrying until their
+    /// deadline.
     pub(crate) fn backoff(&mut self, failed: u32) -> Option<Duration> {
         (failed > 1 && !self.try_spend()).then(|| self.prng.span(BACKOFF_MIN, BACKOFF_MAX))
     }
@@ -129,7 +137,8 @@ impl Balancer {
     }
 }
 
-/// Compares the expected wait: latency times the calls in flight, including the new one.
+/// Returns true if `one` has the shorter expected wait, estimated as its latency times its calls in
+/// flight, including the new call.
 fn is_better(one: Standing, other: Standing) -> bool {
     let low = one.latency.min(other.latency);
     let high = one.latency.max(other.latency);

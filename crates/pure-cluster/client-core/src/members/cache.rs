@@ -1,7 +1,8 @@
-//! Keeps the shard maps, and the times at which discovery is due.
+//! Caches shard maps, and tracks when discovery is next due.
 //!
-//! Thousands of calls and watches may find at once that something is old. The first one *claims* the work, which moves
-//! its time, so the cluster gets one request.
+//! Thousands of calls and watches may notice at the same time that an entry is out of date. The
+//! first one *claims* the refresh by updating the entry's timestamp, so the cluster receives only
+//! one request.
 
 use super::shards::ShardMap;
 use alloc::collections::BTreeMap;
@@ -9,44 +10,44 @@ use alloc::{sync::Arc, vec::Vec};
 use base::Time;
 use core::time::Duration;
 
-/// The name of the keyspace that every cluster has.
+/// The name of the default keyspace, which exists in every cluster.
 pub const DEFAULT_KEYSPACE: &[u8] = b"default";
 
-/// How often a client that is in use lists the members and fetches a shard map. It loses a cluster whose members are all
-/// replaced between two lists.
+/// How often an active client refreshes its member list and shard maps. The client loses track of
+/// the cluster if all members are replaced within one interval.
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same while the map is suspect.
+/// The refresh interval for a shard map that is suspected to be stale.
 const SUSPECT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How often an auth token in use is shown to every member.
+/// How often an active auth token is sent to every member to keep it from expiring.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Keyspaces whose shard maps are cached.
+/// The maximum number of keyspaces with a cached shard map.
 const SHARD_MAPS_MAX: usize = 1_024;
 
-/// The auth tokens whose last extension is remembered.
+/// The maximum number of auth tokens whose last extension time is tracked.
 const TOKENS_MAX: usize = 16_384;
 
-/// What discovery has found, and when.
+/// The results of discovery and their timestamps.
 #[derive(Debug)]
 pub(crate) struct DiscoveryCache {
     created_at: Time,
-    /// When the members were last requested. A pause puts it in the future.
+    /// When the member list was last requested. Set to a future time to pause discovery.
     pub(crate) listed_at: Option<Time>,
     is_first_listing_planned: bool,
     maps: BTreeMap<Vec<u8>, CachedMap>,
-    /// When each auth token, by its hash, was last used at every member.
+    /// When each auth token was last sent to every member, keyed by the token's hash.
     tokens: BTreeMap<u64, Time>,
 }
 
-/// The shard map of one keyspace.
+/// The cached shard map of one keyspace.
 #[derive(Debug, Default)]
 pub(crate) struct CachedMap {
     pub(crate) map: Option<Arc<ShardMap>>,
-    /// When it was last requested. A pause puts it in the future.
+    /// When the map was last requested. Set to a future time to pause discovery.
     pub(crate) requested_at: Option<Time>,
-    /// A leader may have changed.
+    /// Whether a leader may have changed since the map was fetched.
     pub(crate) is_suspect: bool,
     calls: u32,
 }
@@ -73,19 +74,20 @@ impl DiscoveryCache {
         self.maps.entry(keyspace.to_vec()).or_default()
     }
 
-    /// Has this map fetched again soon, unless a newer one has replaced it.
+    /// Marks `map` for an early refresh, unless it has already been replaced by a newer one.
     pub(crate) fn suspect(&mut self, map: &Arc<ShardMap>) {
         for cached in self.maps.values_mut() {
             cached.is_suspect |= cached.map.as_ref().is_some_and(|it| Arc::ptr_eq(it, map));
         }
     }
 
-    /// Whether calls have succeeded with this keyspace, and with this auth token if there is one.
+    /// Returns true if a call has succeeded with this keyspace and, if given, with this auth token.
     pub(crate) fn has_served(&self, keyspace: &[u8], token: Option<u64>) -> bool {
         self.maps.contains_key(keyspace) && token.is_none_or(|it| self.tokens.contains_key(&it))
     }
 
-    /// A client that may exit soon needs no list. One that holds a lease or a watch needs it before its endpoint fails.
+    /// Claims a member listing if one is due. A short-lived client needs no list, but a client with
+    /// a lease or watch needs one right away, before its endpoint can fail.
     pub(crate) fn claim_listing(&mut self, now: Time, is_lasting: bool) -> bool {
         let is_due = is_lasting && self.listed_at.is_none()
             || now >= self.listed_at.unwrap_or(self.created_at) + DISCOVERY_INTERVAL;
@@ -95,14 +97,16 @@ impl DiscoveryCache {
         is_due
     }
 
-    /// Whether the caller is the one to plan the first listing.
+    /// Returns true if the caller should schedule the first member listing. Only one caller gets
+    /// true.
     pub(crate) const fn claim_first_listing(&mut self) -> bool {
         self.listed_at.is_none() && !core::mem::replace(&mut self.is_first_listing_planned, true)
     }
 
-    /// Counts a call. No map is due before `calls_min` of them.
+    /// Counts a call, and claims a refresh of the shard map if one is due. No refresh is due until
+    /// `calls_min` calls have been made.
     pub(crate) fn claim_map(&mut self, now: Time, keyspace: &[u8], calls_min: u32) -> bool {
-        // Every call comes here, and `entry` allocates.
+        // This runs for every call, so avoid `entry`, which allocates.
         let cached = match self.maps.get_mut(keyspace) {
             Some(cached) => cached,
             None => self.entry(keyspace),

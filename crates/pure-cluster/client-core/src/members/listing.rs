@@ -1,4 +1,4 @@
-//! Replaces the discovered members by those of a list, and verifies their addresses.
+//! Updates the discovered members from a member list, and verifies their addresses.
 
 use super::member::{Link, MemberEntry, MemberKey, MemberState};
 use super::table::Members;
@@ -8,45 +8,47 @@ use alloc::{string::String, sync::Arc, vec::Vec};
 use base::mutant;
 use proto::etcdserverpb::MemberListResponse;
 
-/// The most members that a client takes from a list.
+/// The maximum number of members that a client accepts from a member list.
 const LISTED_MAX: usize = 1_024;
 
-/// The members as one of them lists them.
+/// The member list as reported by one member.
 #[derive(Debug, Default)]
 pub struct MemberListing {
-    /// The client URLs of each voter, by its id.
+    /// The client URLs of each voter, keyed by member ID.
     pub voters: BTreeMap<u64, Vec<String>>,
-    /// The id of the member that has responded.
+    /// The ID of the member that returned the list.
     pub responder: Option<u64>,
-    /// The address at which it has responded.
+    /// The address from which the list was fetched.
     pub source: Option<MemberKey>,
 }
 
-/// Asks who is at an address. The driver must give each probe back to [`Members::on_probed`].
+/// A request to identify the member at an address. The driver must pass every probe back to
+/// [`Members::on_probed`].
 #[derive(Debug)]
 pub struct MemberProbe<L> {
-    /// The way to the address.
+    /// The link to the address being probed.
     pub link: Arc<L>,
     key: MemberKey,
     expected: u64,
     is_recall: bool,
 }
 
-/// Who has responded to a probe.
+/// The result of a probe that received a response.
 #[derive(Debug)]
 pub enum ProbeAnswer {
-    /// The member with this id.
+    /// The member with this ID responded.
     Member(u64),
-    /// The member with this id, which has refused the auth token. A new member knows no token that is older than itself.
+    /// The member with this ID responded, but rejected the auth token. A new member does not
+    /// recognize tokens issued before it joined.
     Refusal(u64),
-    /// A server with the identity that the agent follows.
+    /// The server has the cluster identity that the agent follows.
     SameIdentity,
-    /// A server without an identity, which lists the members with these ids.
+    /// The server has no cluster identity, and lists the members with these IDs.
     Lists(Vec<u64>),
 }
 
 impl MemberListing {
-    /// Reads the response of etcd's API.
+    /// Converts an etcd `MemberList` response.
     #[must_use]
     pub fn new(list: MemberListResponse, source: Option<MemberKey>) -> Self {
         let voters = list.members.into_iter().filter(|it| !it.is_learner);
@@ -56,7 +58,7 @@ impl MemberListing {
 }
 
 impl<L: Link> Members<L> {
-    /// Adds the servers of an agent's last run.
+    /// Adds the servers known from the agent's previous run.
     pub fn remember(&mut self, voters: BTreeMap<u64, Vec<String>>) {
         self.replace(
             &MemberListing { voters, ..MemberListing::default() },
@@ -64,8 +66,11 @@ impl<L: Link> Members<L> {
         );
     }
 
-    /// Adds a server that an operator has named while the agent runs, and that has responded. The first address of an agent
-    /// counts as configured. Any other stays until a listing lacks it.
+    /// Adds a server that an operator has joined a running agent to. The server must have responded
+    /// already.
+    ///
+    /// The agent's first address is treated as configured. Any other address is kept until it is
+    /// absent from a member list.
     pub fn join(&mut self, link: L) {
         if self.entries.is_empty() {
             self.configured = 1;
@@ -78,7 +83,8 @@ impl<L: Link> Members<L> {
         }
     }
 
-    /// Records the end of a probe, and returns the addresses that get calls from now on.
+    /// Records the result of a probe, and returns the addresses that have become eligible for
+    /// calls.
     pub fn on_probed(&mut self, probe: MemberProbe<L>, answer: Option<ProbeAnswer>) -> Vec<Arc<L>> {
         let overlap = match answer {
             None => Overlap::None,
@@ -86,7 +92,7 @@ impl<L: Link> Members<L> {
                 Overlap::None
             }
             Some(ProbeAnswer::Member(id) | ProbeAnswer::Refusal(id)) if id != probe.expected => {
-                // Another machine has inherited the address of a member that has failed.
+                // The address of a failed member now belongs to another machine.
                 if !self.is_configured(probe.key) {
                     self.set_state(probe.key, MemberState::Unverified);
                 }
@@ -102,7 +108,7 @@ impl<L: Link> Members<L> {
         verified.into_iter().filter_map(|key| self.verify(key)).collect()
     }
 
-    /// Lets an address get calls, and returns it if it got none before.
+    /// Marks an address as eligible for calls. Returns its link if it was not eligible before.
     pub(crate) fn verify(&mut self, key: MemberKey) -> Option<Arc<L>> {
         let entry = self.entries.get_mut(&key)?;
         let is_new = !entry.is_trusted();
@@ -110,12 +116,13 @@ impl<L: Link> Members<L> {
         is_new.then(|| Arc::clone(&entry.link))
     }
 
-    /// Takes the members of a list. A new address begins in `state`.
+    /// Replaces the discovered members with those in `listing`. New addresses start in `state`.
     pub(crate) fn replace(&mut self, listing: &MemberListing, state: MemberState) {
         let voters = listing.voters.iter().take(LISTED_MAX);
         let listed = voters.map(|(id, urls)| (*id, self.find_or_add(urls, state))).collect();
         for key in core::mem::replace(&mut self.listed, listed).into_values().flatten() {
-            // The configured address of a removed member stays, but a wait there must not precede the present members.
+            // The configured address of a removed member is kept, but calls must try the current
+            // members before waiting on it.
             if !self.listed.values().any(|it| *it == Some(key)) {
                 self.set_state(key, MemberState::Silent);
             }
@@ -130,7 +137,8 @@ impl<L: Link> Members<L> {
         }
     }
 
-    /// Probes for the listed members that do not serve. A recall asks all, unless the last one is still under way.
+    /// Returns probes for the listed members that are not serving. A recall probes all listed
+    /// members, unless the previous recall is still in progress.
     pub(crate) fn probes(&mut self, is_recall: bool) -> Vec<MemberProbe<L>> {
         let mut probes = Vec::new();
         if is_recall && self.recall.pending > 0 {
@@ -153,11 +161,13 @@ impl<L: Link> Members<L> {
         probes
     }
 
-    /// A client that was configured for TLS adds no URL without it, or its token would travel in plain text.
+    /// Returns the key of a member's address, adding the address if it is new. A client configured
+    /// for TLS never adds a URL without TLS, since that would send its token in plain text.
     fn find_or_add(&mut self, urls: &[String], state: MemberState) -> Option<MemberKey> {
         let model = self.links().next()?;
         let is_secure = self.links().any(|it| it.has_tls(it.url()));
-        // Only one URL counts: the further ones may be the same for all members, such as one on loopback.
+        // Use only the first suitable URL. The others may be identical for all members, such as a
+        // loopback address.
         let url = urls.iter().find(|url| model.has_tls(url) == is_secure)?;
         for (key, entry) in &self.entries {
             if address(url) == address(entry.link.url()) {

@@ -1,69 +1,73 @@
-//! Tracks one member's calls in flight, latency and failures, and ejects it when it keeps failing.
+//! Tracks a member's calls in flight, latency and failures, and ejects the member if it keeps
+//! failing.
 
 use base::Time;
 use core::time::Duration;
 
-/// Failures in a row that eject a member.
+/// The number of consecutive failures after which a member is ejected.
 const FAILURES_MAX: u32 = 3;
 
-/// The length of the first ejection. It doubles each time that the member fails again before it is fully back.
+/// The duration of the first ejection. It doubles whenever the member fails again before it has
+/// fully recovered.
 const EJECTION_MIN: Duration = Duration::from_millis(250);
 const EJECTION_MAX: Duration = Duration::from_secs(8);
 
-/// After an ejection, a member's share grows from a tenth to the whole in this time.
+/// The time over which a member's share of calls ramps up from 10% to 100% after an ejection.
 pub(super) const RAMP: Duration = Duration::from_secs(5);
 
-/// A latency is measured again when it is this old and the member was passed over this often. A slow member therefore
-/// gets at most one call in 200.
+/// A member's latency is measured again once the measurement is this old and the member has been
+/// passed over this many times. A slow member therefore gets at most one call in 200.
 const STALE_AGE: Duration = Duration::from_millis(250);
 const STALE_CHOICES: u32 = 200;
 
-/// The latency that a member is assumed to have while its first measurement is under way.
+/// The latency assumed for a member while its first measurement is in progress.
 const UNMEASURED: Duration = Duration::from_secs(1);
 
-/// What a balancer knows about one member.
+/// The load and health statistics of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     report: LoadReport,
     measured_at: Option<Time>,
-    /// Choices among members since the last measurement.
+    /// The number of times the member was a candidate since the last measurement.
     choices: u32,
-    /// Failures since the last success.
+    /// The number of failures since the last success.
     failures: u32,
     ejection: Option<Ejection>,
 }
 
-/// The latest ejection.
+/// The most recent ejection of a member.
 #[derive(Clone, Copy, Debug)]
 struct Ejection {
     until: Time,
     length: Duration,
-    /// No call has succeeded since. The member gets one call at a time, and one failure ejects it again.
+    /// True until a call succeeds after the ejection. A member on trial gets one call at a time,
+    /// and a single failure ejects it again.
     on_trial: bool,
 }
 
-/// The figures of a member, for metrics.
+/// A member's statistics, for metrics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoadReport {
-    /// Attempts in flight.
+    /// The number of attempts in flight.
     pub outstanding: u32,
-    /// Attempts so far.
+    /// The total number of attempts.
     pub attempts: u64,
-    /// Ejections so far.
+    /// The total number of ejections.
     pub ejections: u64,
-    /// A moving average of its latency, if that was measured.
+    /// The moving average of the latency, or `None` if it has not been measured.
     pub latency: Option<Duration>,
-    /// False from an ejection until it serves a call.
+    /// False from the time the member is ejected until it serves a call again.
     pub is_healthy: bool,
 }
 
-/// A member as one choice sees it.
+/// A snapshot of a member's load, used to compare candidates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Standing {
     pub(super) outstanding: u32,
-    /// Zero if a measurement is due, so that the policies prefer the member once.
+    /// The average latency, or zero if a measurement is due, so that the policies pick the member
+    /// once.
     pub(super) latency: Duration,
-    /// How much of its share it gets: 0 while it is ejected.
+    /// The percentage of its normal share of calls that the member receives. 0 while it is ejected.
     pub(super) percent: u64,
 }
 
@@ -74,20 +78,21 @@ impl Load {
         self.report.attempts += 1;
     }
 
-    /// Records its end, whatever the result.
+    /// Records the end of an attempt, regardless of its result.
     pub(crate) fn end(&mut self) {
         self.report.outstanding -= 1;
     }
 
-    /// Records a response that another member would not have improved on. `latency` is given for calls that a policy
-    /// has placed: only those are comparable between members.
+    /// Records a success, or an error that any other member would have returned too. `latency` is
+    /// only given for calls routed by a policy, because only those are comparable across members.
     pub(crate) fn succeed(&mut self, latency: Option<Duration>, now: Time) {
         self.failures = 0;
         if let Some(ejection) = self.ejection.as_mut().filter(|it| it.until <= now) {
             ejection.on_trial = false;
         }
         let Some(sample) = latency else { return };
-        // It falls fast and rises slowly, so that one outlier does not divert the traffic.
+        // The average falls quickly and rises slowly, so that a single outlier does not divert
+        // traffic.
         self.report.latency = Some(match self.report.latency.filter(|_| !self.is_stale(now)) {
             None => sample,
             Some(average) if sample < average => (average + sample) / 2,
@@ -113,22 +118,24 @@ impl Load {
         self.report.ejections += 1;
     }
 
-    /// Whether it is not ejected, and has served a call since it last was.
+    /// Returns true if the member has never been ejected, or has served a call since its last
+    /// ejection.
     pub(crate) fn is_healthy(&self) -> bool {
         self.ejection.is_none_or(|it| !it.on_trial)
     }
 
-    /// Whether it may get a call that is safe to repeat.
+    /// Returns true if the member may receive calls that are safe to retry.
     pub(crate) fn is_available(&self, now: Time) -> bool {
         self.percent(now) > 0
     }
 
-    /// Its figures.
+    /// Returns the member's statistics.
     pub(crate) fn report(&self) -> LoadReport {
         LoadReport { is_healthy: self.is_healthy(), ..self.report }
     }
 
-    /// Counts one choice in which this member is a candidate.
+    /// Returns the member's current standing, and counts one more selection in which it was a
+    /// candidate.
     pub(super) fn consider(&mut self, now: Time) -> Standing {
         self.choices = self.choices.saturating_add(1);
         let LoadReport { outstanding, latency, .. } = self.report;

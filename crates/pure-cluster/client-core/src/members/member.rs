@@ -1,25 +1,26 @@
-//! Describes one address of the cluster.
+//! Describes a single member address and its state.
 
 use super::load::Load;
 use alloc::string::String;
 use alloc::sync::Arc;
 use base::Time;
 
-/// A driver's way to one address, such as a pool of connections.
+/// The driver's handle for one address, such as a connection pool.
 pub trait Link: Sized {
-    /// The address as it was configured or discovered.
+    /// Returns the address as it was configured or discovered.
     fn url(&self) -> &str;
 
-    /// A link to another address with the same settings; `None` if the URL is unusable. It must not connect yet.
+    /// Creates a link to another address with the same settings, without connecting. Returns `None`
+    /// if the URL is invalid.
     fn sibling(&self, url: &str) -> Option<Self>;
 
-    /// Whether a link with these settings would reach `url` with TLS.
+    /// Returns true if a link with these settings would use TLS to reach `url`.
     fn has_tls(&self, url: &str) -> bool {
         url.starts_with("https://")
     }
 }
 
-/// For a driver that keeps nothing for an address.
+/// Lets a driver with no per-address state use the URL itself as the link.
 impl Link for String {
     fn url(&self) -> &str {
         self
@@ -30,53 +31,59 @@ impl Link for String {
     }
 }
 
-/// Names an address within one client. A key is never used again, so a late event cannot concern another address.
+/// Identifies an address within one client. Keys are never reused, so a delayed event cannot be
+/// attributed to the wrong address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberKey(pub(crate) usize);
 
-/// What a client has last seen of an address. Calls prefer the earlier states.
+/// The last observed state of an address. The variants are listed in the order in which calls
+/// prefer them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum MemberState {
-    /// It is configured or verified, and has not failed since its last response.
+    /// The address is configured or verified, and has not failed since its last response.
     Serving,
-    /// It has responded that it cannot serve, or its connection has broken.
+    /// The member responded that it cannot serve requests, or the connection broke.
     Failing,
-    /// It has not responded, so another attempt may take its whole time.
+    /// The member did not respond, so another attempt is likely to time out as well.
     Silent,
-    /// It was a server in the agent's last run. It gets no calls, but counts in a survey of identities.
+    /// The address was a server during the agent's previous run. It receives no calls, but is
+    /// included in identity surveys.
     Remembered,
-    /// A member advertises it. It may be unreachable from here or lead to another machine, so it gets only probes.
+    /// The address is advertised by a member. It may be unreachable from this client or belong to
+    /// another machine, so it receives only probes.
     Unverified,
 }
 
-/// One address of the cluster.
+/// The client's state for one address.
 #[derive(Debug)]
 pub(crate) struct MemberEntry<L> {
     pub(crate) link: Arc<L>,
     pub(crate) state: MemberState,
     pub(crate) load: Load,
-    /// It gets no new watch of a proxy before this time, although it may serve weak reads.
+    /// A proxy opens no new watches on this member until this time. The member may still serve weak
+    /// reads.
     pub(crate) leaderless_until: Time,
 }
 
 /// The member that an attempt is sent to.
 #[derive(Debug)]
 pub struct Target<L> {
-    /// Names it in events.
+    /// The key that identifies the member in events.
     pub key: MemberKey,
-    /// The way to it.
+    /// The link to the member.
     pub link: Arc<L>,
     pub(crate) reason: ChosenAs,
 }
 
-/// Why a member is tried.
+/// The reason a member was chosen for an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ChosenAs {
-    /// It leads the shard.
+    /// The member is the leader of the shard.
     Leader,
-    /// A policy has placed the call. Only then is the latency comparable between members.
+    /// The load-balancing policy picked the member. Latencies are comparable across members only in
+    /// this case.
     Balanced,
-    /// Any member would do.
+    /// Any member can serve the call.
     Any,
 }
 
@@ -85,7 +92,7 @@ impl<L> MemberEntry<L> {
         Self { link: Arc::new(link), state, load: Load::default(), leaderless_until: Time::ZERO }
     }
 
-    /// Whether it may get calls.
+    /// Returns true if the address is eligible for calls.
     pub(crate) fn is_trusted(&self) -> bool {
         self.state <= MemberState::Silent
     }

@@ -1,4 +1,5 @@
-//! What a client knows of the members and the shards, and how it chooses among them. Uses no other folder.
+//! Tracks the members and shards known to a client, and selects a member for each call. Uses no
+//! other folder.
 
 pub(crate) mod balancer;
 pub(crate) mod cache;

@@ -1,36 +1,38 @@
-//! Names the load-balancing policies.
+//! Defines the load-balancing policies.
 
 use alloc::string::String;
 use core::fmt;
 use core::str::FromStr;
 
-/// How a member is chosen for a call, among those that hold its shard and are not ejected.
+/// A load-balancing policy. It picks the member for a call from those that hold the shard and have
+/// not been ejected for repeated failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Policy {
-    /// Any member, with equal probability.
+    /// Picks a member uniformly at random.
     Random,
-    /// Each member in turn.
+    /// Picks each member in turn.
     RoundRobin,
-    /// The member with the fewest calls in flight.
+    /// Picks the member with the fewest calls in flight.
     LeastOutstanding,
-    /// The better of two random members, by latency and calls in flight (Mitzenmacher, 2001).
+    /// Picks the better of two random members, based on latency and calls in flight (Mitzenmacher,
+    /// 2001).
     #[default]
     TwoChoices,
-    /// The member with the lowest latency.
+    /// Picks the member with the lowest latency.
     Nearest,
 }
 
-/// A text that names no [`Policy`].
+/// The error returned when parsing an invalid [`Policy`] name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unknown policy {0:?}: use random, round-robin, least-outstanding, two-choices or nearest")]
 pub struct UnknownPolicy(String);
 
 impl Policy {
-    /// Every policy.
+    /// All policies.
     pub const ALL: [Self; 5] =
         [Self::Random, Self::RoundRobin, Self::LeastOutstanding, Self::TwoChoices, Self::Nearest];
 
-    /// Its name in flags, such as `round-robin`.
+    /// Returns the name used in command-line flags, such as `round-robin`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -1,6 +1,6 @@
-//! Maps keys to shards, and shards to the members that lead and hold them.
+//! Maps keys to shards, and shards to their leaders and replicas.
 //!
-//! Every member serves every call, so a stale map costs only an extra hop.
+//! Any member can serve any call, so a stale map only costs an extra hop.
 
 use super::member::MemberKey;
 use alloc::collections::BTreeMap;
@@ -8,21 +8,22 @@ use alloc::{boxed::Box, vec, vec::Vec};
 use placement::partition::{Partition, shard};
 use proto::trimaranpb::Keyspace;
 
-/// What a member says about the shards of a keyspace.
+/// The shards of a keyspace, as reported by a member.
 #[derive(Debug)]
 pub enum ShardLayout {
-    /// All voters hold its one shard, as for `default`. The member with this id leads it, or none if that is 0.
+    /// A single shard replicated on all voters, as in the `default` keyspace. Contains the leader's
+    /// member ID, or 0 if there is no leader.
     Single(u64),
-    /// Its entry in the list of keyspaces.
+    /// The keyspace's entry in the keyspace list, which describes its shards.
     Sharded(Box<Keyspace>),
 }
 
 /// Selects a shard of a keyspace.
 #[derive(Clone, Copy, Debug)]
 pub enum ShardChoice<'a> {
-    /// The shard of this key.
+    /// The shard that contains this key.
     Key(&'a [u8]),
-    /// The shard at this position.
+    /// The shard with this index.
     Number(usize),
 }
 
@@ -33,11 +34,11 @@ pub(crate) struct ShardMap {
     pub(crate) shards: Vec<ShardMembers>,
 }
 
-/// The members of one shard, as far as they are known.
+/// The known members of one shard.
 #[derive(Debug)]
 pub(crate) struct ShardMembers {
     pub(crate) leader: Option<MemberKey>,
-    /// The members that hold it, including the leader.
+    /// The members that hold a replica of the shard, including the leader.
     pub(crate) holders: Vec<MemberKey>,
 }
 
@@ -66,7 +67,8 @@ impl ShardMap {
         Self { partition, shards: shards.collect() }
     }
 
-    /// The position of a shard; 0 for a key of a keyspace that does not exist.
+    /// Returns the index of the selected shard. If the keyspace does not exist, every key maps
+    /// to 0.
     pub(crate) fn number(&self, choice: ShardChoice<'_>) -> usize {
         match choice {
             ShardChoice::Key(key) => shard(self.partition.part(key), self.shards.len().max(1)),

@@ -1,7 +1,8 @@
-//! Holds the members that all calls of a client share, and orders them.
+//! Holds the member table shared by all calls of a client, and orders its members.
 //!
-//! A configured address is never forgotten. A discovered one gets calls only after a probe has verified it. A member
-//! that fails comes later in the order but stays in it, because it may be the last way to the cluster.
+//! A configured address is never removed. A discovered address receives calls only after a probe
+//! has verified it. A member that fails moves down the order but stays in it, because it may be the
+//! only remaining route to the cluster.
 
 use super::balancer::{Balancer, Candidate, ExtraAttempts};
 use super::cache::DiscoveryCache;
@@ -16,26 +17,28 @@ use alloc::vec::Vec;
 use base::{Time, mutant};
 use core::time::Duration;
 
-/// For how long a member that had no leader gets no new watch. It would take one, and stay silent for seconds.
+/// How long to avoid opening watches on a member that had no leader. The member would accept the
+/// watch and then deliver nothing for several seconds.
 const LEADERLESS_MEMORY: Duration = Duration::from_secs(5);
 
-/// Whose calls a client makes.
+/// The role of a client, which determines how it routes and retries calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Profile {
-    /// Those of its own program, which may exit after one. It stays with one endpoint, ends late attempts itself, and
-    /// goes on through an election.
+    /// The client makes calls for its own process, which may exit after a single call. It sticks to
+    /// one endpoint, times out slow attempts itself, and keeps retrying during an election.
     Library {
-        /// The time for one call.
+        /// The timeout for one call.
         timeout: Duration,
-        /// The time for a connection.
+        /// The timeout for opening a connection.
         dial: Duration,
     },
-    /// Those of others, whose deadlines it does not know. It spreads calls, hedges late attempts, and passes on a round
-    /// of refusals.
+    /// The client forwards the calls of other clients, whose deadlines it does not know. It
+    /// balances calls, hedges slow attempts, and returns the error once every member has rejected a
+    /// call.
     Proxy,
 }
 
-/// The members and the shards of one cluster, as one client knows them.
+/// A client's view of the members and shards of a cluster.
 #[derive(Debug)]
 pub struct Members<L> {
     pub(crate) profile: Profile,
@@ -44,23 +47,25 @@ pub struct Members<L> {
     /// The number of configured addresses. They have the lowest keys.
     pub(crate) configured: usize,
     pub(super) next_key: MemberKey,
-    /// The voters of the last listing by id, each with its address if that is usable.
+    /// The voters from the last member list, keyed by ID. The value is `None` if the voter has no
+    /// usable address.
     pub(crate) listed: BTreeMap<u64, Option<MemberKey>>,
-    /// The advertised address of a member that is configured under another one. With both in a round, a call would time
-    /// out twice if that member hangs.
+    /// The advertised address of a member that is configured under a different address. If a round
+    /// included both, a call would time out twice when that member hangs.
     pub(super) alias: Option<MemberKey>,
-    /// The member for calls that no shard or policy places. It changes only on failure, so a dead member costs one
-    /// attempt instead of one for each call.
+    /// The member to use for calls that are not routed by shard or policy. It only changes on
+    /// failure, so a dead member costs one failed attempt in total rather than one per call.
     preferred: Option<MemberKey>,
     pub(crate) balancer: Balancer,
     pub(crate) cache: DiscoveryCache,
     pub(super) recall: Recall,
-    /// When a server has last answered an agent's heartbeat, also with a refusal.
+    /// When a server last responded to the agent's heartbeat, even if it rejected it.
     pub heard_at: Option<Time>,
 }
 
 impl<L: Link> Members<L> {
-    /// The same seed and the same events give the same choices.
+    /// Creates the table from the configured endpoints. Given the same seed and events, it makes
+    /// the same choices.
     #[must_use]
     pub fn new(
         now: Time,
@@ -80,7 +85,8 @@ impl<L: Link> Members<L> {
             entries,
             listed: BTreeMap::new(),
             alias: None,
-            // The agents of a cluster have the same list, and must spread over it.
+            // All agents of a cluster have the same server list, so they must not all start with
+            // the first server.
             preferred: (profile != Profile::Proxy).then_some(MemberKey(0)),
             balancer: Balancer::new(seed),
             cache: DiscoveryCache::new(now),
@@ -89,23 +95,24 @@ impl<L: Link> Members<L> {
         }
     }
 
-    /// Every member that may get calls.
+    /// Returns the links of all members that are eligible for calls.
     pub fn links(&self) -> impl Iterator<Item = &Arc<L>> {
         self.trusted().map(|it| &it.link)
     }
 
-    /// The figures of those members, by their URLs.
+    /// Returns the URL and statistics of each member that is eligible for calls.
     pub fn reports(&self) -> impl Iterator<Item = (&str, LoadReport)> {
         self.trusted().map(|it| (it.link.url(), it.load.report()))
     }
 
-    /// The attempts so far beyond the first of each call.
+    /// Returns the retry and hedging counters.
     #[must_use]
     pub const fn extra_attempts(&self) -> ExtraAttempts {
         self.balancer.extra
     }
 
-    /// The position of a shard in its keyspace; `None` while the keyspace has no map.
+    /// Returns the index of a shard in its keyspace, or `None` if the shard map has not been
+    /// fetched yet.
     #[must_use]
     pub fn shard_number(&self, keyspace: &[u8], shard: ShardChoice<'_>) -> Option<usize> {
         Some(self.cache.map(keyspace)?.number(shard))
@@ -116,20 +123,20 @@ impl<L: Link> Members<L> {
         self.set_state(key, MemberState::Failing);
     }
 
-    /// Records that this member has ended a watch because it had no leader.
+    /// Records that this member ended a watch because it had no leader.
     pub fn on_leaderless(&mut self, now: Time, key: MemberKey) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.leaderless_until = now + LEADERLESS_MEMORY;
         }
     }
 
-    /// Whether most members have recently ended a watch because they had no leader.
+    /// Returns true if a majority of the members recently ended a watch because they had no leader.
     #[must_use]
     pub fn has_lost_leader(&self, now: Time) -> bool {
         2 * self.trusted().filter(|it| now < it.leaderless_until).count() > self.trusted().count()
     }
 
-    /// Whether this member has recently had no leader, unlike most others.
+    /// Returns true if this member recently had no leader while most other members did have one.
     #[must_use]
     pub fn is_cut_off(&self, now: Time, key: MemberKey) -> bool {
         self.entries.get(&key).is_some_and(|it| now < it.leaderless_until)
@@ -144,13 +151,14 @@ impl<L: Link> Members<L> {
         key.0 < self.configured
     }
 
-    /// Whether a call has more than one member to go to.
+    /// Returns true if more than one member is eligible for calls.
     pub(crate) fn has_choice(&self) -> bool {
         self.entries.iter().filter(|(key, it)| it.is_trusted() && Some(**key) != self.alias).count()
             > 1
     }
 
-    /// `None` if a listing has removed the member, which may happen during an attempt.
+    /// Returns the member's load, or `None` if discovery has removed the member. This can happen
+    /// during an attempt.
     pub(crate) fn load(&mut self, key: MemberKey) -> Option<&mut Load> {
         self.entries.get_mut(&key).map(|it| &mut it.load)
     }
@@ -163,21 +171,23 @@ impl<L: Link> Members<L> {
         self.entries.get(&key).is_some_and(|it| it.is_trusted() && it.load.is_available(now))
     }
 
-    /// Records the result of an attempt. Only a probe can make an address trusted.
+    /// Updates the state of a trusted address after an attempt. Only a probe can make an address
+    /// trusted.
     pub(crate) fn set_state(&mut self, key: MemberKey, state: MemberState) {
         if let Some(entry) = self.entries.get_mut(&key).filter(|it| it.is_trusted()) {
             entry.state = state;
         }
     }
 
-    /// Stays with a member that has responded. A library returns to the endpoints that its user has named.
+    /// Makes a member that has responded the preferred one. The client library only ever prefers
+    /// the endpoints that its user configured.
     pub(crate) fn prefer(&mut self, key: MemberKey) {
         if self.profile == Profile::Proxy || self.is_configured(key) {
             self.preferred = Some(key);
         }
     }
 
-    /// The trusted members that are `wanted`, as the policy orders them.
+    /// Returns the trusted members that match `wanted`, in the order chosen by `policy`.
     pub(crate) fn order(
         &mut self,
         now: Time,
@@ -195,8 +205,8 @@ impl<L: Link> Members<L> {
         self.balancer.order(policy, candidates)
     }
 
-    /// The members by their state, the preferred one first. Equal ones are in random order, so that clients with the
-    /// same list spread over the survivors.
+    /// Returns the members sorted by state, with the preferred member first. Ties are broken at
+    /// random, so that clients with the same endpoint list spread out over the surviving members.
     pub(crate) fn sticky_order(&mut self, now: Time, is_plain: bool) -> Vec<Target<L>> {
         let end = if is_plain { MemberKey(self.configured) } else { self.next_key };
         let alias = self.alias;

@@ -1,4 +1,4 @@
-//! Runs the policies against simulated members, in simulated time.
+//! Tests the load-balancing policies against simulated members, in simulated time.
 
 use super::balancer::{Balancer, Candidate};
 use super::load::{Load, RAMP};
@@ -26,8 +26,8 @@ impl Cluster {
         self.balancer.order(policy, candidates.collect())
     }
 
-    /// Starts a call each millisecond, and counts those of each member. One without a latency is paused, and loses to
-    /// the hedged attempt.
+    /// Starts one call per millisecond, and returns the number of calls sent to each member. A
+    /// member whose latency is `None` is paused, and always loses to the hedged attempt.
     fn run(&mut self, policy: Policy, latencies: [Option<Duration>; 3], calls: u32) -> [u32; 3] {
         let mut counts = [0; 3];
         let mut in_flight: Vec<(Time, usize)> = Vec::new();
@@ -103,7 +103,8 @@ fn a_paused_member_delays_few_reads_and_comes_back_gradually() {
         let delayed = cluster.run(policy, [None, FAST, FAST], 10_000)[0];
         assert!(delayed < 50, "{policy}: {delayed}");
         let seconds: Vec<u32> = (0..15).map(|_| cluster.run(policy, [FAST; 3], 1_000)[0]).collect();
-        let first = seconds.iter().find(|calls| **calls > 0).expect("it comes back");
+        let first =
+            seconds.iter().find(|calls| **calls > 0).expect("the member receives calls again");
         assert!(*first < 120 && seconds[14] > 250, "{policy}: {seconds:?}");
     }
 }
@@ -126,7 +127,7 @@ fn ejected_members_are_the_last_resort() {
     (0..2).for_each(|_| load.fail(cluster.now));
     assert!(load.is_healthy());
     (0..50).for_each(|_| load.fail(cluster.now));
-    assert_eq!(load.report().ejections, 1, "calls that fail together eject once");
+    assert_eq!(load.report().ejections, 1, "simultaneous failures cause only one ejection");
     assert!(Policy::ALL.into_iter().all(|policy| cluster.order(policy)[2] == 0));
     cluster.now += RAMP;
     let load = &mut cluster.members[0];

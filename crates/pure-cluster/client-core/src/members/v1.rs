@@ -1,30 +1,31 @@
-//! Guesses from their lists of members whether servers belong to one cluster. It is for the agents of clusters at
-//! version 1, which have no identity.
+//! Infers from their member lists whether servers belong to the same cluster. Agents need this for
+//! clusters at version 1, which have no cluster identity.
 
 use super::member::MemberKey;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// How many of the known servers another list names.
+/// How many of the known servers appear in another server's member list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Overlap {
     None,
-    /// The other servers may have been replaced while the agent was down.
+    /// Only a minority appears. The rest may have been replaced while the agent was down.
     Minority,
     Majority,
 }
 
-/// One round of probes of the servers that an agent remembers.
+/// One round of probes to the servers that an agent remembers from its previous run.
 #[derive(Debug, Default)]
 pub(super) struct Recall {
-    /// The probes that have not ended.
+    /// The number of probes still in flight.
     pub(super) pending: usize,
     survivors: Vec<MemberKey>,
     has_majority: bool,
 }
 
 impl Recall {
-    /// Returns the servers that seem to be left, after the last probe, and only if none has shown a majority.
+    /// Records the result of a probe. After the last probe, returns the servers that appear to have
+    /// survived, unless some server listed a majority of the known servers.
     pub(super) fn on_probed(&mut self, key: MemberKey, overlap: Overlap) -> Vec<MemberKey> {
         match overlap {
             Overlap::Majority => self.has_majority = true,
@@ -48,7 +49,8 @@ impl Overlap {
         } else if shared > 0 && listed.len() > 1 {
             Self::Minority
         } else {
-            // A server that has bootstrapped again on an empty disk has its former id, and lists only itself.
+            // A server that re-bootstrapped on an empty disk has its previous ID, but lists only
+            // itself.
             Self::None
         }
     }

@@ -1,5 +1,5 @@
-//! Bounds the tree searches and the allocations of frequent requests of ZooKeeper and Consul. A write includes the
-//! decoding of its entry.
+//! Bounds the number of tree searches and allocations for common ZooKeeper and Consul requests. The
+//! counts for a write include decoding its entry.
 
 use crate::of_consul::{health_check, node, pair, service, txn};
 use crate::of_zookeeper::{connect, create, open, write};
@@ -45,7 +45,7 @@ impl Counts {
     }
 }
 
-/// A hundred rows, each in another leaf.
+/// Returns a hundred rows, each in a different leaf.
 fn scattered() -> impl Iterator<Item = u64> {
     (0..100).map(|it| it * ROWS / 100)
 }
@@ -54,7 +54,7 @@ fn multi(ops: impl IntoIterator<Item = Op>) -> Command {
     write(SESSION, &[].into(), vec![ops.into_iter().collect()])
 }
 
-/// In each request, one of the searches finds the session.
+/// Each request spends one of its searches on finding the session.
 #[test]
 fn a_znode_is_searched_once_and_a_multi_copies_no_tree_node() {
     for_seeds(0..1, ROWS, |_, rows| {
@@ -68,7 +68,7 @@ fn a_znode_is_searched_once_and_a_multi_copies_no_tree_node() {
         count(multi([set(1)])).assert_within(Counts { searches: 2, allocations: 8 });
         count(multi(scattered().map(set)))
             .assert_within(Counts { searches: 101, allocations: 311 });
-        // These also check the parent, and update it and the index of ephemeral znodes.
+        // These also check and update the parent, and update the index of ephemeral znodes.
         let delete = Op::Delete { path: path(2).into(), version: -1 };
         count(multi([delete])).assert_within(Counts { searches: 5, allocations: 6 });
         count(multi([add(2)])).assert_within(Counts { searches: 5, allocations: 13 });
@@ -111,7 +111,7 @@ fn the_undo_of_a_multi_holds_no_copies_of_unchanged_data() {
     });
 }
 
-/// Each new name of a service rewrites all its checks, which takes 16 MiB here.
+/// Each rename of a service rewrites all of its checks, which adds up to 16 MiB here.
 #[test]
 fn the_undo_of_a_transaction_holds_a_bounded_part_of_the_rows_that_it_rewrites() {
     for_seeds(0..1, 64, |_, count| {
@@ -148,7 +148,7 @@ fn a_caller_that_may_not_write_causes_no_search_for_quotas() {
     });
 }
 
-/// The deletion that exceeds the limit of tombstones drops half of them.
+/// A deletion that exceeds the tombstone limit drops half of the tombstones.
 #[test]
 fn the_size_of_a_deletion_does_not_bound_its_work() {
     let is_bounded = |verb| {

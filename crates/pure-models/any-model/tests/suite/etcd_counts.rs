@@ -1,4 +1,4 @@
-//! Bounds the tree searches and the allocations of etcd's put, get and sweep.
+//! Bounds the number of tree searches and allocations for etcd puts, gets and sweeps.
 
 use crate::subject::{Subject, for_seeds};
 use allocation_counter::{AllocationInfo, measure};
@@ -25,7 +25,7 @@ impl Usage {
     }
 }
 
-/// It has 65 bytes, like those of Kubernetes.
+/// Returns a 65-byte key, which is typical for Kubernetes.
 fn key(number: u64) -> Bytes {
     format!("/registry/pods/{number:050}").into()
 }
@@ -35,7 +35,7 @@ fn put(number: u64) -> Command {
     Command::Put(Put { key: key(number), value, lease: Some(0), want_previous: false })
 }
 
-/// Writes keys, and compacts all revisions but the last.
+/// Writes keys, and compacts all revisions except the last.
 fn write(subject: &mut Subject<Data>, numbers: impl Iterator<Item = u64>) {
     for number in numbers {
         subject.apply(&put(number));
@@ -67,9 +67,10 @@ fn a_put_searches_the_index_and_the_history_once_and_a_get_only_the_index() {
                 machine.apply(machine.applied().next(), 0, body, &|| true).unwrap().unwrap();
             }
         });
-        // The fractions are for the samples of the sums, and for new tree nodes.
+        // The fractions allow for sampling the sums and for new tree nodes.
         assert!(puts.searches <= 2 * keys + keys / 30);
-        // The pair, the list of changes, and the array of older versions.
+        // The three allocations are the key-value pair, the list of changes, and the array of older
+        // versions.
         assert!(puts.memory.count_total <= 3 * keys + keys / 5);
         assert!(puts.memory.bytes_current.unsigned_abs() <= 220 * keys);
 

@@ -1,10 +1,11 @@
-//! Generates large, skewed states of every data model, sends them every kind of request as every kind of caller, and
-//! compares what each request allocates and visits with what its meter was charged.
+//! Generates large, skewed states for every data model, and sends them every kind of request from
+//! every kind of caller. The allocations and visits of each request are compared with the work
+//! charged to its meter.
 
 #![allow(
     clippy::indexing_slicing,
     clippy::unwrap_used,
-    reason = "in a test a panic is the message"
+    reason = "tests report failures by panicking"
 )]
 
 mod counts;

@@ -1,4 +1,5 @@
-//! Consul's data model, for a node, and for tokens that are unknown, anonymous, narrow with many policies, or all-powerful.
+//! Tests the Consul data model with requests from a node, and from tokens that are unknown,
+//! anonymous, narrowly scoped with many policies, or unrestricted.
 
 use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
 use base::Revision;
@@ -11,17 +12,17 @@ use consul::{
 use model::contract::DataModel;
 
 #[test]
-fn every_request_is_charged_for_what_it_takes() {
+fn every_request_is_charged_for_its_resource_use() {
     for_seeds(0..1, 128, check);
 }
 
 #[test]
 #[ignore = "long"]
-fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
+fn every_request_to_a_large_state_is_charged_for_its_resource_use() {
     for_seeds(1..2, 2000, check);
 }
 
-/// The index of a list depends on its tombstones too.
+/// The index of a list also depends on its tombstones.
 #[test]
 fn a_list_of_many_tombstones_is_interrupted() {
     for_seeds(0..1, 1000, |_, rows| {
@@ -36,10 +37,11 @@ fn a_list_of_many_tombstones_is_interrupted() {
     });
 }
 
-/// A tag of one letter took 23 times the memory that was counted, again in each check of its service.
+/// Regression test: a one-letter tag used 23 times the memory that was accounted for, and did so
+/// again in every check of its service.
 #[test]
 #[ignore = "long"]
-fn lists_and_maps_of_short_texts_are_counted_with_their_memory() {
+fn memory_of_short_strings_in_lists_and_maps_is_accounted_for() {
     for_seeds(0..1, 16, |_, rows| {
         let texts = || (0..500).map(|it| it.to_string());
         let set = |target| Command::from(txn(vec![Op::new(Verb::Set, target)]));
@@ -119,7 +121,7 @@ pub(crate) fn service(node: u64, id: u64, name: u64) -> Target {
     )
 }
 
-/// A check of the first node, or of one of its services.
+/// Returns a check on the first node or on one of its services.
 pub(crate) fn health_check(id: &str, service_id: &str, status: Health) -> Target {
     Target::Check(
         Check {
@@ -187,8 +189,8 @@ fn token(accessor: u128, secret: &str) -> Box<Token> {
     .into()
 }
 
-/// One node has 128 checks and most instances, two services have most instances, and two sessions hold most locks. There
-/// are as many agents as rows.
+/// Generates a skewed state. One node has 128 checks and most of the instances, two services have
+/// most of the instances, and two sessions hold most of the locks. There is one agent per row.
 fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
     let mut subject = Subject::<Data>::new();
     let mut run = |action: Action| drop(subject.apply(&action.into()));
@@ -196,7 +198,7 @@ fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
     (0..rows / 4).for_each(|it| run(set(Target::Node(node(it).into()))));
     run(set(service(0, 0, 0)));
     for number in 0..128 {
-        // The last check of the node is `serfHealth`.
+        // The node's last check slot is reserved for `serfHealth`.
         run(set(health_check(&format!("c{}", number % 127), "", Health::Passing)));
         run(set(health_check(&format!("own{number}"), "i0", Health::Passing)));
     }
@@ -212,7 +214,7 @@ fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
     }
     run(txn(vec![Op::new(Verb::DeleteTree, pair("gone/", String::new(), 0))]));
     (0..rows).for_each(|it| run(enroll(node(it), 1)));
-    // Half of the agents are suspect, so that an operator can remove them.
+    // Make half of the agents suspect, so that an operator can remove them.
     let timers = subject.machine.sessions().unwrap().owned();
     let ids = timers.filter(|it| it.ttl_ms < SESSION_TTL_MS).step_by(2).map(|it| it.id).collect();
     subject.apply_at(AGENT_INTERVAL_MS * 3, &Action::Expire { ids }.into());
@@ -225,7 +227,8 @@ fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
     subject
 }
 
-/// Each verb on each kind of row, repeated. Consecutive writes differ, so that each has an effect.
+/// Returns transactions that repeat each verb on each kind of row. Consecutive writes differ, so
+/// that each one has an effect.
 fn transactions(count: u64) -> Vec<Vec<Op>> {
     let status = |it: u64| [Health::Warning, Health::Critical][it as usize % 2];
     let targets: [&dyn Fn(u64) -> Target; 6] = [
@@ -295,14 +298,15 @@ fn actions(rows: u64) -> Vec<Action> {
             (0..7).map(|it| (Node { address: "moved".into(), ..node(it) }, 1)).collect(),
         ),
         Action::Expire { ids: (1..=500).collect() },
-        // The timers of the agents come after those of the sessions.
+        // The agent timers are numbered after the session timers.
         Action::Expire { ids: (rows / 4..).take(500).map(u64::cast_signed).collect() },
         Action::Renew { new_leader: true, ids: Vec::new() },
         Action::Renew { new_leader: true, ids: (1..=500).collect() },
     ]
 }
 
-/// Most are by the agent of the first node, and have as many items as its calls can have.
+/// Returns agent actions. Most come from the first node's agent and contain the maximum number of
+/// items per call.
 fn actions_of_agents() -> Vec<Action> {
     let agent = || AgentRun { node: "n0".into(), started_ms: 1 };
     let reconcile = |update| Action::Reconcile { agent: agent(), sequence: 1, update };
@@ -342,7 +346,8 @@ fn actions_of_agents() -> Vec<Action> {
 
 fn check(prng: &mut Prng, rows: u64) {
     let subject = state(prng, rows);
-    // A refusal would cost nothing, and so show nothing.
+    // Check that the actions succeed, since a rejected action costs nothing and would prove
+    // nothing.
     actions_of_agents().into_iter().for_each(|it| drop(subject.clone().apply(&it.into())));
     let mut reads = reads();
     let mut actions = [actions(rows), actions_of_agents()].concat();

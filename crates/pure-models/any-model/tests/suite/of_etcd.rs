@@ -1,4 +1,5 @@
-//! etcd's data model. It does not know its callers: the node checks their rights.
+//! Tests the etcd data model. There is only one kind of caller, because permissions are checked by
+//! the node.
 
 use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
 use base::prng::Prng;
@@ -14,17 +15,18 @@ use model::machine::entry::encode_rebuild;
 use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 
 #[test]
-fn every_request_is_charged_for_what_it_takes() {
+fn every_request_is_charged_for_its_resource_use() {
     for_seeds(0..1, 500, check);
 }
 
 #[test]
 #[ignore = "long"]
-fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
+fn every_request_to_a_large_state_is_charged_for_its_resource_use() {
     for_seeds(1..2, 5000, check);
 }
 
-/// No renewal reaches the log of a sealed shard, so its next leader would find the leases run out.
+/// Renewals never reach the log of a sealed shard, so its next leader would otherwise find the
+/// leases expired.
 #[test]
 fn leases_have_their_full_ttl_when_a_sealed_shard_is_opened() {
     let mut subject = Subject::<Data>::new();
@@ -51,7 +53,8 @@ fn all() -> KeyRange {
     KeyRange::From("k".into())
 }
 
-/// Most keys belong to two leases, one key has many versions, and the keys that begin with `k2` are deleted.
+/// Generates a skewed state. Most keys belong to two leases, one key has many versions, and the
+/// keys that start with `k2` are deleted.
 fn state(prng: &mut Prng, rows: u64) -> Subject<Data> {
     let mut subject = Subject::new();
     for id in 1..=rows.cast_signed() / 2 {

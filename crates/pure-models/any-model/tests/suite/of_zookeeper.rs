@@ -1,4 +1,5 @@
-//! ZooKeeper's data model, for callers with no identity, with many, and with that of the superuser.
+//! Tests the ZooKeeper data model with callers that have no identity, many identities, or the
+//! superuser identity.
 
 use crate::subject::{Subject, assert_every_kind, for_seeds, skewed, text};
 use base::prng::Prng;
@@ -8,18 +9,18 @@ use zookeeper::{
 };
 
 #[test]
-fn every_request_is_charged_for_what_it_takes() {
+fn every_request_is_charged_for_its_resource_use() {
     for_seeds(0..1, 800, check);
 }
 
 #[test]
 #[ignore = "long"]
-fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
+fn every_request_to_a_large_state_is_charged_for_its_resource_use() {
     for_seeds(1..2, 5000, check);
 }
 
 #[test]
-fn long_acls_are_counted_with_their_memory() {
+fn memory_of_long_acls_is_accounted_for() {
     for_seeds(0..1, 64, |_, rows| {
         let mut subject = Subject::<Data>::new();
         let reply = subject.apply(&connect()).replies.remove(0);
@@ -71,7 +72,8 @@ pub(crate) fn write(
     Command::Write { session, credentials: credentials.clone(), time_ms: 0, transactions }
 }
 
-/// One znode has most children, one is large, one has a long ACL, and one is deep. Two sessions have most ephemerals.
+/// Generates a skewed state. One znode has most of the children, one is large, one has a long ACL,
+/// and one is deeply nested. Two sessions own most of the ephemeral znodes.
 fn state(prng: &mut Prng, rows: u64, deep: &str) -> (Subject<Data>, Attachment) {
     let mut subject = Subject::<Data>::new();
     let mut sessions = Vec::new();

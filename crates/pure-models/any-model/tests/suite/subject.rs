@@ -1,4 +1,4 @@
-//! A state under test, and the bounds that every request to it must keep.
+//! A state machine under test, and the resource bounds that every request must stay within.
 
 use base::KeyspaceId;
 use base::codec::{Codec, CodecError, Reader};
@@ -12,18 +12,20 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Mutex;
 
-/// A request may allocate so many bytes for each unit of its work. Freed memory counts too.
+/// The number of bytes that a request may allocate per unit of work, including memory that it frees
+/// again.
 const BYTES_PER_WORK: u64 = 8;
-/// What any request may allocate and visit beside that.
+/// The additional allocations and visits allowed for any request.
 const FREE_BYTES: u64 = 128 << 10;
 const FREE_VISITS: u64 = 512;
-/// Beyond the constant of the meter, a request may do so much work for each stored byte. Deleting small rows comes closest.
+/// The work that a request may do per stored byte, on top of the meter's constant. Deleting small
+/// rows comes closest to this bound.
 const WORK_PER_STORED_BYTE: u64 = 32;
 
-/// Visits are counted for the whole process.
+/// Serializes the tests, because visits are counted process-wide.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Runs `test` for each seed, with the number of rows that its state should have.
+/// Runs `test` for each seed, passing the number of rows that its state should have.
 pub(crate) fn for_seeds(seeds: Range<u64>, rows: u64, test: fn(&mut Prng, u64)) {
     let _alone = ONE_AT_A_TIME.lock();
     for seed in seeds {
@@ -32,7 +34,8 @@ pub(crate) fn for_seeds(seeds: Range<u64>, rows: u64, test: fn(&mut Prng, u64)) 
     }
 }
 
-/// A number below `bound`. Half of them are 0, a quarter are 1, and the rest is spread evenly.
+/// Returns a number below `bound`: 0 half of the time, 1 a quarter of the time, and uniformly
+/// distributed otherwise.
 pub(crate) fn skewed(prng: &mut Prng, bound: u64) -> u64 {
     match prng.below(4) {
         0 | 1 => 0,
@@ -41,7 +44,7 @@ pub(crate) fn skewed(prng: &mut Prng, bound: u64) -> u64 {
     }
 }
 
-/// A text that is nearly always short, and sometimes has up to `bytes_max`.
+/// Returns a string that is almost always short, but occasionally up to `bytes_max` bytes long.
 pub(crate) fn text(prng: &mut Prng, bytes_max: u64) -> String {
     let bound = if prng.chance(1, 100) { bytes_max } else { 32 };
     "x".repeat(prng.below(bound) as usize)
@@ -52,7 +55,7 @@ pub(crate) struct Subject<M: DataModel> {
     pub(crate) machine: Machine<M>,
 }
 
-/// What a request really took.
+/// The resources that a request actually used.
 struct Usage {
     allocated: u64,
     visits: u64,
@@ -76,7 +79,7 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         self.apply_at(0, command)
     }
 
-    /// The same, at this log time.
+    /// Applies a command that must succeed, at the given log time.
     pub(crate) fn apply_at(&mut self, log_time: u64, command: &M::Command) -> M::Response {
         let body = self.machine.encode_own(command);
         let applied = self.machine.apply(self.machine.applied().next(), log_time, &body, &|| true);
@@ -85,7 +88,8 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         response
     }
 
-    /// Checks that what commands leave in memory is counted, both before they are proposed and afterwards.
+    /// Checks that the memory retained by `commands` is accounted for, both in the estimate before
+    /// they are proposed and after they are applied.
     pub(crate) fn check_stored(&mut self, commands: &[M::Command]) {
         let before = self.machine.stored_bytes();
         let mut expected = 0;
@@ -101,7 +105,8 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         assert!(held <= counted * 3 / 2 + FREE_BYTES && counted <= expected * 3 / 2, "{facts}");
     }
 
-    /// Checks that a response is counted with the memory that it takes at a node that has got it from another one.
+    /// Checks that the accounted size of a response covers its memory use after another node has
+    /// decoded it.
     pub(crate) fn check_decoded(&self, query: &M::Query) {
         let response = self.machine.evaluate(query, &mut self.machine.meter());
         let mut reader = Reader::new(encode(&response).into());
@@ -128,7 +133,8 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         }
     }
 
-    /// A read stops soon after its allowance, and is never cut short unnoticed. A snapshot is cheap, and answers alike.
+    /// Checks that a read stops soon after exceeding its allowance and is never silently truncated,
+    /// and that a snapshot is cheap and returns the same response.
     fn check_interruption(&self, query: &M::Query, expected: &M::Response) {
         for work_max in [0, 3 * Meter::VISIT, 40 * Meter::VISIT] {
             let mut meter = self.machine.meter();
@@ -142,14 +148,14 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
         }
         let mut snapshot = None;
         let usage = Usage::of(|| snapshot = Some(self.machine.clone_for_reads()));
-        assert!(usage.allocated < 4 << 10, "a snapshot took {} bytes", usage.allocated);
+        assert!(usage.allocated < 4 << 10, "a snapshot allocated {} bytes", usage.allocated);
         let snapshot = snapshot.unwrap();
         let response = snapshot.evaluate(query, &mut snapshot.meter());
         assert!(encode(&response) == encode(expected), "{}", short(query));
     }
 
-    /// Applies each command to a copy of the state, after all timers have run out. `first` goes before it, so that the
-    /// copy's history has spare capacity.
+    /// Applies each command to a copy of the state, after all timers have expired. `first` is
+    /// applied beforehand, so that the copy's history has spare capacity.
     pub(crate) fn check_commands(&self, first: &M::Command, commands: &[M::Command]) {
         for command in commands {
             let mut copy = self.clone();
@@ -198,7 +204,7 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
             "{}",
             facts()
         );
-        // Another node never gets a request for a response in parts.
+        // Requests for a multi-part response are never forwarded to another node.
         let is_forwarded =
             R::take(&mut Reader::new(encode(request).into())).as_ref() == Ok(request);
         assert!(
@@ -209,7 +215,8 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
     }
 }
 
-/// Asserts that there is a sample of every kind. An encoding begins with the kind, and no other first byte is valid.
+/// Asserts that `samples` covers every kind. An encoding starts with its kind, and no other first
+/// byte is valid.
 pub(crate) fn assert_every_kind<T: Codec>(samples: &[T]) {
     for kind in 0..=u8::MAX {
         let taken = T::take(&mut Reader::new(vec![kind].into()));

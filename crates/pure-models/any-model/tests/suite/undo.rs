@@ -1,4 +1,5 @@
-//! A transaction that fails leaves exactly the state before it, wherever and for whatever reason it fails.
+//! Tests that a failed transaction restores the previous state exactly, no matter where or why it
+//! fails.
 
 use crate::subject::for_seeds;
 use crate::{of_consul, of_zookeeper};
@@ -20,7 +21,7 @@ fn a_failed_multi_leaves_the_previous_state() {
 }
 
 #[test]
-fn a_failed_transaction_of_consul_leaves_the_previous_state() {
+fn a_failed_consul_transaction_leaves_the_previous_state() {
     for_seeds(0..2, 600, transactions);
 }
 
@@ -34,7 +35,8 @@ fn multis(prng: &mut Prng, count: u64) {
             data = zookeeper::Data::default();
             apply(&mut data, &of_zookeeper::connect(), time, TXN_READ_BYTES);
         }
-        // Most random operations fail. Few of those are kept, so that the failure comes late.
+        // Most random operations fail. Keep only a few of those, so that the transaction fails
+        // late.
         let mut trial = data.clone();
         let mut ops = Vec::new();
         for _ in 0..prng.below(24) {
@@ -93,7 +95,8 @@ fn transactions(prng: &mut Prng, count: u64) {
     let register = of_consul::txn([node, check].map(|it| consul::Op::new(Verb::Set, it)).into());
     let mut undone = Vec::new();
     for time in 0..count {
-        // Sessions end with the node or its check, which stops their timers and starts those of lock delays.
+        // Sessions are invalidated along with the node or its check, which stops their timers and
+        // starts lock delay timers.
         for action in [register.clone(), of_consul::session(prng.below(2))] {
             apply(&mut data, &action.into(), time, TXN_READ_BYTES);
         }
@@ -123,7 +126,7 @@ fn row_op(prng: &mut Prng) -> consul::Op {
         2 => of_consul::health_check("c0", "", status),
         3 => of_consul::health_check("own", "i0", status),
         _ => {
-            // A few large values exceed the list of replaced rows.
+            // Use a few large values to overflow the list of replaced rows.
             let bytes = if prng.chance(1, 6) { 500_000 } else { prng.below(3) as usize };
             let key = prng.pick(&["k", "k/a", "k/b", "other"]).unwrap();
             of_consul::pair(key, "x".repeat(bytes), prng.below(2))
@@ -134,12 +137,12 @@ fn row_op(prng: &mut Prng) -> consul::Op {
     consul::Op::new(*prng.pick(&verbs).unwrap(), target)
 }
 
-/// Sometimes so little that the meter ends the transaction.
+/// Returns a work allowance that is sometimes small enough for the meter to abort the transaction.
 fn allowance(prng: &mut Prng) -> u64 {
     if prng.chance(1, 5) { prng.below(16 * Meter::WRITE) } else { TXN_READ_BYTES }
 }
 
-/// Applies a command. If it fails, compares the state with a clone from before.
+/// Applies a command. If it fails, asserts that the state equals a clone taken beforehand.
 fn apply<M: DataModel>(
     data: &mut M,
     command: &M::Command,

@@ -1,29 +1,31 @@
-//! What a member reports about itself in the `errors` of its status.
+//! The conditions that a member reports in the `errors` field of its status.
 //!
-//! That message is etcd's, and has only a text for each error. The first words are therefore a format: a member begins
-//! each error with a constant of this file, and [`StatusError::read`] is their only reader. Released words never change.
+//! etcd's status message carries only a string for each error, so the prefix of the string is part
+//! of the wire format. A member starts each error with one of the constants in this file, and
+//! [`StatusError::read`] is the only code that parses them. A prefix must never change once it has
+//! been released.
 
-/// The disk has no space.
+/// The disk is full.
 pub const DISK_FULL: &str = "the disk of this member is full";
-/// The disk has no space for the copy of a checkpoint.
+/// The disk does not have enough free space to receive a checkpoint.
 pub const DISK_TOO_SMALL: &str = "the disk of this member has no room to catch up";
-/// The disk hangs. The time follows.
+/// The disk is stalled. The prefix is followed by the duration of the stall.
 pub const DISK_STALLED: &str = "the disk has not answered for";
-/// The log awaits a repair.
+/// The log is damaged and needs repair.
 pub const LOG_DAMAGED: &str = "this member lost part of its log";
-/// A majority contradicts the member's committed writes.
+/// The member's committed writes conflict with those of a majority.
 pub const DIVERGED: &str = "this member has stopped serving";
-/// The member may have voted with an earlier data directory.
+/// The member cannot vote, because it may already have voted using a previous data directory.
 pub const NO_VOTE: &str = "this member has no vote";
-/// A node of another cluster dials the member.
+/// A node from another cluster is connecting to the member.
 pub const OTHER_CLUSTER: &str = "a node of another cluster";
-/// A running cluster has refused the node.
+/// A running cluster has not admitted the node.
 pub const AWAITS_ADMISSION: &str = "this server waits for admission";
-/// The member runs at a new address, and its peers have not admitted it there.
+/// The member has a new address, which its peers have not accepted yet.
 pub const AWAITS_MOVE: &str = "this member has moved to";
-/// The trusted CAs do not accept the member's peer certificate.
+/// The member's peer certificate is not accepted by the trusted CAs.
 pub const REFUSES_OWN_CERTIFICATE: &str = "this member does not accept its own peer certificate";
-/// It precedes the remedy, if the member names one.
+/// The separator between the problem and the suggested fix, if there is one.
 pub const BEFORE_REMEDY: &str = "; try: ";
 
 const FIRST_WORDS: [(&str, MemberCondition<'static>); 11] = [
@@ -40,9 +42,10 @@ const FIRST_WORDS: [(&str, MemberCondition<'static>); 11] = [
     (REFUSES_OWN_CERTIFICATE, MemberCondition::RefusesOwnCertificate),
 ];
 
-/// The kind of an error. An alarm may be that of another member, and has a kind such as `NOSPACE`.
+/// The kind of a status error. An alarm has its own kind, such as `NOSPACE`, and may refer to
+/// another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the constants describe them")]
+#[allow(missing_docs, reason = "documented on the prefix constants")]
 #[non_exhaustive]
 pub enum MemberCondition<'a> {
     Alarm { member: u64, kind: &'a str },
@@ -59,19 +62,19 @@ pub enum MemberCondition<'a> {
     Other,
 }
 
-/// One error of a status.
+/// A parsed entry from the `errors` field of a status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StatusError<'a> {
-    /// What programs decide by.
+    /// The machine-readable kind of the error.
     pub condition: MemberCondition<'a>,
-    /// What is wrong, for people.
+    /// The human-readable description of the problem.
     pub problem: &'a str,
-    /// A member names the remedy itself if that depends on its configuration.
+    /// The suggested fix. A member includes one if the fix depends on its configuration.
     pub remedy: Option<&'a str>,
 }
 
 impl<'a> StatusError<'a> {
-    /// Reads an error of any release, or of etcd.
+    /// Parses a status error from etcd or from any Trimaran release.
     #[must_use]
     pub fn read(text: &'a str) -> Self {
         let condition = match FIRST_WORDS.iter().find(|(words, _)| text.starts_with(words)) {
@@ -85,7 +88,7 @@ impl<'a> StatusError<'a> {
     }
 }
 
-/// Reads etcd's `memberID:7 alarm:NOSPACE`.
+/// Parses an etcd alarm, such as `memberID:7 alarm:NOSPACE`.
 fn read_alarm(text: &str) -> Option<MemberCondition<'_>> {
     let (member, kind) = text.strip_prefix("memberID:")?.split_once(" alarm:")?;
     Some(MemberCondition::Alarm { member: member.parse().ok()?, kind: kind.trim() })

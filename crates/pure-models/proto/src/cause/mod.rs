@@ -1,38 +1,41 @@
-//! The causes of errors, by which clients and proxies decide what to do next.
+//! Machine-readable error causes, which clients and proxies use to decide whether and how to retry.
 //!
-//! etcd's clients recognize an error by its code and text, so neither may change, and neither says whether a write may
-//! have happened. An error therefore also names its [`Cause`] in the trailer [`CAUSE`](crate::metadata::CAUSE). No
-//! decision reads a text: `texts` finds the cause of an error that arrives without the trailer, and [`condition`]
-//! reads the errors in a member's status.
+//! etcd clients recognize an error by its code and message, so neither can be changed, and neither
+//! indicates whether a write may have been applied. Every error therefore also carries its
+//! [`Cause`] in the [`CAUSE`](crate::metadata::CAUSE) trailer. Error messages are parsed in only
+//! two places: `texts` infers the cause of an error that has no trailer, and [`condition`] parses
+//! the errors in a member's status.
 
 pub mod condition;
 mod texts;
 
-/// What a failed call has done to the keys.
+/// Whether a failed call may have modified any keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallEffect {
-    /// It has changed none, and never will.
+    /// The call has not modified any keys, and never will.
     None,
-    /// A write may have happened, or may yet happen.
+    /// A write may have been applied, or may still be applied later.
     Unknown,
 }
 
-/// What may make a failed call succeed. Whether it is safe to repeat a write depends on the [`CallEffect`].
+/// How a failed call can be retried. Whether it is safe to retry a write depends on the
+/// [`CallEffect`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RetryAdvice {
-    /// Every member would respond like this.
+    /// Retrying will not help, because every member would return the same error.
     Never,
-    /// Another member may serve the call now, or this one later.
+    /// Retry on another member now, or on the same member later.
     Elsewhere,
-    /// The caller may repeat the call after a pause.
+    /// Retry after a delay.
     Later,
-    /// A new auth token may help.
+    /// Retry with a new auth token.
     AfterLogin,
 }
 
 macro_rules! causes {
     ($($(#[$doc:meta])* $cause:ident = $name:literal, $effect:ident, $retry:ident;)+) => {
-        /// Why a call has failed. An error has a cause of its own only if some program decides by it.
+        /// The reason a call failed. An error only has a dedicated cause if some client needs to
+        /// handle it specially.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Cause {
@@ -40,10 +43,11 @@ macro_rules! causes {
         }
 
         impl Cause {
-            /// Every cause.
+            /// All causes.
             pub const ALL: &[Self] = &[$(Self::$cause),+];
 
-            /// The value of the trailer. A released name keeps its meaning.
+            /// Returns the value used in the trailer. The meaning of a name never changes once it
+            /// has been released.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -51,7 +55,7 @@ macro_rules! causes {
                 }
             }
 
-            /// What the call has done.
+            /// Returns whether the call may have modified any keys.
             #[must_use]
             pub const fn effect(self) -> CallEffect {
                 match self {
@@ -59,7 +63,7 @@ macro_rules! causes {
                 }
             }
 
-            /// What may make the call succeed.
+            /// Returns how the call can be retried.
             #[must_use]
             pub const fn retry(self) -> RetryAdvice {
                 match self {
@@ -71,68 +75,72 @@ macro_rules! causes {
 }
 
 causes! {
-    /// The member or proxy has not learned the result, for example after a timeout or a change of the leader.
+    /// The member or proxy does not know the result, for example after a timeout or a leader
+    /// change.
     OutcomeUnknown = "outcome-unknown", Unknown, Elsewhere;
-    /// The connection has failed. The error comes from the gRPC library, not from a member or proxy.
+    /// The connection failed. This error comes from the gRPC library rather than from a member or
+    /// proxy.
     Transport = "transport", Unknown, Elsewhere;
-    /// Neither the disk of the member nor its peers give a large value.
+    /// A large value could not be read from the member's disk or from its peers.
     ValueUnreadable = "value-unreadable", Unknown, Elsewhere;
-    /// The call has failed in a way that promises nothing, for example at its deadline.
+    /// The call failed with no guarantee about its effect, for example because its deadline was
+    /// exceeded.
     Failed = "failed", Unknown, Never;
-    /// The member cannot serve the call now, and is not faulty.
+    /// The member is healthy but temporarily unable to serve the call.
     Declined = "declined", None, Elsewhere;
-    /// The member knows no leader.
+    /// The member has no leader.
     NoLeader = "no-leader", None, Elsewhere;
-    /// A read got none of its consistency levels in time.
+    /// A read could not be served in time at any of its consistency levels.
     ConsistencyNotMet = "consistency-not-met", None, Elsewhere;
-    /// A proxy has reached no member.
+    /// A proxy could not reach any member.
     Unreachable = "unreachable", None, Elsewhere;
-    /// Too many requests are in flight at the member.
+    /// The member has too many requests in flight.
     TooManyRequests = "too-many-requests", None, Later;
-    /// The member throttles logins.
+    /// The member is throttling logins.
     TooManyLogins = "too-many-logins", None, Later;
     /// The caller has used up its share of a proxy's buffers.
     OverBudget = "over-budget", None, Later;
-    /// A removal, promotion or drain has begun and is not complete.
+    /// A member removal, promotion or drain is still in progress.
     ChangeUnderWay = "change-under-way", None, Later;
-    /// The call names no user.
+    /// The call has no user credentials.
     NoUser = "no-user", None, AfterLogin;
     /// The auth token is invalid or has expired.
     InvalidToken = "invalid-token", None, AfterLogin;
     /// A permission was revoked after the call was authorized.
     RightsChanged = "rights-changed", None, AfterLogin;
-    /// The call was refused for a reason that has no cause of its own.
+    /// The call was rejected for a reason that has no dedicated cause.
     Rejected = "rejected", None, Never;
-    /// The user lacks a permission.
+    /// The user does not have the required permission.
     PermissionDenied = "permission-denied", None, Never;
     /// The cluster has no users, and is closed to this caller.
     Closed = "closed", None, Never;
-    /// The user or the password is wrong.
+    /// The user name or password is incorrect.
     LoginFailed = "login-failed", None, Never;
-    /// There is no login while authentication is disabled.
+    /// Logging in is not possible, because authentication is disabled.
     AuthDisabled = "auth-disabled", None, Never;
-    /// The user `root` lacks the role `root`.
+    /// The `root` user does not have the `root` role.
     RootRoleMissing = "root-role-missing", None, Never;
-    /// The role exists already.
+    /// The role already exists.
     RoleExists = "role-exists", None, Never;
-    /// An earlier write number is missing, because the cluster has evicted the writer.
+    /// The write's sequence number does not follow a known one, because the cluster has evicted the
+    /// writer.
     SequenceGap = "sequence-gap", None, Never;
-    /// The session token is of a cluster or a log that a restore has replaced.
+    /// The session token refers to a cluster or log that has been replaced by a restore.
     SessionObsolete = "session-obsolete", None, Never;
     /// The lease does not exist.
     LeaseNotFound = "lease-not-found", None, Never;
     /// The keyspace does not exist, or belongs to another API.
     KeyspaceNotFound = "keyspace-not-found", None, Never;
-    /// The named group is no shard of the keyspace.
+    /// The specified group is not a shard of the keyspace.
     ShardNotFound = "shard-not-found", None, Never;
-    /// The call needs one order of keys that are in several shards.
+    /// The call requires a single order across keys that are in different shards.
     SeveralShards = "several-shards", None, Never;
-    /// A transaction is too large or too deep.
+    /// A transaction has too many operations or is nested too deeply.
     TooManyOperations = "too-many-operations", None, Never;
 }
 
 impl Cause {
-    /// The cause of an error about which only its gRPC code is known.
+    /// Infers the cause of an error from its gRPC code alone.
     #[must_use]
     pub const fn of_code(code: i32) -> Self {
         match code {
@@ -147,19 +155,20 @@ impl Cause {
         }
     }
 
-    /// The cause of an error that has arrived with this trailer, gRPC code and text.
+    /// Determines the cause of an error from its trailer, gRPC code and message.
     #[must_use]
     pub fn read(trailer: Option<&[u8]>, code: i32, text: &str) -> Self {
         let Some(name) = trailer else { return Self::of_text(code, text) };
         match Self::ALL.iter().find(|cause| cause.name().as_bytes() == name) {
             Some(cause) => *cause,
-            // A cause of a later release may have had any effect. The code says whether to try another member.
+            // A cause added in a later release may have had any effect. Use the code to decide
+            // whether to try another member.
             None if Self::of_code(code) == Self::OutcomeUnknown => Self::OutcomeUnknown,
             None => Self::Failed,
         }
     }
 
-    /// Whether the caller was refused for who it is, or for who it failed to prove to be.
+    /// Returns true if the call failed authentication or authorization.
     #[must_use]
     pub const fn is_denial(self) -> bool {
         use Cause::{Closed, InvalidToken, LoginFailed, NoUser, PermissionDenied, TooManyLogins};
@@ -172,14 +181,14 @@ impl Cause {
 
 #[cfg(feature = "codec")]
 impl Cause {
-    /// The cause of this error.
+    /// Returns the cause of `status`.
     #[must_use]
     pub fn of(status: &tonic::Status) -> Self {
         let trailer = status.metadata().get(crate::metadata::CAUSE);
         Self::read(trailer.map(|it| it.as_bytes()), status.code() as i32, status.message())
     }
 
-    /// An error with this cause in its trailer.
+    /// Creates a status with this cause in its trailer.
     #[must_use]
     pub fn status(self, code: tonic::Code, text: impl Into<String>) -> tonic::Status {
         let mut status = tonic::Status::new(code, text);
@@ -188,7 +197,7 @@ impl Cause {
         status
     }
 
-    /// An error with this cause and the code `Unavailable`.
+    /// Creates an `Unavailable` status with this cause in its trailer.
     #[must_use]
     pub fn unavailable(self, text: impl Into<String>) -> tonic::Status {
         self.status(tonic::Code::Unavailable, text)
@@ -223,7 +232,7 @@ mod tests {
             (14, "etcdserver: a new error", Cause::OutcomeUnknown),
             (14, "trimaran proxy: no member is reachable: a: refused", Cause::Unreachable),
             (4, "context deadline exceeded", Cause::Failed),
-            // The lock service has this code, and may have written its key before.
+            // The lock service returns this code, and may already have written its key.
             (2, "etcdserver: no leader", Cause::Failed),
             // An error may quote the request.
             (3, "trimaran: no level `etcdserver: user name is empty", Cause::Rejected),

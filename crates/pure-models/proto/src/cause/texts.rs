@@ -1,10 +1,13 @@
-//! Finds the cause of an error without a trailer: one of etcd, of release 0.1 or of the gRPC library, or the reason of
-//! a cancelled watch. These texts are released, so a new error of a call needs no row here.
+//! Infers the cause of an error that has no trailer.
+//!
+//! Such errors come from etcd, from release 0.1, from the gRPC library, or from the cancel reason
+//! of a watch. The table only covers messages that have already been released, so a new call error
+//! does not need an entry.
 
 use super::Cause;
 
-/// The texts that refine the cause which follows from the code. A final `*` stands for any rest, and the first match
-/// counts.
+/// Returns the messages that refine the cause inferred from the status code. A trailing `*` matches
+/// any suffix, and the first match wins.
 const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
     match by_code {
         Cause::OutcomeUnknown => &[
@@ -46,16 +49,19 @@ const fn texts(by_code: Cause) -> &'static [(&'static str, Cause)] {
 }
 
 impl Cause {
-    /// The body of the 404 for a path that a port does not serve. It is etcd's, and that of release 0.1.
+    /// The body of the 404 response for a path that a port does not serve. etcd and release 0.1
+    /// send the same body.
     pub const NO_PAGE: &str = "404 page not found\n";
 
-    /// Whether an HTTP response says that the port does not serve the path. Consul's 404 for a missing key does not.
+    /// Returns true if an HTTP response means that the port does not serve the path. Returns false
+    /// for the 404 that Consul sends for a missing key.
     #[must_use]
     pub fn is_no_page(status: u16, body: &[u8]) -> bool {
         status == 404 && body == Self::NO_PAGE.as_bytes()
     }
 
-    /// The cause of a cancelled watch. Its stream goes on, so there is no trailer.
+    /// Infers the cause of a watch cancellation from its reason. The stream stays open, so there is
+    /// no trailer.
     #[must_use]
     pub fn of_cancel_reason(reason: &str) -> Self {
         find(Self::Rejected, reason).unwrap_or(Self::Rejected)
@@ -71,7 +77,7 @@ impl Cause {
 }
 
 fn find(by_code: Cause, text: &str) -> Option<Cause> {
-    // etcd formats the errors of watches as Go's gRPC library prints them.
+    // etcd formats watch errors the way Go's gRPC library prints them.
     let wrapped = text.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = "));
     let text = wrapped.map_or(text, |(_, inner)| inner);
     let row = texts(by_code).iter().find(|(pattern, _)| match pattern.strip_suffix('*') {

@@ -5,25 +5,30 @@ use crate::error::Error;
 use crate::keys::write::{Delete, DeleteResponse};
 use std::pin::Pin;
 
-/// A deletion in each shard, from [`Delete::each_shard`]. `.await` sends it and gives [`ShardDeletions`], or an error if
-/// it was sent to no shard.
+/// A request to delete keys from every shard, created by [`Delete::each_shard`].
+///
+/// Awaiting it returns [`ShardDeletions`]. It returns an error only if the request was not sent to
+/// any shard.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct DeleteEachShard(Delete);
 
-/// What a [`DeleteEachShard`] did.
+/// The per-shard results of a [`DeleteEachShard`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[must_use = "some shards may have failed"]
 pub struct ShardDeletions {
-    /// The result of each shard, by its number. After an error a shard still has its keys, except that after
-    /// [`Error::UnknownOutcome`] it may have deleted them.
+    /// The result for each shard, indexed by shard number. A shard that returned an error still has
+    /// its keys, unless the error is [`Error::UnknownOutcome`], in which case they may have been
+    /// deleted.
     pub shards: Vec<Result<DeleteResponse, Error>>,
 }
 
 impl Delete {
-    /// Deletes the keys in each shard of the keyspace by itself. That is atomic within a shard, but **not over shards**:
-    /// readers can see some shards done and others not, and some may fail. The timeout applies to each shard.
+    /// Deletes the keys from each shard of the keyspace separately.
+    ///
+    /// The deletion is atomic within a shard, but **not across shards**. Readers may observe a
+    /// partial deletion, and some shards may fail. The timeout applies to each shard individually.
     pub fn each_shard(self) -> DeleteEachShard {
         DeleteEachShard(self)
     }
@@ -44,13 +49,13 @@ impl IntoFuture for DeleteEachShard {
 }
 
 impl ShardDeletions {
-    /// Whether every shard has deleted its keys. If not, repeat the deletion.
+    /// Returns true if the deletion succeeded in every shard. If it did not, retry the deletion.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.shards.iter().all(Result::is_ok)
     }
 
-    /// The number of keys that are known to be deleted.
+    /// Returns the total number of keys known to have been deleted.
     #[must_use]
     pub fn deleted(&self) -> u64 {
         self.shards.iter().flatten().map(|it| it.deleted).sum()

@@ -6,22 +6,24 @@ use proto::trimaranpb::ListKeyspacesRequest;
 use std::panic::resume_unwind;
 use tokio::task::JoinSet;
 
-/// Calls that are in flight at one time.
+/// The maximum number of concurrent calls.
 const CALLS_MAX: usize = 64;
 
 impl Client {
-    /// A client for each shard, in the order of their numbers. `default`, and etcd's only keyspace, have one.
+    /// Returns one client per shard, ordered by shard number. The `default` keyspace and etcd have
+    /// a single shard.
     #[doc(hidden)]
     pub async fn shard_clients(&self) -> Result<Vec<Self>, Error> {
         let listed = match self.send(ListKeyspacesRequest::default()).await {
             Err(error) if error.unimplemented() => return Ok(vec![self.clone()]),
             listed => listed?,
         };
-        // A listener or a proxy may have chosen the keyspace. If there is none of that name, the call itself says so.
+        // Use the name from the response, since a listener or proxy may have selected the keyspace.
+        // If it does not exist, the actual call will report the error.
         let Some(keyspace) = listed.keyspaces.iter().find(|it| it.name == listed.current) else {
             return Ok(vec![self.clone()]);
         };
-        // Otherwise each call would fetch the shard map.
+        // Fetch the shard map once here, rather than once per call.
         self.shard_number(&[]).await?;
         let shards = keyspace.shards.iter().enumerate();
         let named = shards.map(|(number, shard)| NamedShard { number, group: shard.group });
@@ -29,7 +31,8 @@ impl Client {
     }
 }
 
-/// Runs `call` with each client, [`CALLS_MAX`] at a time. Returns the results in the order of the clients.
+/// Runs `call` with each client, at most [`CALLS_MAX`] at a time. Returns the results in the same
+/// order as the clients.
 pub(super) async fn call_each<T, F>(clients: &[Client], call: impl Fn(Client) -> F) -> Vec<T>
 where
     F: Future<Output = T> + Send + 'static,
@@ -46,7 +49,7 @@ where
         match running.join_next().await {
             Some(Ok(result)) => done.push(result),
             Some(Err(failed)) if failed.is_panic() => resume_unwind(failed.into_panic()),
-            // The runtime is shutting down, and drops this future too.
+            // The runtime is shutting down and will drop this future too.
             Some(Err(_)) => std::future::pending().await,
             None => break,
         }

@@ -1,5 +1,5 @@
-//! Deletions and watches over all shards of a keyspace. Each is one call for each shard, because shards have no common
-//! order.
+//! Deletes and watches keys across all shards of a keyspace. There is no ordering across shards, so
+//! each operation makes a separate call per shard.
 
 pub(crate) mod delete;
 mod fan_out;

@@ -1,21 +1,23 @@
-//! Records how far a watch has come in each shard.
+//! Defines the resume token of a multi-shard watch.
 
 use crate::error::Error;
 use base::checksum::hash64;
 use std::fmt::{self, Write};
 use std::str::FromStr;
 
-/// The position of a [`ShardWatch`](crate::ShardWatch) in each shard. It converts to and from text with `to_string` and
-/// `parse`, and takes a few bytes for each shard. It is no secret and grants no right.
+/// A resume token that records the position of a [`ShardWatch`](crate::ShardWatch) in each shard.
+///
+/// Use `to_string` and `parse` to convert it to and from text, which takes a few bytes per shard.
+/// The token is not secret and grants no access.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchToken {
-    /// A hash of the cluster's id and of the groups of the shards.
+    /// A hash of the cluster ID and the group IDs of the shards.
     pub(super) keyspace: u64,
-    /// The first revision of each shard that was not delivered yet.
+    /// The first undelivered revision of each shard.
     pub(super) next: Vec<i64>,
 }
 
-/// `KEYSPACE.REVISION.REVISION…-CHECKSUM`
+/// Formats the token as `KEYSPACE.REVISION.REVISION…-CHECKSUM`.
 impl fmt::Display for WatchToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = format!("{:x}", self.keyspace);
@@ -36,7 +38,7 @@ impl FromStr for WatchToken {
             let next = parts.map(|it| it.parse().ok().filter(|revision: &i64| *revision > 0));
             Some(Self { keyspace, next: next.collect::<Option<_>>()? })
         };
-        read().ok_or(Error::BadWatchToken { why: "this is no watch token, or a damaged one" })
+        read().ok_or(Error::BadWatchToken { why: "the watch token is malformed or damaged" })
     }
 }
 

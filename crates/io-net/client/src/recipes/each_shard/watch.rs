@@ -15,11 +15,14 @@ use std::pin::Pin;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Responses that wait for the caller, beside one for each shard. Then the streams are not read.
+/// The number of responses buffered for the caller, in addition to one per shard. The streams are
+/// not read while the buffer is full.
 const RESPONSES_MAX: usize = 16;
 
-/// The options of a watch over all shards, from [`WatchRequest::each_shard`]. `.await` gives the [`ShardWatch`]. Without a
-/// token, it sees every write that begins after that.
+/// A request to watch all shards, created by [`WatchRequest::each_shard`].
+///
+/// Awaiting it returns a [`ShardWatch`]. Unless it resumes from a token, the watch sees every write
+/// that starts afterwards.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct WatchEachShard {
@@ -27,25 +30,28 @@ pub struct WatchEachShard {
     token: Option<WatchToken>,
 }
 
-/// The changes of some keys in all shards, each exactly once. Those of one shard, and so those of one key, come in
-/// order; **those of different shards have no order**. It resumes after failures, and ends when it is dropped.
+/// A stream of changes from all shards of a keyspace, each delivered exactly once.
+///
+/// Changes within a shard, and therefore changes to the same key, are delivered in order. **There
+/// is no ordering across shards.** The watch resumes automatically after failures, and is cancelled
+/// when it is dropped.
 #[derive(Debug)]
 pub struct ShardWatch {
     token: WatchToken,
     responses: mpsc::Receiver<Result<ShardResponse, Error>>,
-    /// One for each shard.
+    /// One task per shard.
     tasks: JoinSet<()>,
-    /// What has ended the watch.
+    /// The error that ended the watch, if any.
     failure: Option<Error>,
 }
 
-/// Whole revisions of one shard.
+/// The events of one or more complete revisions of a single shard.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShardEvents {
-    /// The number of the shard.
+    /// The shard number.
     pub shard: usize,
-    /// Its changes, in order. Empty if only the [token](ShardWatch::token) has advanced.
+    /// The changes, in order. Empty if only the [token](ShardWatch::token) has advanced.
     pub events: Vec<Event>,
 }
 
@@ -53,21 +59,25 @@ pub struct ShardEvents {
 struct ShardResponse {
     shard: usize,
     response: WatchResponse,
-    /// The first revision that is not covered after this response.
+    /// The first revision not covered by this response or earlier ones.
     next: i64,
 }
 
 impl WatchRequest {
-    /// Watches the keys in each shard of the keyspace by itself. Shards share no revision, so
-    /// [`WatchEachShard::resume`] takes the place of [`WatchRequest::after`].
+    /// Watches the keys in each shard of the keyspace separately.
+    ///
+    /// Each shard has its own revisions, so use [`WatchEachShard::resume`] instead of
+    /// [`WatchRequest::after`].
     pub fn each_shard(self) -> WatchEachShard {
         WatchEachShard { watch: self, token: None }
     }
 }
 
 impl WatchEachShard {
-    /// Begins where an earlier watch was when it gave this [token](ShardWatch::token). One of another cluster or
-    /// keyspace, or of a deleted keyspace of the same name, gives [`Error::BadWatchToken`].
+    /// Resumes from the position saved in an earlier watch's [token](ShardWatch::token).
+    ///
+    /// The request fails with [`Error::BadWatchToken`] if the token belongs to a different cluster
+    /// or keyspace, including a deleted keyspace with the same name.
     pub fn resume(self, token: WatchToken) -> Self {
         Self { token: Some(token), ..self }
     }
@@ -84,14 +94,16 @@ impl IntoFuture for WatchEachShard {
 }
 
 impl Client {
-    /// Like [`WatchRequest::each_shard`], with the protocol's messages.
+    /// Like [`WatchRequest::each_shard`], but takes a raw gRPC request.
     pub async fn send_watch_each_shard(
         &self,
         request: WatchCreateRequest,
         token: Option<WatchToken>,
     ) -> Result<ShardWatch, Error> {
         if request.start_revision != 0 {
-            return Err(Error::BadWatchToken { why: "shards share no revision; use a token" });
+            return Err(Error::BadWatchToken {
+                why: "each shard has its own revisions; use a watch token instead of a start revision",
+            });
         }
         let clients = self.shard_clients().await?;
         let status = self.send(StatusRequest {}).await?.response;
@@ -103,14 +115,16 @@ impl Client {
             None => WatchToken { keyspace, next: next_revisions(&clients, &request).await? },
             Some(token) if token.keyspace == keyspace && token.next.len() == clients.len() => token,
             Some(_) => {
-                let why = "the token is of another cluster or keyspace, or of one that was deleted or has new shards";
+                let why = "the token belongs to a different cluster or keyspace, or the keyspace has \
+                     been recreated or rebuilt with new shards";
                 return Err(Error::BadWatchToken { why });
             }
         };
         let (sender, responses) = mpsc::channel(RESPONSES_MAX);
         let mut tasks = JoinSet::new();
         for (shard, (client, next)) in clients.iter().zip(&token.next).enumerate() {
-            // Notifications keep the token ahead of compactions in shards where only other keys change.
+            // Progress notifications keep the token ahead of compaction in shards where only
+            // unwatched keys change.
             let request = WatchCreateRequest {
                 start_revision: *next,
                 progress_notify: true,
@@ -122,7 +136,7 @@ impl Client {
     }
 }
 
-/// The revision after the current one of each shard. The read needs the same rights as the watch.
+/// Returns the next revision of each shard. The read requires the same permissions as the watch.
 async fn next_revisions(clients: &[Client], watch: &WatchCreateRequest) -> Result<Vec<i64>, Error> {
     let key = watch.key.clone();
     let range_end = watch.range_end.clone();
@@ -138,7 +152,7 @@ async fn next_revisions(clients: &[Client], watch: &WatchCreateRequest) -> Resul
     call_each(clients, read).await.into_iter().collect()
 }
 
-/// Passes on the responses of one shard, up to its first error.
+/// Forwards the responses of one shard, up to and including its first error.
 async fn follow(
     shard: usize,
     mut stream: WatchStream,
@@ -149,7 +163,8 @@ async fn follow(
             Ok(response) if response.created && response.events.is_empty() => continue,
             Ok(response) => Ok(ShardResponse { shard, response, next: stream.next_revision() }),
             Err(error) if error.has_cause(Cause::ShardNotFound) => Err(Error::BadWatchToken {
-                why: "the keyspace has new shards, so read its keys again",
+                why: "the keyspace has been rebuilt with new shards; read the keys again and \
+                     start a new watch",
             }),
             Err(error) => Err(error),
         };
@@ -161,23 +176,25 @@ async fn follow(
 }
 
 impl ShardWatch {
-    /// Waits for the next changes of any shard, without a deadline and through outages. Cancel safe.
+    /// Waits for the next changes from any shard. This method has no timeout, keeps waiting during
+    /// outages, and is cancel safe.
     ///
     /// # Errors
     ///
-    /// An error in one shard ends the watch of all. [`Error::Compacted`] means that a shard no longer has its next
-    /// change: open a watch without a token, and then read the keys again.
+    /// An error in any shard ends the entire watch. [`Error::Compacted`] means that a shard's next
+    /// change has been removed from its history. To recover, start a new watch without a token, and
+    /// then read the keys again.
     pub async fn next(&mut self) -> Result<ShardEvents, Error> {
         let (shard, response) = self.next_response().await?;
         Ok(ShardEvents { shard, events: response.events.into_iter().map(Event::from).collect() })
     }
 
-    /// Like [`ShardWatch::next`], with the number of the shard and the protocol's message.
+    /// Like [`ShardWatch::next`], but returns the shard number and the raw gRPC response.
     pub async fn next_response(&mut self) -> Result<(usize, WatchResponse), Error> {
         if let Some(error) = &self.failure {
             return Err(error.clone());
         }
-        let stopped = || Err(Error::unavailable("the runtime has stopped"));
+        let stopped = || Err(Error::unavailable("the Tokio runtime has shut down"));
         let update = self.responses.recv().await.unwrap_or_else(stopped);
         let ShardResponse { shard, response, next } = update.inspect_err(|error| {
             self.tasks.abort_all();
@@ -189,7 +206,8 @@ impl ShardWatch {
         Ok((shard, response))
     }
 
-    /// The position after everything that [`ShardWatch::next`] has returned. Save it once you have handled that.
+    /// Returns the position after all events that [`ShardWatch::next`] has returned so far. Save it
+    /// once you have processed those events.
     #[must_use]
     pub const fn token(&self) -> &WatchToken {
         &self.token

@@ -1,4 +1,4 @@
-//! A member of a cluster that answers as a test wants it to.
+//! A fake cluster member whose responses are scripted by the test.
 
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -8,34 +8,35 @@ use std::sync::{Arc, Mutex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// What becomes of a call.
+/// How the fake member handles a call.
 pub(crate) enum Then {
-    /// An answer; whether it says the number of the call again.
+    /// Respond with this message. The flag selects whether to echo the sequence number.
     Respond(Vec<u8>, bool),
-    /// A refusal: its code and its words.
+    /// Reject the call with this status code and message.
     Refuse(u8, &'static str),
-    /// The connection is closed.
+    /// Close the connection.
     HangUp,
-    /// Nothing, for ever.
+    /// Never respond to this call.
     Silence,
-    /// The connection stays open, and nothing goes over it any more.
+    /// Keep the connection open, but stop all traffic on it.
     Deafness,
 }
 
-/// A call as it came: the name of its method, and its number.
+/// A received call: its method name and its sequence number, if any.
 pub(crate) type Heard = (String, Option<String>);
 
-/// A member, and what it has heard.
+/// A fake member that records the calls it receives.
 pub(crate) struct Member {
     pub(crate) address: String,
     heard: Arc<Mutex<Vec<Heard>>>,
 }
 
 impl Member {
-    /// Somebody who answers the nth call of a method, counted from 0, as `script` says.
+    /// Starts a fake member. `script` receives the method name and the number of earlier calls to
+    /// that method, and returns the reaction.
     pub(crate) async fn new(script: impl Fn(&str, usize) -> Then + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("its number").to_string();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind");
+        let address = listener.local_addr().expect("no local address").to_string();
         let heard = Arc::default();
         let script = Arc::new(script);
         let member = Self { address, heard: Arc::clone(&heard) };
@@ -47,9 +48,9 @@ impl Member {
         member
     }
 
-    /// The calls of one method, by their numbers.
+    /// Returns the sequence number of each call received for `method`.
     pub(crate) fn heard(&self, method: &str) -> Vec<Option<String>> {
-        let heard = self.heard.lock().expect("nobody broke it");
+        let heard = self.heard.lock().expect("mutex poisoned");
         heard.iter().filter(|(name, _)| name == method).map(|(_, number)| number.clone()).collect()
     }
 }
@@ -76,11 +77,11 @@ where
             let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             let number = request.headers().get("trimaran-number").cloned();
             let mut body = request.into_body();
-            // The request stream of a watch has no end.
+            // The request stream of a watch never ends.
             while method != "Watch" && matches!(body.data().await, Some(Ok(_))) {}
             let text = number.as_ref().and_then(|it| it.to_str().ok()).map(str::to_owned);
             let nth = {
-                let mut heard = heard.lock().expect("nobody broke it");
+                let mut heard = heard.lock().expect("mutex poisoned");
                 heard.push((method.clone(), text));
                 heard.iter().filter(|(name, _)| *name == method).count() - 1
             };
@@ -106,25 +107,25 @@ fn head() -> Response<()> {
 fn answer(mut respond: SendResponse<Bytes>, message: &[u8], number: Option<HeaderValue>) {
     let mut head = head();
     number.map(|number| head.headers_mut().insert("trimaran-number", number));
-    let length = u32::try_from(message.len()).expect("it is small").to_be_bytes();
+    let length = u32::try_from(message.len()).expect("message too large").to_be_bytes();
     let frame = [&[0], &length[..], message].concat();
-    let mut stream = respond.send_response(head, false).expect("somebody listens");
-    stream.send_data(frame.into(), false).expect("somebody listens");
+    let mut stream = respond.send_response(head, false).expect("client disconnected");
+    stream.send_data(frame.into(), false).expect("client disconnected");
     let ok = HeaderMap::from_iter([(
         http::HeaderName::from_static("grpc-status"),
         HeaderValue::from_static("0"),
     )]);
-    stream.send_trailers(ok).expect("somebody listens");
+    stream.send_trailers(ok).expect("client disconnected");
 }
 
 fn refuse(mut respond: SendResponse<Bytes>, code: u8, words: &'static str) {
     let mut head = head();
     head.headers_mut().insert("grpc-status", HeaderValue::from(u16::from(code)));
     head.headers_mut().insert("grpc-message", HeaderValue::from_static(words));
-    respond.send_response(head, true).expect("somebody listens");
+    respond.send_response(head, true).expect("client disconnected");
 }
 
-/// An answer that is a message, and counts.
+/// Responds with `message` and echoes the sequence number.
 pub(crate) fn told(message: &impl Message) -> Then {
     Then::Respond(message.encode_to_vec(), true)
 }

@@ -509,7 +509,7 @@ fn read_stream(
             });
         }
     }
-    let unknown = || file.unfit(BackupError::Damaged { what: "record of a missing shard" });
+    let unknown = || file.unfit(BackupError::Damaged { what: "placeholder for a missing shard" });
     let shard =
         |group: &GroupId| shards.iter().find(|it| it.group == *group).cloned().ok_or_else(unknown);
     let missing = file.missing.iter().map(shard).collect::<Result<_, _>>()?;
@@ -558,7 +558,7 @@ impl BackupFile {
             && let Some(count) = read_end(&bytes).map_err(|why| self.unfit(why))?
         {
             let whole = count == self.count;
-            let lacks = BackupError::Damaged { what: "count of backups" };
+            let lacks = BackupError::Damaged { what: "backup count" };
             return if whole { self.end() } else { Err(self.unfit(lacks)) };
         }
         match self.reading.take(&bytes).map_err(|why| self.unfit(why))? {

@@ -129,7 +129,7 @@ fn check_hash(
         file.read_exact_at(&mut stored, covered).and_then(|()| hash_of(file, covered, progress));
     match computed.map_err(fault(path))? == stored {
         true => Ok(()),
-        false => Err(unfit(path, BoltError::Damaged("its SHA-256"))),
+        false => Err(unfit(path, BoltError::Damaged("the SHA-256"))),
     }
 }
 

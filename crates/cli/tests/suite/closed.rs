@@ -161,7 +161,9 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     assert!(
         machine.as_stranger("auth status").ok().contains("authentication is disabled: closed\n")
     );
-    assert!(machine.as_administrator("auth open").err.contains("restart with --open"));
+    assert!(
+        machine.as_administrator("auth open").err.contains("with --open or TRIMARAN_OPEN=true")
+    );
     drop(node);
 
     let _node = machine.start(&[zookeeper, "--open"]);

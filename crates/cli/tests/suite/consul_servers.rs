@@ -123,7 +123,7 @@ fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() 
             assert!(refusal.err.contains("403"), "{line}: {refusal:?}");
         }
     }
-    assert!(consul(&first, &operator, &force_leave).err.contains("is alive"));
+    assert!(consul(&first, &operator, &force_leave).err.contains("is still alive"));
 
     // The management token would admit a server that comes back.
     let file = std::fs::read_to_string(site.dir.join("server.hcl")).unwrap();

@@ -56,7 +56,7 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
     for (line, error) in [
         ("del --prefix 7", "(shards 0 to 3)"),
         ("watch --prefix 7", "trimaran watch --each-shard"),
-        ("compaction 1", "use a keyspace of one shard"),
+        ("compaction 1", "use a keyspace with a single shard"),
         (&format!("snapshot save {}", text(&dir.join("file"))), "trimaran snapshot save"),
     ] {
         let refused = theirs(&orders, line);

@@ -66,7 +66,7 @@ fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
     // Nobody listens at the first, and another member at the second.
     for url in [&format!("http://127.0.0.1:{}", port()), own] {
         wait_until("it is refused", || {
-            update("n2", url).err.contains("most voters would not answer")
+            update("n2", url).err.contains("voters would be unreachable")
         });
     }
     wait_until("it is corrected", || update("n1", own).code == Some(0));

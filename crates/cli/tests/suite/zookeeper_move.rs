@@ -478,13 +478,13 @@ fn an_import_reports_what_clients_could_not_read_or_write_again() {
     import.env("TRIMARAN_QUOTA_BACKEND_BYTES", "1000000");
     let report = crate::harness::output(import, &crate::as_etcd::words(IMPORT));
     for part in [
-        "Set jute.maxbuffer=1500088 or more",
+        "Set jute.maxbuffer=1500088 or higher",
         "at: \"/large\"\n",
-        "jute.maxbuffer=1104488 or more to read them.\n  at: \"/wide\"\n",
-        "no malformed id.\n  at: \"/addresses\"\n",
+        "jute.maxbuffer=1104488 or higher to list them.\n  at: \"/wide\"\n",
+        "malformed IDs.\n  at: \"/addresses\"\n",
         "--zookeeper-sasl-users",
         "at: \"/wrapped\"\n",
-        "at most 256 parts",
+        "limited to 256 components",
         "and 2 more\n",
         "hard limits",
         "of the 1000000-byte quota. Writes are rejected once the quota is reached",
@@ -498,7 +498,7 @@ fn an_import_names_all_znodes_that_it_refuses() {
     let of = |path, scheme| Znode { acl: vec![(scheme, "id".into())], ..znode(path) };
     let znodes = [of("/a", "plugin"), of("/b", "plugin"), of("/c", "other"), znode("/..")];
     let machine = with_tree("zookeeper-unfit", &znodes);
-    for part in ["in ZooKeeper: \"/a\", \"/b\"", "scheme \"other\"", "illegal path: \"/..\""] {
+    for part in ["in ZooKeeper: \"/a\", \"/b\"", "scheme \"other\"", "invalid path: \"/..\""] {
         machine.refuses(IMPORT, part);
     }
 }

@@ -50,7 +50,7 @@ fn each_connection_of_a_session_needs_the_required_login() {
     assert_eq!(anonymous.set("/a", "x"), Err(LOGIN_REQUIRED));
     assert_eq!(anonymous.get("/"), Err(CONNECTION_LOSS));
     assert_eq!(log_in(server.connect(), "ann", "guess").err(), Some(LOGIN_REQUIRED));
-    logged(&server.dir.join("log"), "required login");
+    logged(&server.dir.join("log"), "authentication is required");
 
     let mut ann = log_in(server.connect(), "ann", "pw").unwrap();
     let of_another = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("sasl"), string("bob")].concat();

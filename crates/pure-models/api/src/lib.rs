@@ -1,7 +1,8 @@
-//! Translates the messages of clients into kv's commands, and back.
+//! The client protocols. Translates client messages into data model commands and queries, and
+//! translates the responses back.
 //!
-//! The crate is pure: the caller does all I/O. Each API is an independent module. Protocol quirks stay here and never
-//! reach the log.
+//! This crate is pure: all I/O is done by the caller. Each API is an independent module. Protocol
+//! quirks are handled here and never reach the log.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

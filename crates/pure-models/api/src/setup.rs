@@ -1,87 +1,94 @@
-//! Decides when the keyspace of ZooKeeper's or Consul's clients is looked for, and when the members are listed in it.
+//! Decides when to look up the keyspace used by ZooKeeper or Consul clients, and when to register
+//! the cluster members in it.
 //!
-//! The first client creates the keyspace, so a cluster without such clients has none.
+//! The keyspace is created by the first client, so it does not exist in clusters without such
+//! clients.
 
 use base::Time;
 use core::fmt;
 use core::time::Duration;
 use model::Consistency;
 
-/// For how long the result of an attempt is used again, so that waiting clients do not each make their own.
+/// How long the result of an attempt is cached, so that waiting clients do not each make their own
+/// attempt.
 const REUSED_FOR: Duration = Duration::from_secs(1);
 
-/// A new keyspace has to elect its first leader. The wait must end well within the time limit of a four-letter word.
+/// The settings for a new keyspace, which first has to elect a leader. The timeout must be well
+/// below the time limit for four-letter words.
 const AFTER_CREATION: Listing =
     Listing { level: Consistency::LINEARIZABLE, timeout: Duration::from_secs(3) };
 
-/// An existing keyspace may serve weak reads without a leader, so its clients must not wait for one.
+/// The settings for an existing keyspace. It can serve weakly consistent reads without a leader, so
+/// clients must not have to wait for one.
 const AFTER_START: Listing =
     Listing { level: Consistency::EVENTUAL, timeout: Duration::from_secs(1) };
 
-/// Why the clients of an API have no keyspace. Each variant holds the keyspace's name.
+/// The reason why an API's keyspace cannot be used. Each variant holds the keyspace name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoKeyspace {
-    /// A keyspace of this name has another data model.
+    /// A keyspace with this name exists, but uses a different data model.
     OtherModel(&'static str),
-    /// It does not exist, and the caller may not create it.
+    /// The keyspace does not exist, and the caller is not allowed to create it.
     NoRight(&'static str),
-    /// The node cannot tell whether it exists, or cannot create it now.
+    /// The node is currently unable to look up or create the keyspace.
     Unavailable(&'static str),
 }
 
-/// How the members are listed before a client is served.
+/// The settings for registering the members in the keyspace before a client is served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Listing {
-    /// The level at which the stored list is read.
+    /// The consistency level for reading the stored member list.
     pub level: Consistency,
-    /// The client is served after this time in any case.
+    /// The time after which the client is served even if registration has not finished.
     pub timeout: Duration,
 }
 
-/// What follows the search for the keyspace.
+/// The next step after looking up the keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetupStep {
-    /// Create the keyspace with the client's rights, and then list the members.
+    /// Create the keyspace using the client's permissions, and then register the members.
     Create(Listing),
-    /// List the members.
+    /// Register the members.
     List(Listing),
-    /// Nothing is left to do.
+    /// Setup has finished with the given result.
     Done(Result<(), NoKeyspace>),
 }
 
-/// What a node knows about the keyspace of one API.
+/// A node's setup state for one API's keyspace.
 #[derive(Debug, Default)]
 pub struct Setup {
-    /// The end and the result of the last attempt.
+    /// The completion time and result of the last attempt.
     last: Option<(Time, Result<(), NoKeyspace>)>,
 }
 
 impl Setup {
-    /// The result that a client gets without a new attempt.
+    /// Returns the cached result of the last attempt, if it is recent enough.
     #[must_use]
     pub fn known(&self, now: Time) -> Option<Result<(), NoKeyspace>> {
         self.last.filter(|(at, _)| now < *at + REUSED_FOR).map(|(_, result)| result)
     }
 
-    /// Continues an attempt, which has found out locally whether the keyspace `exists`.
+    /// Returns the next step of an attempt, given the result of the local keyspace lookup.
     #[must_use]
     pub fn on_searched(&self, exists: Result<bool, NoKeyspace>) -> SetupStep {
         let existed = matches!(self.last, Some((_, Ok(()))));
         match exists {
             Ok(true) | Err(NoKeyspace::Unavailable(_)) if existed => SetupStep::Done(Ok(())),
             Ok(true) => SetupStep::List(AFTER_START),
-            // The log of the metadata decides, once it has a leader.
+            // Try to create the keyspace. The metadata group settles whether it exists once it has
+            // a leader.
             Ok(false) | Err(NoKeyspace::Unavailable(_)) => SetupStep::Create(AFTER_CREATION),
             Err(why) => SetupStep::Done(Err(why)),
         }
     }
 
-    /// Ends an attempt. A lack of rights is not remembered, because the next client may have them.
+    /// Records the result of an attempt. Permission errors are not cached, because the next client
+    /// may have the permission.
     pub fn on_ended(&mut self, now: Time, result: Result<(), NoKeyspace>) {
         self.last = (!matches!(result, Err(NoKeyspace::NoRight(_)))).then_some((now, result));
     }
 
-    /// Notes that the keyspace was deleted.
+    /// Records that the keyspace was deleted.
     pub fn on_deleted(&mut self) {
         self.last = None;
     }
@@ -91,14 +98,23 @@ impl fmt::Display for NoKeyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OtherModel(name) => {
-                write!(f, "the keyspace `{name}` exists and has another data model; remove it")
+                write!(
+                    f,
+                    "keyspace `{name}` already exists with a different data model and must be \
+                     removed first"
+                )
             }
             Self::NoRight(name) => write!(
                 f,
-                "the keyspace `{name}` does not exist; as root, run `trimaran keyspace create {name}`"
+                "keyspace `{name}` does not exist; create it by running `trimaran keyspace \
+                 create {name}` as root"
             ),
             Self::Unavailable(name) => {
-                write!(f, "the keyspace `{name}` cannot be found or created now")
+                write!(
+                    f,
+                    "keyspace `{name}` is temporarily unavailable: failed to look it up or \
+                     create it"
+                )
             }
         }
     }
@@ -111,7 +127,7 @@ mod tests {
     const UNAVAILABLE: NoKeyspace = NoKeyspace::Unavailable("k");
 
     #[test]
-    fn a_result_is_reused_for_a_second_unless_the_caller_lacked_the_right() {
+    fn results_are_cached_for_a_second_except_permission_errors() {
         let mut setup = Setup::default();
         for result in [Ok(()), Err(UNAVAILABLE)] {
             setup.on_ended(Time::ZERO, result);
@@ -123,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_keyspace_is_created_again_only_if_it_is_certainly_gone() {
+    fn known_keyspace_is_recreated_only_if_confirmed_missing() {
         let mut setup = Setup::default();
         assert_eq!(setup.on_searched(Ok(true)), SetupStep::List(AFTER_START));
         assert_eq!(setup.on_searched(Err(UNAVAILABLE)), SetupStep::Create(AFTER_CREATION));

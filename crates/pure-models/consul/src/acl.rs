@@ -1,4 +1,4 @@
-//! Tokens, roles, policies, and what their rules allow.
+//! ACL tokens, roles and policies, and the evaluation of their rules.
 
 use crate::key;
 use crate::uuid::Uuid;
@@ -9,21 +9,21 @@ use alloc::vec::Vec;
 use base::checksum::{Digest, Sha256};
 use model::{Access, KeyRange, Meter};
 
-/// The id of the policy that allows everything.
+/// The ID of the built-in `global-management` policy, which allows everything.
 pub const MANAGEMENT: Uuid = Uuid(1);
 
-/// The accessor id of the token that a request without one has.
+/// The accessor ID of the anonymous token, which is used for requests without a token.
 pub const ANONYMOUS: Uuid = Uuid(2);
 
-/// The limit on the policies, roles and identities that a token and its roles name together. Every request of the token
-/// looks at each.
+/// The maximum total number of policies, roles and identities linked to a token and its roles.
+/// Every request made with the token evaluates all of them.
 pub const TOKEN_LINKS_MAX: usize = 256;
 
-/// The SHA-256 hash of a token's secret. Requests carry only this.
+/// The SHA-256 hash of a token's secret. Requests carry this hash rather than the secret itself.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Secret(pub [u8; 32]);
 
-/// The secret of a token as clients send it. `Debug` does not show it.
+/// A token's plaintext secret, as sent by clients. It is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretText(pub String);
 
@@ -33,43 +33,45 @@ impl core::fmt::Debug for SecretText {
     }
 }
 
-/// What a rule is about.
+/// The type of resource that a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[allow(missing_docs, reason = "the words of Consul's rules")]
+#[allow(missing_docs, reason = "the names match Consul's ACL rules")]
 pub enum Resource {
     Key,
     Service,
     Node,
-    /// Sessions, by the name of their node.
+    /// Sessions, identified by their node name.
     Session,
     Event,
     Agent,
-    /// Tokens, roles, policies and the default policy. The name is empty.
+    /// Tokens, roles, policies and the default policy. The resource name is always empty.
     Acl,
-    /// The members of the cluster. The name is empty.
+    /// The cluster membership. The resource name is always empty.
     Operator,
 }
 
-/// What a rule allows. Of two rules about the same names, the greater one holds.
+/// The access level granted by a rule. If two rules are equally specific, the later variant takes
+/// precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[allow(missing_docs, reason = "the words of Consul's rules")]
+#[allow(missing_docs, reason = "the names match Consul's ACL rules")]
 pub enum Grant {
     Read,
     Write,
     Deny,
 }
 
-/// What holds for a name that no rule matches.
+/// The policy for resources that do not match any rule.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum DefaultPolicy {
-    /// It may be read and written, except for [`Resource::Acl`].
+    /// Allows reads and writes, except for [`Resource::Acl`].
     Allow,
-    /// It may be neither read nor written.
+    /// Denies both reads and writes.
     #[default]
     Deny,
 }
 
-/// One rule. A rule for an exact name wins over prefixes, and a longer prefix over a shorter one.
+/// An ACL rule. Exact matches take precedence over prefix matches, and longer prefixes over shorter
+/// ones.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[allow(missing_docs, reason = "described above")]
 pub struct Rule {
@@ -81,20 +83,22 @@ pub struct Rule {
 
 /// A named list of rules.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct AclPolicy {
     pub id: Uuid,
     pub name: String,
     pub description: String,
-    /// The rules as their author wrote them.
+    /// The original source text of the rules.
     pub text: String,
-    /// The state sorts them, and makes their names [canonical](Resource::canonical).
+    /// The parsed rules. When the policy is stored, they are sorted and their names are made
+    /// [canonical](Resource::canonical).
     pub rules: Vec<Rule>,
 }
 
-/// A named set of policies and identities, which tokens share. Its fields mean what those of a [`Token`] do.
+/// A named set of policies and identities that can be shared by tokens. The fields have the same
+/// meaning as in [`Token`].
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct AclRole {
     pub id: Uuid,
     pub name: String,
@@ -104,41 +108,46 @@ pub struct AclRole {
     pub node_identities: Vec<String>,
 }
 
-/// A token.
+/// An ACL token.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct Token {
     pub accessor: Uuid,
     pub secret: Secret,
-    /// Tools such as Terraform read the secret back, so it is stored from cluster version 3 on. Older tokens have none.
+    /// The plaintext secret, or `None` for tokens stored before cluster version 3. It is kept
+    /// because tools such as Terraform read it back.
     pub secret_text: Option<SecretText>,
     pub description: String,
-    /// The ids of its policies. A request may give names instead, which the state replaces.
+    /// The IDs of the token's policies. Requests may use names instead, which are resolved to IDs
+    /// when the token is stored.
     pub policies: Vec<String>,
-    /// The same for its roles, whose rights it has too.
+    /// The token's roles, in the same form as `policies`. The token inherits their permissions.
     pub roles: Vec<String>,
-    /// It may write these services, and read all services and nodes.
+    /// The services that the token may write. A service identity also allows reading all services
+    /// and nodes.
     pub service_identities: Vec<String>,
-    /// It may write these nodes, and read all services.
+    /// The nodes that the token may write. A node identity also allows reading all services.
     pub node_identities: Vec<String>,
-    /// It is only shown: with one datacenter, it has no effect.
+    /// Whether the token is local to its datacenter. This is informational, since there is only one
+    /// datacenter.
     pub is_local: bool,
-    /// Unix time, for people.
+    /// The creation time in milliseconds since the Unix epoch, for display.
     pub created_ms: u64,
-    /// It is deleted no sooner than so long after its creation; 0 is never.
+    /// The minimum time from creation until the token is deleted, in milliseconds. 0 means that it
+    /// never expires.
     pub ttl_ms: u64,
-    /// Set by the state: the timer of `ttl_ms`, or 0.
+    /// The ID of the expiry timer, or 0 for none. Set by the state machine.
     pub timer: i64,
 }
 
-/// What a caller may do.
+/// A caller's effective permissions.
 #[derive(Debug)]
 pub(crate) enum Rights<'a> {
     All,
     Of(Sources<'a>),
 }
 
-/// The policies and identities of a token and of its roles, and the default policy.
+/// The policies and identities of a token and its roles, along with the default policy.
 #[derive(Default, Debug)]
 pub(crate) struct Sources<'a> {
     pub(crate) policies: Vec<&'a AclPolicy>,
@@ -147,11 +156,11 @@ pub(crate) struct Sources<'a> {
     nodes: BTreeSet<Cow<'a, str>>,
 }
 
-/// How specific a rule is, and what it grants. The greatest match decides.
+/// A matching rule's specificity and grant. The greatest match takes precedence.
 type Match = (usize, Grant);
 
 impl Secret {
-    /// The hash of this secret. A request without one has the secret `anonymous`.
+    /// Hashes a secret. An empty secret is treated as `anonymous`.
     #[must_use]
     pub fn of(secret: &str) -> Self {
         let secret = if secret.is_empty() { "anonymous" } else { secret };
@@ -160,7 +169,7 @@ impl Secret {
 }
 
 impl Resource {
-    /// Every resource.
+    /// All resource types.
     pub const ALL: [Self; 8] = [
         Self::Key,
         Self::Service,
@@ -172,7 +181,8 @@ impl Resource {
         Self::Operator,
     ];
 
-    /// The name by which rules match. The catalog ignores the case of nodes and services, so rules must too.
+    /// Normalizes a name for matching against rules. Node and service names are case-insensitive in
+    /// the catalog, so they must be case-insensitive in rules too.
     #[must_use]
     pub fn canonical(self, name: &str) -> Cow<'_, str> {
         let ignores_case = matches!(self, Self::Service | Self::Node | Self::Session);
@@ -185,13 +195,13 @@ impl Resource {
 }
 
 impl DefaultPolicy {
-    /// Reads `allow` or `deny`.
+    /// Parses `allow` or `deny`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Allow, Self::Deny].into_iter().find(|it| it.name() == text)
     }
 
-    /// `allow` or `deny`.
+    /// Returns `allow` or `deny`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -209,7 +219,7 @@ impl DefaultPolicy {
 }
 
 impl AclPolicy {
-    /// The greatest rule of this kind whose name is not above `name`.
+    /// Returns the last rule of the given kind whose name is less than or equal to `name`.
     fn floor(&self, resource: Resource, is_prefix: bool, name: &[u8]) -> Option<&Rule> {
         let kind = (resource, is_prefix);
         let end = self.rules.partition_point(|it| {
@@ -242,13 +252,13 @@ impl AclRole {
 }
 
 impl Token {
-    /// The Unix time in milliseconds at which it expires, if it does.
+    /// Returns the expiration time in milliseconds since the Unix epoch, if the token has one.
     #[must_use]
     pub fn expires_ms(&self) -> Option<u64> {
         (self.ttl_ms > 0).then(|| self.created_ms.saturating_add(self.ttl_ms))
     }
 
-    /// Without those of its roles.
+    /// Returns the number of policies, roles and identities linked directly to this token.
     pub(crate) const fn link_count(&self) -> usize {
         let identities = self.service_identities.len() + self.node_identities.len();
         self.policies.len() + self.roles.len() + identities
@@ -256,7 +266,7 @@ impl Token {
 }
 
 impl<'a> Sources<'a> {
-    /// Adds the identities of a token or a role.
+    /// Adds the service and node identities of a token or role.
     pub(crate) fn add(&mut self, services: &'a [String], nodes: &'a [String]) {
         self.services.extend(services.iter().map(|it| Resource::Service.canonical(it)));
         self.nodes.extend(nodes.iter().map(|it| Resource::Node.canonical(it)));
@@ -273,7 +283,7 @@ impl<'a> Sources<'a> {
         writes.or(reads_all.then_some((0, Grant::Read)))
     }
 
-    /// Whether an identity lets it write some name of this resource.
+    /// Returns true if an identity grants write access to some resource of this type.
     fn has_identity(&self, resource: Resource) -> bool {
         match resource {
             Resource::Service => !self.services.is_empty(),
@@ -284,7 +294,8 @@ impl<'a> Sources<'a> {
 }
 
 impl Rights<'_> {
-    /// `as_prefix`: what holds for the names below `name` that have no rule of their own.
+    /// Returns the effective grant for a resource. If `as_prefix` is true, returns the grant for
+    /// names that start with `name` and have no rule of their own.
     fn grant(&self, resource: Resource, name: &str, as_prefix: bool) -> Grant {
         let Self::Of(sources) = self else { return Grant::Write };
         let name = &*resource.canonical(name);
@@ -302,8 +313,9 @@ impl Rights<'_> {
         policies.iter().flat_map(|policy| &policy.rules)
     }
 
-    /// Whether some name of this resource may have a grant that is `wanted`. It errs only towards yes, where one policy
-    /// overrides a rule of another.
+    /// Returns true if any resource of this type may have a grant that satisfies `wanted`. There
+    /// are no false negatives, but there can be false positives when one policy overrides a rule in
+    /// another.
     fn grants_any(&self, resource: Resource, wanted: fn(Grant) -> bool) -> bool {
         let has_names = !matches!(resource, Resource::Acl | Resource::Operator);
         wanted(self.grant(resource, "", has_names))
@@ -311,7 +323,8 @@ impl Rights<'_> {
             || self.rules().any(|it| it.resource == resource && wanted(it.grant))
     }
 
-    /// Whether anything at all may be read, and anything at all be written.
+    /// Returns whether the caller can read anything at all, and whether it can write anything at
+    /// all.
     pub(crate) fn access(&self) -> Access {
         let writes_any = |resource| self.grants_any(resource, |it| it == Grant::Write);
         Access {
@@ -328,7 +341,7 @@ impl Rights<'_> {
         self.grant(resource, name, false) == Grant::Write
     }
 
-    /// The work of checking one name.
+    /// Returns the cost of checking one name.
     pub(crate) const fn work(&self) -> u64 {
         match self {
             Self::All => 0,
@@ -336,31 +349,31 @@ impl Rights<'_> {
         }
     }
 
-    /// The work of looking at all rules below a prefix.
+    /// Returns the cost of evaluating all rules under a prefix.
     pub(crate) fn work_below(&self, prefix: &str) -> u64 {
         self.rules()
             .map(|it| if it.name.starts_with(prefix) { self.work() } else { Meter::STEP / 4 })
             .sum()
     }
 
-    /// Whether some name of this resource may be read.
+    /// Returns true if the caller may be able to read some resource of this type.
     pub(crate) fn reads_any(&self, resource: Resource) -> bool {
         self.grants_any(resource, |it| it != Grant::Deny)
     }
 
-    /// The rules for keys that have this prefix.
+    /// Returns the key rules whose names start with `prefix`.
     fn rules_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Rule> {
         self.rules().filter(move |it| it.resource == Resource::Key && it.name.starts_with(prefix))
     }
 
-    /// Whether every key with this prefix may be read, whichever keys there are.
+    /// Returns true if the caller can read every possible key with this prefix.
     pub(crate) fn reads_keys_below(&self, prefix: &str) -> bool {
         self.grant(Resource::Key, prefix, true) != Grant::Deny
             && self.rules_below(prefix).all(|it| it.grant != Grant::Deny)
     }
 
-    /// Ranges of the table, in order and disjoint, that have all keys with this prefix that may be read. A read of
-    /// only these costs, and tells, nothing about the other keys.
+    /// Returns sorted, disjoint table ranges that cover all readable keys with this prefix. Reading
+    /// only these ranges avoids spending time on the other keys or revealing anything about them.
     pub(crate) fn readable_ranges(&self, prefix: &str) -> Vec<KeyRange> {
         let below = |name: &str| {
             let start = key::pair(name);
@@ -381,7 +394,7 @@ impl Rights<'_> {
         rules.into_iter().map(range).collect()
     }
 
-    /// Whether every key with this prefix may be written.
+    /// Returns true if the caller can write every possible key with this prefix.
     pub(crate) fn writes_keys_below(&self, prefix: &str) -> bool {
         let below = self.rules_below(prefix);
         let mut all = below.map(|it| (it.name.as_str(), it.is_prefix)).chain([(prefix, true)]);

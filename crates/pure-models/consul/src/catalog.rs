@@ -4,26 +4,31 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The check that says whether the servers hear the agent of a node.
+/// The ID of the check that reports whether the servers are receiving heartbeats from a node's
+/// agent.
 pub const NODE_CHECK: &str = "serfHealth";
 
-/// The id of the check that puts a node into maintenance.
+/// The ID of the check that puts a node into maintenance mode.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
-/// The prefix of those for services. The id of the service follows it.
+/// The ID prefix of checks that put a service into maintenance mode. It is followed by the service
+/// ID.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
-/// The service that the members of the cluster are instances of, and the id of each instance.
+/// The name of the service under which cluster members are registered. It is also the ID of each
+/// instance.
 pub const MEMBERS: &str = "consul";
-/// The limit on the checks of a service, and on those of a node itself: each instance is listed with them.
+/// The maximum number of checks per service, and of node-level checks per node. They are limited
+/// because every instance is listed together with its checks.
 pub const CHECKS_MAX: u64 = 128;
-/// Each check has a copy of the tags of its service. This is the limit on all copies of one service.
+/// The maximum total size of a service's tags across all of its checks, in bytes. Each check stores
+/// its own copy of the tags.
 pub const TAG_BYTES_MAX: u64 = 256 << 10;
 
-/// Names and values for the client's own use.
+/// Arbitrary key-value metadata set by clients.
 pub type Meta = BTreeMap<String, String>;
 
 /// A host in the catalog.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct Node {
     pub name: String,
     pub id: String,
@@ -32,37 +37,38 @@ pub struct Node {
     pub meta: Meta,
 }
 
-/// A further address of a service.
+/// An additional address for a service.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct Endpoint {
     pub address: String,
     pub port: u64,
 }
 
-/// One instance of a service.
+/// An instance of a service.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct Service {
     pub node: String,
-    /// Unique on its node.
+    /// The instance ID, which is unique within its node.
     pub id: String,
     pub name: String,
     pub tags: Vec<String>,
-    /// Empty means that of its node.
+    /// The instance's address, or empty to use the node's address.
     pub address: String,
     pub port: u64,
     pub tagged_addresses: BTreeMap<String, Endpoint>,
     pub meta: Meta,
-    /// Its weight in DNS while it passes, and while it warns.
+    /// The instance's DNS weights while its status is passing and warning, respectively.
     pub weight_passing: u64,
     pub weight_warning: u64,
     pub enable_tag_override: bool,
 }
 
-/// The status of a check. The greatest status of its checks is that of an instance.
+/// The status of a check, ordered from best to worst. An instance's status is the worst status of
+/// its checks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-#[allow(missing_docs, reason = "the values of Consul's API")]
+#[allow(missing_docs, reason = "the values match the Consul API")]
 pub enum Health {
     Passing,
     Warning,
@@ -72,38 +78,40 @@ pub enum Health {
 
 /// A health check.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub struct Check {
     pub node: String,
-    /// Unique on its node.
+    /// The check ID, which is unique within its node.
     pub id: String,
     pub name: String,
     pub notes: String,
     pub status: Health,
     pub output: String,
-    /// Empty for a check of the node.
+    /// The ID of the service being checked, or empty for a node-level check.
     pub service_id: String,
-    /// Set by the state, from the service.
+    /// Copied from the service by the state machine.
     pub service_name: String,
     pub service_tags: Vec<String>,
     pub monitor: Monitor,
 }
 
-/// Describes what changes the status of a check. The state only stores it.
+/// Describes how a check's status is updated. The state machine stores this without interpreting
+/// it.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Monitor {
-    /// Such as `http` or `ttl`.
+    /// The check type, such as `http` or `ttl`.
     pub kind: String,
-    /// JSON that a client has stored for a monitor of its own. An agent stores none: targets may hold credentials.
+    /// A JSON check definition stored by a client for use by an external monitor. Agents leave this
+    /// empty, since check targets may contain credentials.
     pub definition: String,
-    /// The time from one probe to the next; 0 if there are none.
+    /// The interval between probes in milliseconds, or 0 if the check is not probed.
     pub interval_ms: u64,
-    /// The time limit of one probe.
+    /// The timeout for each probe in milliseconds.
     pub timeout_ms: u64,
 }
 
 impl Health {
-    /// Its name in Consul's API.
+    /// Returns the name used in the Consul API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -113,7 +121,7 @@ impl Health {
         }
     }
 
-    /// The inverse of [`Health::name`].
+    /// Parses a name returned by [`Health::name`].
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|it| it.name() == name)
@@ -121,7 +129,7 @@ impl Health {
 }
 
 impl Check {
-    /// Whether it is the one check that puts its service or its node into maintenance.
+    /// Returns true if this is the maintenance mode check for its service or node.
     #[must_use]
     pub fn is_maintenance(&self) -> bool {
         match self.service_id.as_str() {
@@ -132,14 +140,14 @@ impl Check {
 }
 
 impl Service {
-    /// Whether it has this tag, in any case.
+    /// Returns true if the service has the given tag, ignoring case.
     #[must_use]
     pub fn has_tag(&self, tag: &str) -> bool {
         self.tags.iter().any(|it| it.eq_ignore_ascii_case(tag))
     }
 }
 
-/// Whether a service with these tags, or a node, can have so many checks.
+/// Returns true if a node, or a service with the given tags, is allowed to have this many checks.
 #[must_use]
 pub fn has_room(checks: u64, tags: &[String]) -> bool {
     let bytes: usize = tags.iter().map(|tag| size_of::<[u64; 3]>() + tag.len()).sum();

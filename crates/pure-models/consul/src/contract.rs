@@ -1,4 +1,4 @@
-//! Implements [`model::contract`].
+//! Implements the [`model::contract`] traits for the Consul data model.
 
 use crate::key;
 use crate::presence::{AgentRun, Update};
@@ -17,7 +17,8 @@ use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use model::{Access, AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
 
-/// Selects the changes after which a query may have another result. They show no more than that.
+/// Selects the changes that may affect the result of a query. They only signal that something
+/// changed, and carry no values.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchFilter {
     keys: KeyRange,
@@ -26,14 +27,15 @@ pub struct WatchFilter {
 record!(WatchFilter { keys });
 
 impl WatchFilter {
-    /// The filter for a blocking query; `None` if this read cannot block.
+    /// Returns the filter for a blocking query, or `None` if the read does not support blocking.
     #[must_use]
     pub fn of(read: &Read) -> Option<Self> {
         read.source().map(|keys| Self { keys })
     }
 }
 
-/// A node does nothing for a keyspace by itself, beside timing its sessions.
+/// A no-op maintenance policy. Apart from session timers, Consul keyspaces need no background
+/// maintenance.
 #[derive(Debug)]
 pub struct Policy;
 
@@ -139,7 +141,8 @@ impl DataModel for Data {
     }
 }
 
-/// The permissions of Trimaran's users apply to these names as to keys. The audit log shows them too.
+/// Virtual key prefixes for the catalog and ACLs. Trimaran user permissions apply to them in the
+/// same way as to keys, and they also appear in the audit log.
 const CATALOG: &str = "catalog/";
 const ACL: &str = "acl/";
 
@@ -152,7 +155,8 @@ fn below(start: impl Into<Bytes>, access: Access) -> Need<'static> {
     Need::Keys(Cow::Owned(KeyRange::Span { end: key::end_of(&start), start }), access)
 }
 
-/// The catalog ignores the case of a node's name, so permissions must see only one spelling of it.
+/// Returns the virtual key for a service or check. Node names are case-insensitive in the catalog,
+/// so they are normalized before permissions are checked.
 fn on_node(node: &str, id: &str) -> Bytes {
     key::of(CATALOG, format_args!("{}/{id}", node.to_ascii_lowercase()))
 }
@@ -164,7 +168,8 @@ fn whole_node(name: &str, access: Access) -> Need<'static> {
 impl Op {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         need(self.need());
-        // A check decides the health of its service, or without one that of all services of its node.
+        // A check affects the health of its service. A node-level check affects all services on the
+        // node.
         if let (Target::Check(check), true) = (&self.target, self.verb.stores()) {
             need(match check.service_id.as_str() {
                 "" => whole_node(&check.node, Access::WRITE),
@@ -201,7 +206,8 @@ impl Operation for Command {
             Action::Reconcile { agent: AgentRun { node, .. }, .. }
             | Action::Leave(AgentRun { node, .. })
             | Action::ForceLeave { node, .. } => need(whole_node(node, Access::WRITE)),
-            // A session's id is as good as its locks, so the audit log does not show it.
+            // Anyone who knows a session's ID controls its locks, so keep the ID out of the audit
+            // log.
             Action::CreateSession(_) | Action::DestroySession(_) => {
                 need(below(key::SESSIONS, Access::WRITE))
             }
@@ -228,7 +234,7 @@ impl Operation for Command {
 }
 
 impl Command {
-    /// Whether it changes who may do what.
+    /// Returns true if this command modifies ACLs.
     #[must_use]
     pub const fn changes_acl(&self) -> bool {
         matches!(
@@ -251,7 +257,8 @@ impl contract::Command for Command {
         let Action::Txn { ops, .. } = &self.action else {
             return matches!(self.action, Action::Renew { new_leader: false, .. });
         };
-        // Any deletion may drop thousands of old tombstones.
+        // Deletions are unbounded, because any of them may trigger the removal of thousands of old
+        // tombstones.
         ops.iter().all(|op| {
             let deletes = op.verb.writes() && !op.verb.stores();
             matches!(op.target, Target::Pair { .. }) && op.verb != Verb::GetTree && !deletes
@@ -323,7 +330,7 @@ impl contract::Command for Command {
         }
     }
 
-    /// With full disks, a keyspace still tells the truth about health, and gives up locks.
+    /// Even when disks are full, a keyspace must still update health checks and release locks.
     fn needed_room(&self) -> LogRoom {
         let adds_nothing = |op: &Op| match &op.target {
             Target::Pair { value, .. } if op.verb == Verb::Unlock => value.is_empty(),
@@ -407,7 +414,8 @@ impl Operation for Query {
         need(last);
     }
 
-    /// A response shares its rows with the state, and the front end charges for its JSON.
+    /// Responses share their rows with the state, and the frontend accounts for their JSON
+    /// encoding.
     fn has_large_response(&self, _: bool) -> bool {
         false
     }
@@ -456,7 +464,8 @@ impl contract::Filter for WatchFilter {
     type Change = Change;
     type Events = Arc<[Change]>;
 
-    /// No client sees the changes: it gets the result of its query, which is authorized again.
+    /// No permissions are needed, because clients never see the changes. They only receive the
+    /// query result, which is authorized separately.
     fn each_need(&self, _: &mut dyn FnMut(Need)) {}
 
     fn keys(&self) -> KeyRange {

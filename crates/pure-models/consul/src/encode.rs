@@ -1,4 +1,5 @@
-//! The bytes of rows, commands, queries and responses: a tag for each variant, and then its fields in order.
+//! The binary encoding of rows, commands, queries and responses. Each enum variant is encoded as a
+//! tag followed by its fields in order.
 
 use crate::acl::{
     AclPolicy, AclRole, DefaultPolicy, Grant, Resource, Rule, Secret, SecretText, Token,
@@ -59,7 +60,8 @@ record! { Check {
     node, id, name, notes, status, output, service_id, service_name, service_tags, monitor
 } }
 
-/// Bits of the byte that was the boolean `is_local` before cluster version 3. A token without its secret is encoded as it was then.
+/// Flag bits in the byte that only held the `is_local` boolean before cluster version 3. Tokens
+/// without a plaintext secret keep their old encoding.
 const IS_LOCAL: u8 = 1;
 const HAS_SECRET_TEXT: u8 = 2;
 
@@ -116,7 +118,7 @@ impl Codec for Token {
 }
 
 impl Token {
-    /// Its lists, in the order of their encoding.
+    /// Returns the token's lists in the order they are encoded.
     const fn lists(&self) -> [&Vec<String>; 4] {
         [&self.policies, &self.roles, &self.service_identities, &self.node_identities]
     }

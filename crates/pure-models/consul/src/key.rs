@@ -1,6 +1,7 @@
-//! The keys of the table. A zero byte separates the parts of a key, so no part but the last may contain one.
+//! Builds the keys of the table. The parts of a key are separated by zero bytes, so only the last
+//! part may contain one.
 //!
-//! Names of nodes and services are compared without regard to case, as in DNS.
+//! As in DNS, node and service names are case-insensitive.
 
 use alloc::string::String;
 use bytes::Bytes;
@@ -15,19 +16,20 @@ pub(crate) const EVENTS: &str = "event/";
 pub(crate) const TOKENS: &str = "token/";
 pub(crate) const POLICIES: &str = "policy/";
 pub(crate) const ROLES: &str = "role/";
-/// The key of one row, which exists from the bootstrap of ACLs on.
+/// The key of the default policy row, which is created when ACLs are bootstrapped.
 pub(crate) const DEFAULT_POLICY: &str = "default-policy";
 pub(crate) const AGENTS: &str = "agent/";
 pub(crate) const BOOT_IDS: &str = "boot/";
-/// The keys under a lock delay.
+/// The prefix for keys that are under a lock delay.
 pub(crate) const DELAYS: &str = "delay/";
-/// Links to the agents that are alive, and to those that are suspect.
+/// The prefixes of the links to alive agents and to suspect agents.
 pub(crate) const ALIVE: &str = "alive/";
 pub(crate) const SUSPECT: &str = "suspect/";
-/// Links to the deleted rows, oldest first.
+/// The prefix of the links to deleted rows, ordered from oldest to newest.
 pub(crate) const TOMBSTONES: &str = "tombstone/";
 
-/// What a blocking query can wait for, beside pairs. Each topic has a row that is written whenever it changes.
+/// Something other than a key-value pair that a blocking query can wait on. Each topic has a row
+/// that is rewritten whenever the topic changes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Topic<'a> {
     Nodes,
@@ -58,7 +60,8 @@ impl Topic<'_> {
 }
 
 pub(crate) fn of(table: &str, name: impl Display) -> Bytes {
-    // Growing a string and shrinking it again costs more than the copy.
+    // Format into a preallocated buffer and copy it, which is cheaper than growing and shrinking a
+    // string.
     let mut key = String::with_capacity(128);
     let _ = write!(key, "{table}{name}");
     Bytes::copy_from_slice(key.as_bytes())
@@ -80,47 +83,51 @@ pub(crate) fn boot_id(node: &str) -> Bytes {
     of(BOOT_IDS, node.to_ascii_lowercase())
 }
 
-/// The row of a node's service or check. With an empty id, the prefix of all of them.
+/// Returns the key of a service or check on a node. With an empty ID, returns the prefix for all of
+/// them.
 pub(crate) fn on_node(table: &str, node: &str, id: impl Display) -> Bytes {
     of(table, format_args!("{}\0{id}", node.to_ascii_lowercase()))
 }
 
-/// The prefix of the links to the instances of a service.
+/// Returns the prefix of the links to a service's instances.
 pub(crate) fn instances(name: &str) -> Bytes {
     on_node("instance/", name, "")
 }
 
-/// The prefix of the links to the checks of a service, or with an empty id to those of the node itself.
+/// Returns the prefix of the links to a service's checks, or to the node-level checks if
+/// `service_id` is empty.
 pub(crate) fn checks_of(node: &str, service_id: &str) -> Bytes {
     on_node("checks-of/", node, format_args!("{service_id}\0"))
 }
 
-/// The prefix of the links to the sessions that depend on a check, or with an empty id on the node itself.
+/// Returns the prefix of the links to the sessions that depend on a check, or on the node itself if
+/// `check_id` is empty.
 pub(crate) fn sessions_of(node: &str, check_id: &str) -> Bytes {
     on_node("sessions-of/", node, format_args!("{check_id}\0"))
 }
 
-/// The prefix of the links to the pairs that a session holds.
+/// Returns the prefix of the links to the pairs locked by a session.
 pub(crate) fn held_by(session: impl Display) -> Bytes {
     of("held-by/", session)
 }
 
-/// The prefix of the links to the rows that a timer belongs to.
+/// Returns the prefix of the links to the rows that use a timer.
 pub(crate) fn timed_by(timer: i64) -> Bytes {
     of("timer/", format_args!("{timer:016x}"))
 }
 
-/// The prefix of the link to the token with this hash of its secret.
+/// Returns the prefix of the link to the token with the given secret hash.
 pub(crate) fn secret(hash: &[u8]) -> Bytes {
     [b"secret/", hash].concat().into()
 }
 
-/// The prefix of the links to the rows that were deleted at this revision.
+/// Returns the prefix of the links to the rows deleted at the given revision.
 pub(crate) fn tombstones(revision: u64) -> Bytes {
     of(TOMBSTONES, format_args!("{revision:016x}"))
 }
 
-/// The first key that does not begin with `prefix`, which is text and so has no byte 255.
+/// Returns an exclusive upper bound for the keys that start with `prefix`. This relies on keys
+/// being text, which never contains the byte 255.
 pub(crate) fn end_of(prefix: &[u8]) -> Bytes {
     [prefix, &[u8::MAX]].concat().into()
 }

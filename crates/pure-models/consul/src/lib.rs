@@ -1,7 +1,9 @@
-//! Consul's data model: key-value pairs, sessions, the catalog with its health checks, events and ACLs.
+//! The Consul data model: key-value pairs, sessions, the catalog and its health checks, events, and
+//! ACLs.
 //!
-//! All of it is one ordered table of [`Row`]s, because a failed check ends a session and releases its keys in one step.
-//! An index is a revision of that table. The crate knows nothing of HTTP or JSON (docs/decisions/0062-consul.md).
+//! Everything is stored in a single ordered table of [`Row`]s, because a failed check must be able
+//! to end a session and release its keys atomically. A Consul index is a revision of that table.
+//! This crate does not deal with HTTP or JSON (docs/decisions/0062-consul.md).
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,4 +1,5 @@
-//! What the servers know of the agent of a node, and what that agent asks of them (docs/decisions/0079-agent.md).
+//! The servers' view of each node's agent, and the requests that agents send to the servers
+//! (docs/decisions/0079-agent.md).
 
 use crate::catalog::{Check, Health, Node, Service};
 use crate::uuid::Uuid;
@@ -7,58 +8,61 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::Revision;
 
-/// How long ago the servers have heard an agent. The times are those for one heartbeat a second.
+/// The liveness of an agent, based on the time since its last heartbeat. The times shown assume one
+/// heartbeat per second.
 ///
 /// ```text
 ///   Alive --2.2 s--> Suspect --1.5 s--> Silent --16.3 s--> Failed --72 h--> (the node is deleted)
 /// ```
 ///
-/// A heartbeat leads from each of them to `Alive`.
+/// A heartbeat returns an agent from any of these states to `Alive`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Liveness {
-    /// Its heartbeats arrive.
+    /// The agent's heartbeats are arriving on time.
     Alive,
-    /// One is late. Clients see nothing of that. It stays so while the servers hear less than half of all agents.
+    /// A heartbeat is late. This state is not visible to clients, and is extended while fewer than
+    /// half of all agents are sending heartbeats.
     Suspect,
-    /// `serfHealth` is critical, but the sessions that depend on it go on.
+    /// The `serfHealth` check is critical, but sessions that depend on it are still valid.
     Silent,
-    /// Those sessions have ended.
+    /// The sessions that depend on `serfHealth` have ended.
     Failed,
-    /// It has left, or was forced to. Its node is deleted.
+    /// The agent has left or was forced to leave, and its node has been deleted.
     Left,
 }
 
-/// The agent of a node.
+/// The servers' record of a node's agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Presence {
-    /// The process that speaks for the node.
+    /// The agent process that currently represents the node.
     pub agent: AgentRun,
-    /// The id of its node.
+    /// The node ID.
     pub id: String,
-    /// The address of its node.
+    /// The node's address.
     pub address: String,
-    /// See the type.
+    /// The agent's current liveness state.
     pub liveness: Liveness,
-    /// The time between its heartbeats.
+    /// The agent's heartbeat interval in milliseconds.
     pub interval_ms: u64,
-    /// The timer that ends `liveness`.
+    /// The timer that triggers the next liveness transition.
     pub timer: i64,
-    /// How often `Suspect` was extended.
+    /// The number of times that the `Suspect` state has been extended.
     pub extensions: u64,
-    /// The number of its last report or removal. An update with a lower one was delayed, and is refused.
+    /// The sequence number of the agent's last report or removal. Updates with a lower number were
+    /// delayed and are rejected.
     pub sequence: u64,
 }
 
-/// One run of the agent of a node.
+/// Identifies a single run of a node's agent process.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AgentRun {
-    /// The name of its node.
+    /// The node name.
     pub node: String,
-    /// The Unix time of its start, in milliseconds.
+    /// The start time of the process in milliseconds since the Unix epoch.
     pub started_ms: u64,
 }
 
-/// A heartbeat that needs an entry of the log.
+/// A heartbeat that has to be written to the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "as in `Presence` and `AgentRun`")]
 pub struct Enrollment {
@@ -67,29 +71,32 @@ pub struct Enrollment {
     pub interval_ms: u64,
 }
 
-/// What an agent adds to its heartbeats from release 0.3 on. The servers ignore it before cluster version 3.
+/// Additional heartbeat fields sent by agents since release 0.3. Servers ignore them before cluster
+/// version 3.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatContext {
-    /// The ID that the kernel chose when the host booted, or `None` if the agent cannot read it.
+    /// The boot ID that the kernel generated when the host started, or `None` if the agent cannot
+    /// read it.
     pub boot_id: Option<Uuid>,
-    /// The revision in the last heartbeat response that the agent received, or 0. It proves that this heartbeat was
-    /// sent after that revision was committed, which no clock could.
+    /// The revision in the last heartbeat response that the agent received, or 0. Unlike a
+    /// timestamp, this proves that the heartbeat was sent after that revision was committed.
     pub seen_revision: Revision,
 }
 
-/// A change by which an agent makes its node's rows equal to what it holds.
+/// An update that an agent sends to synchronize its node's catalog rows with its local state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Update {
-    /// Stores a service and then checks, with the rights of the token that has registered them.
+    /// Stores a service and then its checks, using the permissions of the token that registered
+    /// them.
     Define { service: Option<Box<Service>>, checks: Vec<Check> },
-    /// Sets the status and the output of checks. It needs the right to write the node.
+    /// Updates the status and output of checks. Requires write permission on the node.
     Report(Vec<Report>),
-    /// Deletes services and checks, by their ids. It needs the same right.
+    /// Deletes services and checks by ID. Requires write permission on the node.
     Remove { services: Vec<String>, checks: Vec<String> },
 }
 
-/// What an agent has seen of a check.
+/// The result of a check, as reported by an agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the fields of `Check`")]
 pub struct Report {
@@ -99,8 +106,9 @@ pub struct Report {
 }
 
 impl Update {
-    /// Whether it is applied also in a full keyspace, which still tells the truth about health. There is at most one
-    /// check of maintenance for each service and node.
+    /// Returns true if this update is allowed even when the keyspace is full, so that health
+    /// information stays accurate. Maintenance checks qualify because there is at most one per
+    /// service and node.
     pub(crate) fn needs_no_space(&self) -> bool {
         match self {
             Self::Define { service, checks } => {
@@ -112,17 +120,19 @@ impl Update {
 }
 
 impl Presence {
-    /// Whether this heartbeat is one of the same process.
+    /// Returns true if the heartbeat comes from the same agent process.
     #[must_use]
     pub fn is_of(&self, heartbeat: &Enrollment) -> bool {
         self.id == heartbeat.node.id && self.agent.started_ms == heartbeat.started_ms
     }
 
-    /// Whether this heartbeat comes from another host with the same name, and this agent would have failed if the servers
-    /// heard most agents. Hosts that were all replaced would otherwise keep each other suspect for ten minutes.
+    /// Returns true if the heartbeat comes from a different host with the same name, and this agent
+    /// would already have failed if its `Suspect` state had not been extended. Without this,
+    /// replacing all hosts at once would leave every old agent suspect for ten minutes.
     #[must_use]
     pub fn is_replaced_by(&self, heartbeat: &Enrollment) -> bool {
-        /// At the fifth extension an agent has been unheard for 23.7 intervals; it fails after 20.
+        /// By the fifth extension, an agent has been unresponsive for 23.7 intervals. It would
+        /// normally fail after 20.
         const EXTENSIONS_UNTIL_FAILED: u64 = 5;
         self.liveness == Liveness::Suspect
             && self.extensions >= EXTENSIONS_UNTIL_FAILED

@@ -11,21 +11,24 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 
-/// A change of the state. It takes effect as a whole or not at all.
+/// A write request, which is applied atomically.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Command {
-    /// The token whose rules apply once ACLs are enabled. `None` for a node or a user, whom the authorizer has checked.
+    /// The token to authorize the command with, if ACLs are enabled. `None` for commands from a
+    /// node or a Trimaran user, which the authorizer has already checked.
     pub token: Option<Secret>,
 
-    /// What to do.
+    /// The action to perform.
     pub action: Action,
 }
 
-/// What a command does. Those from `Members` on are for nodes only.
+/// The action performed by a command. `Members` and the variants after it can only be sent by
+/// nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Action {
-    /// Runs the operations in order. If `wants_rows`, the response has the rows that they read or wrote.
+    /// Runs the operations in order. If `wants_rows` is true, the response includes the rows that
+    /// they read or wrote.
     Txn {
         ops: Vec<Op>,
         wants_rows: bool,
@@ -33,20 +36,22 @@ pub enum Action {
     CreateSession(Box<Session>),
     DestroySession(Uuid),
     Fire(Box<Event>),
-    /// Enables ACLs, with this first token. It gets the management policy.
+    /// Enables ACLs and creates the first token, which is given the management policy.
     Bootstrap {
         token: Box<Token>,
         default_policy: DefaultPolicy,
     },
     SetDefaultPolicy(DefaultPolicy),
-    /// An update keeps the token's secret and times. It is refused if it gives another secret than the stored one or
-    /// [`Secret::default`], or another time of expiry.
+    /// Creates or updates a token. An update keeps the token's secret and timestamps. It is
+    /// rejected if it specifies a different expiration time, or a secret other than the stored one
+    /// or [`Secret::default`].
     SetToken {
         token: Box<Token>,
         is_update: bool,
     },
-    /// Makes a token with the rights and the time of expiry of `original`. `token` gives its accessor, its secret, its time
-    /// of creation, and its description unless that is empty.
+    /// Creates a token with the same permissions and expiration time as `original`. The accessor
+    /// ID, secret and creation time are taken from `token`, as is the description unless it is
+    /// empty.
     CloneToken {
         original: Uuid,
         token: Box<Token>,
@@ -57,26 +62,31 @@ pub enum Action {
         is_update: bool,
     },
     DeletePolicy(Uuid),
-    /// Puts an agent's node into the catalog, and makes it alive. It is refused while another agent has the name.
+    /// Registers an agent's node in the catalog and marks the agent as alive. Rejected if another
+    /// agent is using the node name.
     Enroll(Box<Enrollment>),
-    /// Like `Enroll`, but first makes the agent that has the name fail, if [`crate::Presence::is_replaced_by`] the heartbeat.
+    /// Like `Enroll`, but first fails the agent that is using the node name if
+    /// [`crate::Presence::is_replaced_by`] returns true.
     Replace(Box<Enrollment>),
-    /// Supersedes `Enroll` and `Replace` from cluster version 3 on. It also records the host's boot ID, and ends the
-    /// sessions that depend on the agent if a different ID was recorded. It fails with [`crate::Refusal::Stale`] if it
-    /// may have been sent before the change that it would undo; a live agent then repeats it.
+    /// Supersedes `Enroll` and `Replace` starting with cluster version 3. It also records the
+    /// host's boot ID, and ends the sessions that depend on the agent if that ID has changed. Fails
+    /// with [`crate::Refusal::Stale`] if the heartbeat may predate a change that it would undo. A
+    /// live agent then sends it again.
     Heartbeat {
         enrollment: Box<Enrollment>,
         context: HeartbeatContext,
     },
-    /// An update by an agent. `sequence` grows with each one of its run.
+    /// Applies an update from an agent. `sequence` increases with every update sent by the same
+    /// agent process.
     Reconcile {
         agent: AgentRun,
         sequence: u64,
         update: Update,
     },
-    /// An agent deletes its node.
+    /// Deletes an agent's node at the agent's own request.
     Leave(AgentRun),
-    /// An operator deletes the node of an agent that is not heard. With `prunes` it is not listed as left either.
+    /// Deletes the node of an unresponsive agent at an operator's request. If `prunes` is true, the
+    /// agent is removed entirely instead of being listed as left.
     ForceLeave {
         node: String,
         prunes: bool,
@@ -86,37 +96,38 @@ pub enum Action {
         is_update: bool,
     },
     DeleteRole(Uuid),
-    /// Makes these the instances of the service `consul`. Each node's address is also that of its instance.
+    /// Sets the instances of the `consul` service. Each instance uses the address of its node.
     Members(Vec<(Node, u64)>),
-    /// Gives the agents that these members embed the members' addresses. The heartbeats of such an agent would otherwise
-    /// be refused as those of another host, until it had failed.
+    /// Updates the addresses of the agents embedded in the given members. Otherwise, such an
+    /// agent's heartbeats would appear to come from a different host, and would be rejected until
+    /// the agent had failed.
     MoveAgents(Vec<Node>),
 
-    /// [`model::session::SessionChange::Expire`].
+    /// Expires timers. See [`model::session::SessionChange::Expire`].
     Expire {
         ids: Vec<i64>,
     },
-    /// [`model::session::SessionChange::Renew`].
+    /// Records timer renewals. See [`model::session::SessionChange::Renew`].
     Renew {
         new_leader: bool,
         ids: Vec<i64>,
     },
 }
 
-/// One operation of a transaction.
+/// An operation in a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Op {
-    /// What to do.
+    /// The type of operation.
     pub verb: Verb,
-    /// The expected `ModifyIndex`, for the verbs that compare; 0 is a missing row.
+    /// The expected `ModifyIndex` for verbs that compare it. 0 means that the row must not exist.
     pub index: u64,
-    /// The row, and for a write its new value.
+    /// The row to operate on, including its new value for writes.
     pub target: Target,
 }
 
-/// The verbs of Consul's transactions, and one more for its other calls.
+/// The verbs of Consul's transaction API, plus one that is used by other endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the words of Consul's API")]
+#[allow(missing_docs, reason = "the names match the Consul API")]
 pub enum Verb {
     Set,
     Cas,
@@ -131,13 +142,13 @@ pub enum Verb {
     Delete,
     DeleteTree,
     DeleteCas,
-    /// Like `Set`, but an existing node stays as it is.
+    /// Like `Set`, but leaves an existing node unchanged.
     Register,
 }
 
-/// What an operation is about.
+/// The target of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the fields of Consul's API")]
+#[allow(missing_docs, reason = "the fields match the Consul API")]
 pub enum Target {
     Pair { key: String, value: Bytes, flags: u64, session: Option<Uuid> },
     Node(Box<Node>),
@@ -145,95 +156,102 @@ pub enum Target {
     Check(Box<Check>),
 }
 
-/// A read of the state.
+/// A read request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Query {
-    /// As in [`Command`]. Lists lack the rows that it may not read.
+    /// The token, as in [`Command`]. Rows that it is not allowed to read are filtered out of lists.
     pub token: Option<Secret>,
-    /// What to read.
+    /// The data to read.
     pub read: Read,
 }
 
-/// What a query reads. The rows of a response are in the order of their keys unless a variant says otherwise.
+/// The data read by a query. Response rows are in key order unless a variant specifies otherwise.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Read {
     Pair(String),
-    /// The pairs with this prefix.
+    /// The pairs with the given prefix.
     Pairs(String),
-    /// The same, without their values.
+    /// Like `Pairs`, but without the values.
     Keys(String),
-    /// A transaction that writes nothing.
+    /// A read-only transaction.
     Txn(Vec<Op>),
     Session(Uuid),
-    /// The sessions of a node, or all.
+    /// The sessions of the given node, or all sessions.
     Sessions(Option<String>),
     Nodes,
-    /// All nodes and then all services.
+    /// All nodes, followed by all services.
     Services,
-    /// All nodes and then all checks.
+    /// All nodes, followed by all checks.
     Checks,
-    /// For each instance of a service: its node, itself, the node's checks, and its own checks.
+    /// For each instance of a service: its node, the instance itself, the node's checks, and the
+    /// instance's checks.
     Instances(String),
-    /// The same, without any checks.
+    /// Like `Instances`, but without any checks.
     InstancesWithoutChecks(String),
-    /// The same, without the checks of the nodes.
+    /// Like `Instances`, but without the node-level checks.
     InstancesWithOwnChecks(String),
     /// A node, its services and its checks.
     Node(String),
-    /// The same for the node's agent. It needs the right to write the node, and sees all its rows. The checks lack their tags.
+    /// Like `Node`, but for the node's agent. Requires write permission on the node and returns all
+    /// of its rows unfiltered. Service tags are omitted from the checks.
     Agent(String),
-    /// A node's agent, the node, and its check `serfHealth`, with the same right and the same index.
+    /// A node's agent, the node itself, and its `serfHealth` check. It requires the same permission
+    /// and has the same index as `Agent`.
     Presence(String),
-    /// The rows of [`Read::Presence`], followed by the host's boot ID if one is recorded. It needs cluster version 3.
+    /// The rows of [`Read::Presence`], followed by the host's boot ID if one is recorded. Requires
+    /// cluster version 3.
     PresenceAndBoot(String),
     /// The agents of all nodes.
     Agents,
-    /// The rows of [`Read::OwnToken`], or none without ACLs, for a caller at the agent of this node. A user needs the
-    /// permission to read or to write the whole node.
+    /// The rows of [`Read::OwnToken`] for a client of the given node's agent, or no rows if ACLs
+    /// are disabled. A Trimaran user needs read or write permission on the entire node, depending
+    /// on `writes`.
     OwnRights {
         node: String,
         writes: bool,
     },
-    /// Oldest first.
+    /// The user events, oldest first.
     Events,
     /// The rows of the caller's [`crate::Permit`].
     OwnToken,
-    /// All policies, all roles, and then one token or all.
+    /// All policies and roles, followed by the given token or all tokens.
     Tokens(Option<Uuid>),
     Policies,
-    /// All policies and then all roles.
+    /// All policies, followed by all roles.
     Roles,
     DefaultPolicy,
-    /// No rows: whether the caller may read this.
+    /// Checks that the caller may read the given resource. Returns no rows.
     Permission(Resource, String),
-    /// A session, if the caller may renew it.
+    /// A session, provided that the caller may renew it.
     SessionToRenew(Uuid),
 
-    /// Restarts a timer that [`Read::SessionToRenew`] or [`Read::Presence`] has shown. It is refused if the timer has ended.
+    /// Restarts a timer returned by [`Read::SessionToRenew`] or [`Read::Presence`]. Fails if the
+    /// timer has ended.
     Renew(i64),
 
-    /// [`Read::Instances`] for a caller that has kept the response with this index: no rows if it still has that index.
-    /// Its index also covers the ACLs. Of the checks of a node, and of those of a service, it has only the worst.
+    /// A conditional [`Read::Instances`] for a caller that has cached the response with the given
+    /// index. Returns no rows if the index is unchanged. The index also reflects ACL changes. Only
+    /// the worst check is included for each node and each instance.
     InstancesUnless(String, Revision),
 }
 
 impl From<Action> for Command {
-    /// A command without a token.
+    /// Creates a command without a token.
     fn from(action: Action) -> Self {
         Self { token: None, action }
     }
 }
 
 impl From<Read> for Query {
-    /// A query without a token.
+    /// Creates a query without a token.
     fn from(read: Read) -> Self {
         Self { token: None, read }
     }
 }
 
 impl Op {
-    /// An operation that compares no index.
+    /// Creates an operation without an expected index.
     #[must_use]
     pub const fn new(verb: Verb, target: Target) -> Self {
         Self { verb, index: 0, target }
@@ -241,7 +259,7 @@ impl Op {
 }
 
 impl Update {
-    /// What it stores on this node, as the operations of a transaction.
+    /// Returns the transaction operations that store this update's definitions on the given node.
     pub(crate) fn definitions(&self, node: &str) -> Vec<Op> {
         let Self::Define { service, checks } = self else { return Vec::new() };
         let service = service.iter().map(|it| Service { node: node.into(), ..Service::clone(it) });
@@ -253,13 +271,13 @@ impl Update {
 }
 
 impl Verb {
-    /// Whether it may change a row.
+    /// Returns true if this verb may modify a row.
     #[must_use]
     pub const fn writes(self) -> bool {
         self.stores() || matches!(self, Self::Delete | Self::DeleteTree | Self::DeleteCas)
     }
 
-    /// Whether it stores its target.
+    /// Returns true if this verb stores its target.
     #[must_use]
     pub const fn stores(self) -> bool {
         matches!(self, Self::Set | Self::Cas | Self::Lock | Self::Unlock | Self::Register)
@@ -267,7 +285,8 @@ impl Verb {
 }
 
 impl Command {
-    /// The same command without the secret of the token that it stores, for a cluster before version 3; `None` if it has none.
+    /// Returns a copy of this command without the plaintext token secret, for clusters below
+    /// version 3. Returns `None` if the command does not contain a secret.
     #[must_use]
     pub fn without_secret_text(&self) -> Option<Self> {
         let (Action::Bootstrap { .. } | Action::CloneToken { .. } | Action::SetToken { .. }) =

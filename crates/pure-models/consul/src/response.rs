@@ -1,4 +1,4 @@
-//! The response to every command and query.
+//! The response type shared by all commands and queries.
 
 use crate::catalog::{Health, Node, Service};
 use crate::row::Row;
@@ -9,68 +9,69 @@ use base::Revision;
 use base::codec::Codec;
 use model::{Exceeded, Meter};
 
-/// The accounted size of a row in a response, beside its key and value.
+/// The accounted size of a response row in bytes, excluding its key and value.
 const RESPONSE_ROW_COST: usize = 96;
 
-/// Rows, or why there are none.
+/// The response to a command or query, which contains either rows or failures.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Response {
-    /// The revision of the state that gave it.
+    /// The revision of the state that produced this response.
     pub revision: Revision,
-    /// `X-Consul-Index`: at least 1, and at least the revision at which the result last changed. For one query it never
-    /// falls.
+    /// The value for the `X-Consul-Index` header. It is at least 1, is no less than the revision at
+    /// which the result last changed, and never decreases for a given query.
     pub index: Revision,
-    /// They share their memory with the state.
+    /// The result rows, which share their memory with the state.
     pub rows: Vec<Arc<Row>>,
-    /// Whether rows may be missing because the caller may not read them.
+    /// Whether rows may have been omitted because the caller is not allowed to read them.
     pub is_filtered: bool,
-    /// If there is one, nothing was changed. Only a transaction has several.
+    /// The failures, if any. A failed request has no effect. Only transactions can have more than
+    /// one failure.
     pub failures: Vec<Failure>,
 }
 
-/// A refused request, or one refused operation of a transaction.
+/// A rejected request, or a rejected operation in a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
-    /// The position of the operation; 0 outside of transactions.
+    /// The index of the operation in its transaction, or 0 for other requests.
     pub op: u64,
-    /// The reason.
+    /// The reason for the failure.
     pub why: Refusal,
 }
 
-/// Why the state refuses something.
+/// The reason why the state machine rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The token's rules do not allow it.
+    /// The token does not have the required permission.
     Denied,
-    /// No token has this secret.
+    /// No token exists with the given secret.
     UnknownToken,
     /// ACLs are not enabled.
     AclDisabled,
-    /// The quota or a disk is full.
+    /// The quota is exhausted or a disk is full.
     NoSpace,
     /// The response would exceed [`base::limits::TXN_READ_BYTES`].
     TooLarge,
     /// The request would do more work than its [`Meter`] allows.
     TooCostly,
-    /// The row has another index than the expected one.
+    /// The row's index does not match the expected index.
     Stale,
-    /// The row or the timer does not exist.
+    /// The row or timer does not exist.
     Missing,
-    /// The row exists.
+    /// The row already exists.
     Exists,
     /// Another session holds the lock.
     Locked,
-    /// The lock delay of the key has not passed.
+    /// The key's lock delay has not elapsed yet.
     LockDelay,
     /// The session does not hold the lock.
     NotHolder,
     /// The session does not exist.
     UnknownSession,
-    /// The request contradicts the state in the way that the text says.
+    /// The request conflicts with the current state, as described by the message.
     Conflict(String),
 }
 
-/// One instance in the response to [`crate::Read::Instances`].
+/// A service instance in the response to [`crate::Read::Instances`].
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "each value with its row")]
 pub struct Instance<'a> {
@@ -78,12 +79,12 @@ pub struct Instance<'a> {
     pub node_row: &'a Row,
     pub service: &'a Service,
     pub service_row: &'a Row,
-    /// The checks of the node, and then those of the service.
+    /// The node's checks, followed by the service's checks.
     pub checks: &'a [Arc<Row>],
 }
 
 impl Instance<'_> {
-    /// The worst status of its checks.
+    /// Returns the worst status of the instance's checks.
     #[must_use]
     pub fn status(&self) -> Health {
         self.checks
@@ -96,7 +97,7 @@ impl Instance<'_> {
 }
 
 impl Response {
-    /// The rows of a response to [`crate::Read::Instances`], by instance.
+    /// Groups the rows of a [`crate::Read::Instances`] response by instance.
     pub fn instances(&self) -> impl Iterator<Item = Instance<'_>> {
         self.rows.chunk_by(|_, next| next.node().is_none()).filter_map(|rows| {
             let [node_row, service_row, checks @ ..] = rows else { return None };
@@ -110,7 +111,7 @@ impl Response {
         })
     }
 
-    /// The first failure.
+    /// Returns the reason for the first failure, if any.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         self.failures.first().map(|failure| &failure.why)
@@ -136,12 +137,13 @@ impl From<Exceeded> for Refusal {
     }
 }
 
-/// The accounted size of each row in a response.
+/// Returns the accounted size of each row in a response.
 pub(crate) fn sizes_of(rows: &[Arc<Row>]) -> impl Iterator<Item = u64> {
     rows.iter().map(|row| (RESPONSE_ROW_COST + row.key.len() + row.value.footprint()) as u64)
 }
 
-/// Charges rows, which still share their memory with the state, before they go into a response.
+/// Charges the meter for rows that are about to be added to a response. At this point they still
+/// share their memory with the state.
 pub(crate) fn charge_rows(rows: &[Arc<Row>], meter: &mut Meter) -> Result<(), Refusal> {
     Ok(sizes_of(rows).try_for_each(|bytes| meter.respond(bytes))?)
 }

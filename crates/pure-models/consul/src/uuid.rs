@@ -1,13 +1,14 @@
-//! Ids that clients see as UUIDs.
+//! IDs that are presented to clients as UUIDs.
 
 use core::fmt;
 
-/// The id of a session, an event, a token, a role or a policy. Its text has the form of RFC 9562, section 4.
+/// The ID of a session, event, token, role or policy. It is formatted as described in RFC 9562,
+/// section 4.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct Uuid(pub u128);
 
 impl Uuid {
-    /// Reads the text form, in either case.
+    /// Parses a UUID string, ignoring case.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let has_form = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);

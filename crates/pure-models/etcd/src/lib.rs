@@ -1,8 +1,9 @@
-//! etcd's data model: revisions, ranges, transactions, leases, compaction, alarms and watches.
+//! The etcd data model: revisions, ranges, transactions, leases, compaction, alarms and watches.
 //!
-//! [`Data`] is the replicated state of one shard, and `contract` implements [`model::contract`] for it. Each folder
-//! uses only those after it: `contract`, `policy`, `sharding`, `snapshot`, `apply`, `response`, `read`, `store`,
-//! `request`. The wire protocol is in the crate `api`.
+//! [`Data`] is the replicated state of one shard, and the `contract` module implements the
+//! [`model::contract`] traits for it. The modules are layered, and each uses only those listed
+//! after it: `contract`, `policy`, `sharding`, `snapshot`, `apply`, `response`, `read`, `store`,
+//! `request`. The wire protocol is implemented in the `api` crate.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

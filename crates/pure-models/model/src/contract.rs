@@ -1,7 +1,9 @@
-//! The traits that a data model implements. `any-model/counter` is the smallest example.
+//! The traits that a data model implements. See `any-model/counter` for a minimal example.
 //!
-//! A method has a default only if a data model without sessions, history to free or several shards needs nothing else.
-//! Rights and bounds have none.
+//! Methods have default implementations only where the default is correct for a simple data model,
+//! that is, one without sessions, history compaction or sharding. Methods that deal with
+//! permissions or resource limits never have a default, so that an implementation cannot overlook
+//! them.
 
 use crate::chunk::SnapshotError;
 use crate::chunk::value::{ValueHandle, ValueNeeds};
@@ -25,64 +27,75 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use placement::sizing::LogRoom;
 
-/// What a node must know of any request before it executes it.
+/// Properties shared by commands and queries, which a node inspects before it executes a request.
 pub trait Operation: Codec + Clone + Debug {
     /// Calls `need` for each permission that the caller must have.
     fn each_need(&self, need: &mut dyn FnMut(Need));
 
-    /// Whether the response is built in one piece and may be as large as the whole state. `in_parts`: the caller can
-    /// receive a large result as a stream.
+    /// Returns true if the response is built in one piece and may be as large as the entire state.
+    /// `in_parts` indicates that the caller can receive a large result as a stream instead.
     fn has_large_response(&self, in_parts: bool) -> bool;
 
-    /// The shards that it needs, of a keyspace with more than one ([`DataModel::SHARDED`]). A command needs exactly one.
+    /// Returns the shards that must serve this request. Only called for keyspaces with more than
+    /// one shard (see [`DataModel::SHARDED`]). A command must route to exactly one shard.
     fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
         Err(shards.refuse_keyspace())
     }
 
-    /// Whether its caller may choose the shard. It then sees only the keys of that shard, so it must create none.
+    /// Returns true if the caller may pick the shard to run this request on. Such a request only
+    /// sees the keys in that shard, so it must not create keys.
     fn runs_in_any_shard(&self) -> bool {
         false
     }
 }
 
-/// A change of the state: the content of a log entry.
+/// A write request. Commands are replicated as log entries.
 pub trait Command: Operation {
-    /// The name of the operation, for the audit log.
+    /// Returns the operation name to record in the audit log.
     fn name(&self) -> &'static str;
 
-    /// The version that introduced it, or the newest of its parts. No node proposes it at a lower cluster version.
-    /// Match without a wildcard, so that a new kind does not compile until it names its version.
+    /// Returns the cluster version that introduced this command (for a compound command, its newest
+    /// part). Nodes never propose a command at a lower cluster version.
+    ///
+    /// Implementations should not use a wildcard match, so that adding a command without a version
+    /// is a compile error.
     fn since(&self) -> Version;
 
-    /// Replaces it with the kind that supersedes it at this cluster version. A frontend then needs no knowledge of the version,
-    /// and a client cannot evade a newer rule by sending the older kind.
+    /// Converts this command to the variant that supersedes it at the given cluster version. This
+    /// keeps version checks out of the frontends, and prevents clients from bypassing a newer rule
+    /// by sending the older variant.
     fn upgrade(&mut self, _version: Version) {}
 
-    /// The room that the logs must have for it: [`LogRoom::Writes`] if it stores something in any state.
+    /// Returns the class of log space that this command requires. This must be [`LogRoom::Writes`]
+    /// if the command could ever store data.
     fn needed_room(&self) -> LogRoom;
 
-    /// Whether it may give a lock to a session. It is refused for a while after the holders of locks may have been forgotten.
+    /// Returns true if this command may acquire a lock for a session. Such commands are temporarily
+    /// rejected after the cluster may have lost track of existing lock holders.
     fn may_take_lock(&self) -> bool;
 
-    /// The most bytes that applying it stores beyond its own size.
+    /// Returns an upper bound on the bytes that this command stores in addition to its own size.
     fn copied_bytes(&self) -> usize;
 
-    /// Whether its own size bounds its work in any state. That of a range or of the end of a session depends on the state.
-    /// `false` is always allowed, and costs the wake-up of a thread.
+    /// Returns true if the cost of applying this command is bounded by its size, regardless of the
+    /// state. This is not the case for range operations or for ending a session, for example.
+    /// Returning `false` is always safe, at the cost of a thread wakeup.
     fn has_bounded_work(&self) -> bool {
         false
     }
 
-    /// Roughly how many bytes of keys and values it has, so that its entry is allocated once. 0 is always allowed.
+    /// Returns the approximate size of the keys and values in bytes, which is used to preallocate
+    /// the log entry. Returning 0 is always safe.
     fn size_hint(&self) -> usize {
         0
     }
 
-    /// Fills in what the client left open and all replicas must agree on, such as the id of a new session.
+    /// Fills in fields that the client left unset and that must be identical on all replicas, such
+    /// as the ID of a new session.
     fn complete(&mut self, _prng: &mut Prng, _session_ttl_min: Duration) {}
 
-    /// Fills in what decides its shard, in a keyspace with more than one. The id of a new session gets the mark of `rights`
-    /// ([`crate::session::marked_id`]).
+    /// Fills in the fields that determine this command's shard in a sharded keyspace. The ID of a
+    /// new session is tagged with `rights` (see [`crate::session::marked_id`]).
     fn complete_for_shards(
         &mut self,
         _prng: &mut Prng,
@@ -91,49 +104,56 @@ pub trait Command: Operation {
         Ok(())
     }
 
-    /// The session that it ends, together with that session's keys.
+    /// Returns the ID of the session that this command ends, if any. Ending a session also deletes
+    /// its keys.
     fn ended_session(&self) -> Option<i64> {
         None
     }
 
-    /// Whether a caller without a user may send it while authentication is enabled. Only for a protocol in which a
-    /// session begins before its client can log in.
+    /// Returns true if an unauthenticated caller may send this command while authentication is
+    /// enabled. This is only meant for protocols where a client has to open a session before it can
+    /// log in.
     fn precedes_login(&self) -> bool {
         false
     }
 
-    /// Whether its response waits until [`DataModel::is_swept`].
+    /// Returns true if the response must be held back until [`DataModel::is_swept`] returns true.
     fn waits_for_sweep(&self) -> bool {
         false
     }
 }
 
-/// A read of the state.
+/// A read-only request.
 pub trait Query: Operation {
-    /// What it is answered with.
+    /// The response type.
     type Response;
 
-    /// The version that introduced it. Nodes forward queries, so none is accepted at a lower cluster version.
+    /// Returns the cluster version that introduced this query. Queries can be forwarded to other
+    /// nodes, so they are rejected at lower cluster versions.
     fn since(&self) -> Version {
         Version::V1
     }
 
-    /// Whether it is about the replica of the node that received it. Another node answers only if there is none.
+    /// Returns true if this query inspects the local replica of the node that received it. Such a
+    /// query is only forwarded if that node has no replica.
     fn is_about_replica(&self) -> bool {
         false
     }
 
-    /// Whether it lists the keys of one session, as the check of the rights to renew that session does.
+    /// Returns true if this query lists the keys of a single session, which is needed to authorize
+    /// a renewal of that session.
     fn lists_session_keys(&self) -> bool {
         false
     }
 
-    /// What the leader must answer first, from its timers.
+    /// Returns the part of this query that the leader must first serve from its session timers, if
+    /// any.
     fn session(&self) -> Option<SessionQuery> {
         None
     }
 
-    /// Follows the leader's answer to [`Query::session`], with the response or with a query that completes it.
+    /// Continues this query with the leader's response to [`Query::session`]. Returns either the
+    /// final response or a follow-up query that completes it.
     fn with_session(&self, _: SessionStatus, _: Revision) -> ControlFlow<Self::Response, Self> {
         ControlFlow::Continue(self.clone())
     }
@@ -141,66 +161,70 @@ pub trait Query: Operation {
 
 /// The response to a command or a query.
 pub trait Response: Codec + Clone + Debug {
-    /// The revision of the state that gave it.
+    /// Returns the revision of the state that produced this response.
     fn revision(&self) -> Revision;
 
-    /// Whether the request succeeded. A command that failed has changed nothing.
+    /// Returns true if the request succeeded. A failed command has no effect.
     fn is_ok(&self) -> bool;
 
-    /// Its approximate size in memory, and no less than that of its encoding. It is the same in every build.
+    /// Returns the approximate in-memory size in bytes. The result must be at least the encoded
+    /// size, and must be the same in every build.
     fn bytes(&self) -> u64;
 
-    /// The keys, if it answers [`DataModel::session_keys_query`].
+    /// Returns the keys if this is a response to [`DataModel::session_keys_query`].
     fn session_keys(&self) -> Option<&[Bytes]> {
         None
     }
 }
 
-/// One change of the state, as watches see it. A clone shares its keys and values.
+/// A single state change, as delivered to watches. Clones share the underlying keys and values.
 pub trait Change: Codec + Clone + Debug {
-    /// The key by which watches find it; see [`Filter::keys`].
+    /// Returns the key used to match this change against watches. See [`Filter::keys`].
     fn key(&self) -> &[u8];
 
-    /// The revision that it belongs to.
+    /// Returns the revision at which the change was made.
     fn revision(&self) -> Revision;
 
-    /// The bytes of the keys and values that it keeps in memory, or needs there to be sent.
+    /// Returns the size in bytes of the keys and values that this change holds in memory, or has to
+    /// load before it can be sent.
     fn bytes(&self) -> u64;
 
-    /// Asks for its large values.
+    /// Registers the large values that this change refers to.
     fn need_values(&self, _needs: &mut ValueNeeds) {}
 
-    /// Copies its large values, which must be in memory, so that it can be sent.
+    /// Copies the large values into this change so that it can be sent. They must already be in
+    /// memory.
     fn fill_values(&mut self) {}
 }
 
 /// Selects the changes that a watch receives. Watches with equal filters share their work.
 pub trait Filter: Codec + Clone + Ord + Debug {
-    /// What it selects from.
+    /// The type of change being filtered.
     type Change: 'static;
-    /// A batch of whole revisions, which all watches that receive it share.
+    /// A batch of complete revisions, shared by all watches that receive it.
     type Events;
 
     /// Calls `need` for each permission that the caller must have.
     fn each_need(&self, need: &mut dyn FnMut(Need));
 
-    /// A range that holds the key of every change that the watch may want.
+    /// Returns a key range that covers every change this filter can match.
     fn keys(&self) -> KeyRange;
 
-    /// Makes a batch of those `changes` that the watch wants. They are whole revisions, in order.
+    /// Collects the matching `changes` into a batch. The input consists of complete revisions, in
+    /// order.
     fn select<'a>(&self, changes: impl Iterator<Item = &'a Self::Change>) -> Self::Events;
 
-    /// The changes of a batch, in order.
+    /// Returns the changes in a batch, in order.
     fn changes(events: &Self::Events) -> Vec<Self::Change>;
 
-    /// [`Change::need_values`] for a batch.
+    /// Calls [`Change::need_values`] for every change in a batch.
     fn need_values(_events: &Self::Events, _needs: &mut ValueNeeds) {}
 
-    /// [`Change::fill_values`] for a batch.
+    /// Calls [`Change::fill_values`] for every change in a batch.
     fn fill_values(_events: &mut Self::Events) {}
 
-    /// A filter that selects all that this one and `other` select, in as much detail. A node that relays several
-    /// watches asks for that.
+    /// Returns a filter that matches everything `self` or `other` matches, in at least as much
+    /// detail. A node that relays several watches uses this to fetch their changes together.
     #[must_use]
     fn cover(&self, other: &Self) -> Self;
 }
@@ -210,14 +234,14 @@ pub trait Filter: Codec + Clone + Ord + Debug {
 pub struct Page<Events> {
     /// The matching changes.
     pub events: Events,
-    /// The revision at which to resume. It is above the current revision once all history was examined, even if
-    /// nothing matched.
+    /// The revision to resume from. Once the entire history has been scanned, this is greater than
+    /// the current revision, even if nothing matched.
     pub next: Revision,
-    /// How many keys and changes were visited: the cost of the page.
+    /// The number of keys and changes visited, as a measure of the cost of this page.
     pub visited: usize,
 }
 
-/// The requested history is no longer kept.
+/// An error indicating that the requested history has been discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NotRetained {
     /// The oldest revision that can be watched.
@@ -229,37 +253,47 @@ pub struct NotRetained {
 pub struct Executed<R> {
     /// The response.
     pub response: R,
-    /// Nobody waits for the response, and it may be incomplete. If it is, it is still too large to be cached
-    /// ([`base::limits::SEQUENCE_REPLY_BYTES_MAX`]), so the replicated state does not depend on who waits.
+    /// Set if no client is waiting for the response, in which case it may be incomplete. An
+    /// incomplete response is still too large to be cached (see
+    /// [`base::limits::SEQUENCE_REPLY_BYTES_MAX`]), so the replicated state does not depend on
+    /// whether a client is waiting.
     pub is_dropped: bool,
 }
 
-/// The replicated state of one shard. It is deterministic: the commands and their order decide everything. A clone is
-/// cheap and shares what does not change.
+/// The replicated state of one shard.
+///
+/// Implementations must be deterministic: the state depends only on the commands applied and their
+/// order. Clones must be cheap and share unmodified data.
 pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
-    /// The number that names this data model in log entries, checkpoints and backups. 0 is reserved.
+    /// The number that identifies this data model in log entries, checkpoints and backups. 0 is
+    /// reserved.
     const SERVICE: u8;
-    /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
+    /// Whether a keyspace may have more than one shard. If so, its requests must implement
+    /// [`Operation::route`].
     const SHARDED: bool = false;
-    /// Whether it has large values that stay on disk.
+    /// Whether this data model keeps large values on disk.
     const HAS_LARGE_VALUES: bool = false;
-    /// Whether it has ACLs of its own. While [`DataModel::protection`] says that they are in use, they also hold against
-    /// the commands that administer a cluster without users.
+    /// Whether this data model has its own ACL system. While [`DataModel::protection`] reports that
+    /// the ACLs are in use, they also restrict administrative commands in a cluster that has no
+    /// users.
     const HAS_ACLS: bool;
-    /// The most that [`Meter::respond`] admits for one request.
+    /// The maximum response size in bytes, enforced by [`Meter::respond`].
     const RESPONSE_BYTES_MAX: u64;
-    /// Its writes.
+    /// The type of write requests.
     type Command: Command;
-    /// Its reads.
+    /// The type of read requests.
     type Query: Query<Response = Self::Response>;
-    /// Its responses.
+    /// The type of responses.
     type Response: Response;
-    /// Its watches.
+    /// The type of watch filters.
     type Filter: Filter;
 
-    /// Executes a command at this log time, in milliseconds. It charges `meter` for every row that it visits, writes or
-    /// returns, and changes nothing if that makes it refuse the command. `is_awaited` says whether a client of this node
-    /// may wait for a large response; no refusal may depend on it.
+    /// Executes a command at the given log time, in milliseconds.
+    ///
+    /// Implementations must charge `meter` for every row visited, written or returned. A command
+    /// that is rejected for exceeding the meter must have no effect. `is_awaited` reports whether a
+    /// client of this node may be waiting for a large response. Its result differs between
+    /// replicas, so it must not influence whether the command is rejected.
     fn apply(
         &mut self,
         command: &Self::Command,
@@ -268,8 +302,9 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
         meter: &mut Meter,
     ) -> Executed<Self::Response>;
 
-    /// Asks `meter` for the large values that [`DataModel::apply`] would ask for, and changes nothing. Once none is
-    /// missing, and while they are held, applying the command finds all of them in memory.
+    /// Performs a dry run of [`DataModel::apply`] that registers the required large values with
+    /// `meter` without changing the state. The command can be applied once all of these values are
+    /// loaded, as long as the caller keeps them in memory.
     fn rehearse(
         &self,
         _command: &Self::Command,
@@ -278,22 +313,24 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
     ) {
     }
 
-    /// Reads the state as it is, and charges `meter` in the same way. The response is void if a large value is missing.
-    /// It must return soon once [`Meter::is_interrupted`].
+    /// Executes a query against the current state, charging `meter` like [`DataModel::apply`] does.
+    /// The response must be discarded if a large value was missing. Implementations must return
+    /// promptly once [`Meter::is_interrupted`] returns true.
     fn evaluate(&self, query: &Self::Query, meter: &mut Meter) -> Self::Response;
 
-    /// A copy that answers every query alike. Its cost must not grow with the state.
+    /// Returns a copy of the state that produces the same results for all queries. The cost of this
+    /// call must not depend on the size of the state.
     #[must_use]
     fn clone_for_reads(&self) -> Self {
         self.freeze()
     }
 
-    /// The meter for one request to this state.
+    /// Creates a meter for a single request against this state.
     fn meter(&self) -> Meter {
         Meter::new(self.stored_bytes(), Self::RESPONSE_BYTES_MAX)
     }
 
-    /// [`DataModel::evaluate`] with a new meter, for a state whose values are all in memory.
+    /// Calls [`DataModel::evaluate`] with a fresh meter. All values must be in memory.
     fn query(&self, query: &Self::Query) -> Self::Response {
         let mut meter = self.meter();
         let response = self.evaluate(query, &mut meter);
@@ -301,60 +338,69 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
         response
     }
 
-    /// The part of the state that stays on disk.
+    /// Returns the size of the values that are kept on disk.
     fn large_values(&self) -> LargeValues {
         LargeValues::default()
     }
 
-    /// Sets [`crate::Limits::large_value_bytes`]. It must be the same on all replicas.
+    /// Sets [`crate::Limits::large_value_bytes`]. All replicas must use the same value.
     fn set_large_value_bytes(&mut self, _bytes: usize) {}
 
-    /// The value to which another replica gave this [`ValueHandle::name`], if it is still kept. The name is untrusted.
+    /// Looks up a large value by its [`ValueHandle::name`], returning `None` if it is no longer
+    /// stored. The name comes from another replica and is untrusted.
     fn value_named(&self, _name: &[u8]) -> Option<ValueHandle> {
         None
     }
 
-    /// The value of this name, in words for an operator.
+    /// Returns a human-readable description of the named value, for operators.
     fn describe_value(&self, _name: &[u8]) -> alloc::string::String {
         Default::default()
     }
 
-    /// Deletes the data that has the value of this name, which is lost. The caller discards the history before and afterwards.
+    /// Deletes the data that refers to the named value, after the value has been lost. The caller
+    /// discards the history both before and after this call.
     fn discard_value(&mut self, _name: &[u8]) {}
 
-    /// The response to a command that needs no log entry, because no state would accept it.
+    /// Returns an error response if the command would be rejected regardless of the state. Such a
+    /// command does not need a log entry.
     fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;
 
-    /// The response to a command that a sealed shard answers without a change; `None` if the command must wait. No rights are
-    /// checked again.
+    /// Returns the response to a command that a sealed shard can serve without changing its state,
+    /// or `None` if the command has to wait. Permissions are not checked again.
     fn respond_while_sealed(&self, _: &Self::Command) -> Option<Self::Response> {
         None
     }
 
-    /// The bytes that count towards the quota. Clients must be able to free them; what they cannot needs a bound of its own.
+    /// Returns the number of bytes that count towards the quota. Only data that clients can free
+    /// should be included; anything else needs a separate limit.
     fn stored_bytes(&self) -> u64;
 
-    /// About how much a command can add to [`DataModel::stored_bytes`] in this state. One that adds nothing runs when the
-    /// shard is full, so this must be 0 for all that a client needs to delete data or to release a lock. Match without a
-    /// wildcard.
+    /// Estimates how many bytes a command could add to [`DataModel::stored_bytes`] in the current
+    /// state.
+    ///
+    /// Commands that add nothing are allowed even when the shard is full, so this must return 0 for
+    /// every command that a client needs in order to delete data or release a lock. Implementations
+    /// should not use a wildcard match.
     fn growth(&self, command: &Self::Command) -> u64;
 
-    /// The response to a command that does not fit.
+    /// Returns the response to a command that was rejected for lack of space.
     fn no_space(&self) -> Self::Response;
 
-    /// Takes over the alarm of an exceeded quota, if the API promises that it stays until a client disarms it. The data
-    /// model must then list it in its [`Summary`]. Otherwise the alarm clears by itself.
+    /// Offers a quota alarm to the data model. Returns true if the data model latches it, because
+    /// its API guarantees that alarms stay active until a client disarms them. A latched alarm must
+    /// be listed in the [`Summary`]. Alarms that are not latched clear automatically.
     fn latch_alarm(&mut self, _alarm: Alarm) -> bool {
         false
     }
 
-    /// All changes from revision `from` on, in order.
+    /// Returns all changes starting at revision `from`, in order.
     fn changes_since(
         &self,
         from: Revision,
     ) -> Result<impl Iterator<Item = <Self::Filter as Filter>::Change>, NotRetained>;
 
-    /// The changes that match `filter` from revision `from` on, of at most `revisions_max` revisions and at least one.
+    /// Returns the changes that match `filter`, starting at revision `from`. The page covers at
+    /// least one and at most `revisions_max` revisions.
     fn changes(
         &self,
         filter: &Self::Filter,
@@ -362,131 +408,146 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
         revisions_max: usize,
     ) -> Result<Page<<Self::Filter as Filter>::Events>, NotRetained>;
 
-    /// The newest revision. It grows with every change that can be watched.
+    /// Returns the current revision, which increases with every watchable change.
     fn revision(&self) -> Revision;
 
-    /// The current statistics.
+    /// Returns the current statistics.
     fn summary(&self) -> Summary;
 
-    /// What its own ACLs protect.
+    /// Returns the level of protection provided by the data model's own ACLs.
     fn protection(&self) -> AclCoverage;
 
-    /// A hash of everything that clients can see.
+    /// Returns a hash of all client-visible state.
     fn hash(&self) -> u64;
 
-    /// Raises the revision by `by` and discards the history, keeping the data. Used when acknowledged writes
-    /// were lost, so that revisions which clients have seen are not reused.
+    /// Increases the revision by `by` and discards the history, keeping the data. This is used
+    /// after acknowledged writes have been lost, to avoid reusing revisions that clients have
+    /// already seen.
     fn raise(&mut self, by: u64);
 
-    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    /// Checks the invariants of the entire state, and stops the process on a violation. Used by
+    /// tests and the simulator.
     fn validate(&self);
 
-    /// Frees about `budget` changes that are no longer retained, and returns whether more remain. Replicas may sweep at
-    /// any time and rate: no response or hash depends on it.
+    /// Frees roughly `budget` changes that are no longer retained, and returns true if more remain.
+    /// Sweeping never affects a response or the hash, so each replica can sweep at its own pace.
     fn sweep(&mut self, _budget: usize) -> bool {
         false
     }
 
-    /// Whether there is nothing to free.
+    /// Returns true if [`DataModel::sweep`] has nothing left to free.
     fn is_swept(&self) -> bool {
         true
     }
 
-    /// Its sessions, if it has any. The leader then counts their time.
+    /// Returns the session table, if this data model has sessions. The leader tracks their expiry.
     fn sessions(&self) -> Option<&Sessions> {
         None
     }
 
-    /// The same table as [`DataModel::sessions`].
+    /// The mutable version of [`DataModel::sessions`].
     fn sessions_mut(&mut self) -> Option<&mut Sessions> {
         None
     }
 
-    /// The session that a command opened, given its response.
+    /// Returns the ID of the session that a command opened, given the command's response.
     fn opened_session(_response: &Self::Response) -> Option<i64> {
         None
     }
 
-    /// The command that applies a change which the leader's timers ask for.
+    /// Converts a change requested by the leader's session timers into a command.
     fn session_command(_change: SessionChange) -> Option<Self::Command> {
         None
     }
 
-    /// The query for the keys of a session, or of [`crate::session::ALL_SESSIONS`].
+    /// Returns a query that lists the keys of a session, or of all sessions if the ID is
+    /// [`crate::session::ALL_SESSIONS`].
     fn session_keys_query(_id: i64) -> Option<Self::Query> {
         None
     }
 }
 
-/// How a state is written as chunks ([`crate::chunk`]) and read back.
+/// Serializes a state into chunks (see [`crate::chunk`]) and restores it from them.
 ///
-/// The chunks must depend only on the applied commands, so that every replica can supply any chunk that another lacks.
+/// The chunks must depend only on the applied commands, so that any replica can supply a chunk that
+/// another replica is missing.
 pub trait Checkpoint: Sized {
-    /// Where the next chunk starts.
+    /// The position at which the next chunk starts.
     type Cursor: Default + Clone + Debug;
-    /// A state that is being restored.
+    /// A partially restored state.
     type Partial: Debug;
 
-    /// A cheap copy, to be encoded on another thread.
+    /// Returns a cheap copy of the state that can be encoded on another thread.
     #[must_use]
     fn freeze(&self) -> Self;
 
-    /// Appends what belongs in the first chunk.
+    /// Appends the data model's part of the head chunk.
     fn put_head(&self, out: &mut Vec<u8>);
 
-    /// Encodes the next chunk of a frozen state, and may release what it has encoded. `None` after the last.
+    /// Encodes the next chunk of a frozen state, or returns `None` after the last chunk.
+    /// Implementations may release data once it has been encoded.
     fn next_chunk(&mut self, cursor: &mut Self::Cursor) -> Option<Bytes>;
 
-    /// The large values that the chunks have named, in their order. It is called after the last chunk.
+    /// Takes the large values referenced by the encoded chunks, in order. Called after the last
+    /// chunk.
     fn take_values(_cursor: &mut Self::Cursor) -> Vec<ValueHandle> {
         Vec::new()
     }
 
-    /// The same of a restore, with values that are [`ValueHandle::awaited`].
+    /// Like [`Checkpoint::take_values`], but for a restore. The values are still
+    /// [`ValueHandle::awaited`].
     fn take_restored_values(_partial: &mut Self::Partial) -> Vec<ValueHandle> {
         Vec::new()
     }
 
-    /// Starts a restore with what [`Checkpoint::put_head`] wrote at this log time. All input is untrusted.
+    /// Starts a restore from the data that [`Checkpoint::put_head`] wrote at the given log time.
+    /// All input is untrusted.
     fn take_head(head: &mut Reader, log_time: u64) -> Result<Self::Partial, SnapshotError>;
 
     /// Adds the items of the next chunk.
     fn add_chunk(partial: &mut Self::Partial, kind: u8, items: Reader)
     -> Result<(), SnapshotError>;
 
-    /// Returns the restored state. The caller compares its hash.
+    /// Returns the restored state. The caller verifies its hash.
     fn finish(partial: Self::Partial) -> Result<Self, SnapshotError>;
 }
 
-/// How a state is copied into the new shards of a rebuilt keyspace: its sessions, and then its keys, without history.
+/// Copies a state into the new shards of a rebuilt keyspace. Sessions are copied first, followed by
+/// keys. History is not copied.
 ///
-/// A new shard begins as the default state. It must be able to write and restore a checkpoint after every item.
+/// A new shard starts out in the default state, and must be able to write and restore a checkpoint
+/// after every imported item.
 pub trait Transfer {
-    /// Adds the sessions from this id on to `page`. Returns whether all have fitted.
+    /// Adds sessions to `page`, starting at ID `from`. Returns true if all of them fit.
     fn export_sessions(&self, from: i64, page: &mut PageBuilder) -> bool;
 
-    /// Adds the keys from this one on, until `page` is full.
+    /// Adds keys to `page`, starting at `from`, until the page is full.
     fn export_keys(&self, from: &Bytes, page: &mut PageBuilder);
 
-    /// Raises the revision of a new shard to `revision`, which is higher, and keeps its items. Nothing earlier can be watched.
+    /// Advances a new shard to a higher `revision`, keeping its items. Earlier revisions can no
+    /// longer be watched.
     fn advance_to(&mut self, revision: Revision);
 
-    /// Adds an exported item, which is older than the revision and the log time. The same item may come again. It is untrusted.
+    /// Imports an exported item, which predates the shard's revision and log time. Items are
+    /// untrusted and may be delivered more than once.
     fn import(&mut self, item: &TransferItem, log_time: u64) -> Result<(), SnapshotError>;
 
-    /// The fingerprint of all that it exports.
+    /// Returns a fingerprint of all exported data.
     fn fingerprint(&self) -> Fingerprint;
 
-    /// Starts the time of all sessions again, because renewals were not recorded.
+    /// Restarts the TTL of every session, to make up for renewals that were not recorded.
     fn restart_sessions(&mut self, log_time: u64);
 
-    /// Takes from every connection the right to write, if connections hold sessions. A sealed shard cannot record that a
-    /// session moves, so it assumes that all do. Their clients must connect again when the shard or its successor is open.
+    /// Revokes write access from all connections, in data models that bind sessions to connections.
+    /// A sealed shard cannot record that a session moved to another connection, so it has to assume
+    /// that all of them did. Clients must reconnect once the shard or its successor is open.
     fn detach_sessions(&mut self) {}
 
-    /// Ends all sessions, because their clients may count on locks that this state does not know.
+    /// Ends all sessions, because their clients may be relying on locks that this state has no
+    /// record of.
     fn end_sessions(&mut self, log_time: u64);
 
-    /// For how many milliseconds a client that is cut off may go on believing that it holds a lock.
+    /// Returns how long a disconnected client may still believe that it holds a lock, in
+    /// milliseconds.
     fn lock_lifetime_ms(&self) -> u64;
 }

@@ -1,8 +1,9 @@
-//! A fingerprint of the state that two replicas can compare.
+//! State digests, which let two replicas check that they have the same state.
 //!
-//! The digest of a set is the wrapping sum of its elements' hashes. Addition is commutative, so the digest depends
-//! only on the contents, not on tree shape or order of operations, and an update costs one addition or subtraction.
-//! It detects bugs, not tampering.
+//! The digest of a set is the wrapping sum of its elements' hashes. Since addition is commutative,
+//! the digest depends only on the contents, not on the tree shape or the order of operations, and
+//! each update costs a single addition or subtraction. Digests are meant to detect bugs, and do not
+//! protect against tampering.
 
 use base::checksum::hash64;
 

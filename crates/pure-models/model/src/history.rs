@@ -1,4 +1,5 @@
-//! The newest changes of a data model that keeps no old versions, for watches that resume. It uses `contract`.
+//! A bounded buffer of recent changes, which lets watches resume in data models that do not keep
+//! old versions. It uses `contract`.
 
 use crate::contract::{Change, NotRetained, Page};
 use alloc::collections::VecDeque;
@@ -8,10 +9,11 @@ use base::Revision;
 use base::limits::WATCH_BATCH_BYTES_MAX;
 use core::ops::Range;
 
-/// The oldest changes are dropped when all take more than this.
+/// The maximum size of a history in bytes. Beyond this, the oldest changes are dropped.
 pub const HISTORY_BYTES_MAX: u64 = 8 << 20;
 
-/// All changes after some revision. They are not replicated: a checkpoint has none.
+/// All changes made after a certain revision. The history is local to a replica and is not included
+/// in checkpoints.
 #[derive(Clone, Debug)]
 pub struct History<C> {
     changes: VecDeque<C>,
@@ -26,43 +28,46 @@ impl<C: Change> Default for History<C> {
 }
 
 impl<C: Change> History<C> {
-    /// An empty history that begins after this revision.
+    /// Creates an empty history that starts after the given revision.
     #[must_use]
     pub const fn after(forgotten: Revision) -> Self {
         Self { changes: VecDeque::new(), bytes: 0, forgotten }
     }
 
-    /// Adds a change. Its revision is not below that of the last one.
+    /// Appends a change. Revisions must not decrease.
     pub fn push(&mut self, change: C) {
         self.bytes += change.bytes();
         self.changes.push_back(change);
     }
 
-    /// The revision of the last change, or the one after which the history begins.
+    /// Returns the revision of the last change. If the history is empty, returns the revision that
+    /// it starts after.
     #[must_use]
     pub fn newest(&self) -> Revision {
         self.changes.back().map_or(self.forgotten, Change::revision)
     }
 
-    /// The memory of the changes.
+    /// Returns the memory used by the changes, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The number of changes.
+    /// Returns the number of changes.
     #[must_use]
     pub fn count(&self) -> usize {
         self.changes.len()
     }
 
-    /// Takes back the changes after this revision.
+    /// Removes all changes made after the given revision.
     pub fn undo(&mut self, revision: Revision) {
         let kept = self.changes.partition_point(|it| it.revision() <= revision);
         self.bytes -= self.changes.drain(kept..).map(|it| it.bytes()).sum::<u64>();
     }
 
-    /// Drops what exceeds the bound. Call it before a command, so that watches can see all changes of the last one.
+    /// Drops the oldest changes until the history is within its size limit. Call this before
+    /// applying a command rather than after, so that watches can see every change made by the
+    /// latest command.
     pub fn trim(&mut self) {
         while self.bytes > HISTORY_BYTES_MAX
             && let Some(change) = self.changes.pop_front()
@@ -72,7 +77,7 @@ impl<C: Change> History<C> {
         }
     }
 
-    /// The changes from this revision on.
+    /// Returns the changes starting at the given revision.
     pub fn since(&self, from: Revision) -> Result<impl Iterator<Item = &C>, NotRetained> {
         if from <= self.forgotten && self.forgotten > Revision::ZERO {
             return Err(NotRetained { oldest: self.forgotten.next() });
@@ -80,8 +85,8 @@ impl<C: Change> History<C> {
         Ok(self.changes.range(self.changes.partition_point(|it| it.revision() < from)..))
     }
 
-    /// The wanted changes among about `most` of these revisions, whose end is the next one of the state. It ends between
-    /// two revisions.
+    /// Scans roughly `most` changes in `revisions` and returns those that match `wants`. The range
+    /// must end at the state's next revision. A page never ends in the middle of a revision.
     pub fn page(
         &self,
         revisions: Range<Revision>,

@@ -1,12 +1,13 @@
-//! What all data models share, and the contract that each of them implements.
+//! The interface that every data model implements, and the building blocks that data models share.
 //!
 //! ```text
 //!   log entry --> Machine: decode the envelope, check the fence, filter duplicates --> DataModel::apply
 //! ```
 //!
-//! A data model implements the traits of [`contract`]. It never sees an [`Envelope`]: [`machine::Machine`] wraps every
-//! data model and does what must hold for all of them, so none can forget it. [`tree`], [`session`] and [`chunk`]
-//! are the parts that a data model is built from.
+//! A data model implements the traits in [`contract`]. It is wrapped in a [`machine::Machine`],
+//! which handles the [`Envelope`] of each entry and enforces the rules that apply to all data
+//! models, so that individual models cannot get them wrong. The [`tree`], [`session`] and [`chunk`]
+//! modules provide the data structures that data models are built from.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,90 +1,101 @@
-//! The rule of the quota, for every data model: whether a write fits, and when a shard has free space again.
+//! Quota enforcement for all data models: decides whether a write fits, and when a shard has free
+//! space again.
 //!
-//! The node that proposes a write decides, with its own [`Space`]. If the write does not fit, a [`Refusal`] takes its
-//! place in the log. Applying that raises the alarm and uses up the write's number; it looks at no limit, so replicas with
-//! different limits stay equal (docs/decisions/0069-quota.md).
+//! The decision is made by the node that proposes the write, based on its own view of the available
+//! [`Space`]. If the write does not fit, the node proposes a [`Refusal`] instead. Applying that
+//! entry raises the alarm and consumes the write's sequence number. No limits are consulted at
+//! apply time, so replicas stay identical even if they are configured with different limits
+//! (docs/decisions/0069-quota.md).
 
 use crate::summary::{Alarm, AlarmKind};
 use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{Codec, Read, Reader, Writer, invalid};
 
-/// History may always use `1 / HISTORY_MIN` of a limit. If data leaves less than twice that, rejecting writes is
-/// preferable to discarding nearly all history every few writes.
+/// History may always use `1 / HISTORY_MIN` of a limit. If live data leaves less than twice that
+/// amount free, it is better to reject writes than to discard nearly all history every few writes.
 const HISTORY_MIN: u64 = 128;
 
-/// What a shard may hold, as one node knows it now.
+/// One node's current view of the space available to a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
-    /// The node that knows it.
+    /// The node that this view belongs to.
     pub node: NodeId,
-    /// The shard's part of its keyspace's quota.
+    /// The shard's share of the keyspace quota, in bytes.
     pub quota: u64,
-    /// Whether the keyspace has other shards. No client can then compact it or disarm its alarm.
+    /// Whether the keyspace has more than one shard. If so, clients cannot compact it or disarm its
+    /// alarm.
     pub is_sharded: bool,
-    /// Bytes of history that it should keep at most, because history crowds the memory of a node with a replica.
+    /// The maximum bytes of history to keep. Only set if history is causing memory pressure on a
+    /// node with a replica.
     pub history_max: Option<u64>,
-    /// A node with a replica of the shard that has reached its memory limit.
+    /// A node that has a replica of the shard and has reached its memory limit, if any.
     pub out_of_memory: Option<NodeId>,
-    /// Whether full disks need the space of its history.
+    /// Whether the shard's history should be compacted to free space on a full disk.
     pub is_disk_full: bool,
 }
 
-/// Why a shard refuses to grow. It is reported as an alarm, which the leader clears once there is free space.
+/// The reason why a shard rejects writes that add data. It is reported as an alarm, which the
+/// leader clears once space is available.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shortage {
     /// A write did not fit in the quota.
     Quota {
-        /// The node that refused it.
+        /// The node that rejected the write.
         node: NodeId,
-        /// The alarm lasts until so many bytes are free. Otherwise it would end as soon as it began.
+        /// The number of bytes that must be free before the alarm clears. Without this margin, the
+        /// alarm would clear as soon as it was raised.
         needed: u64,
     },
-    /// This node has reached its memory limit.
+    /// The given node has reached its memory limit.
     Memory(NodeId),
 }
 
-/// The log entry of a write that did not fit.
+/// The log entry that is proposed in place of a write that did not fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Refusal {
-    /// The reason.
+    /// The reason why the write did not fit.
     pub shortage: Shortage,
-    /// What it does to the shard's alarm.
+    /// The effect on the shard's alarm.
     pub effect: AlarmEffect,
 }
 
-/// What a [`Refusal`] does to the alarm.
+/// The effect of a [`Refusal`] on the shard's alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AlarmEffect {
-    /// It is raised until the shard has free space again.
+    /// Raises the alarm until the shard has free space again.
     Raise,
-    /// It may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
+    /// Raises an alarm that may stay active until it is disarmed. See
+    /// [`crate::contract::DataModel::latch_alarm`].
     Latch,
-    /// Nothing, because the node has seen it active. That state may be old, and the alarm disarmed since.
+    /// Leaves the alarm unchanged, because the proposing node saw that it was already active. That
+    /// node's state may have been stale, and the alarm may have been disarmed since.
     Keep,
 }
 
-/// What a node does with a write.
+/// The outcome of checking a write against the quota.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// It proposes the write, which may add so many bytes.
+    /// The write can be proposed, and may add the given number of bytes.
     Fits(u64),
-    /// It fits unless the writes in flight take effect. The client must try again.
+    /// The write only fits if the in-flight writes do not take effect. The client has to retry.
     Undecided,
-    /// It does not fit, and the log gets this in its place.
+    /// The write does not fit. The given entry is proposed in its place.
     Refused(Refusal),
 }
 
 impl Space {
-    /// What keeps a shard that stores `stored` bytes from adding `growth`.
+    /// Returns the shortage, if any, that prevents a shard with `stored` bytes from adding `growth`
+    /// bytes.
     pub(crate) fn shortage(&self, stored: u64, growth: u64) -> Option<Shortage> {
-        // A write that is larger than the whole quota must not keep the alarm active for ever.
+        // Cap the margin, so that a write larger than the entire quota does not keep the alarm
+        // active forever.
         let quota = Shortage::Quota { node: self.node, needed: growth.min(self.quota / 2) };
         let is_over = stored.saturating_add(growth) > self.quota;
         is_over.then_some(quota).or(self.out_of_memory.map(Shortage::Memory))
     }
 
-    /// Whether a shortage still holds.
+    /// Returns true if the shortage still applies.
     pub(crate) fn confirms(&self, shortage: Shortage, stored: u64) -> bool {
         match shortage {
             Shortage::Quota { needed, .. } => {
@@ -95,14 +106,16 @@ impl Space {
     }
 }
 
-/// Whether a full disk gains enough from a compaction of a shard that holds `held` bytes, of which `history` are history.
+/// Returns true if compacting a shard would free enough space to help a full disk. `held` is the
+/// shard's total size in bytes, including its `history` bytes.
 #[must_use]
 pub const fn is_history_worth_freeing(held: u64, history: u64) -> bool {
     history > held / 16
 }
 
-/// Whether history uses too much of a quota or of a node's memory: more than half of what the data leaves free. `held` is
-/// the size of data and history together. All are in bytes.
+/// Returns true if history takes up more than half of the space that live data leaves free under
+/// `limit`, which is a quota or a node's memory limit. `held` is the combined size of live data and
+/// history. All sizes are in bytes.
 #[must_use]
 pub fn is_history_too_large(limit: u64, held: u64, history: u64) -> bool {
     let free = limit.saturating_sub(held.saturating_sub(history));
@@ -110,7 +123,7 @@ pub fn is_history_too_large(limit: u64, held: u64, history: u64) -> bool {
 }
 
 impl Shortage {
-    /// The bytes of the quota that must be free for it to end.
+    /// Returns the number of quota bytes that must be free for this shortage to end.
     pub(crate) const fn needed(self) -> u64 {
         match self {
             Self::Quota { needed, .. } => needed,
@@ -118,7 +131,7 @@ impl Shortage {
         }
     }
 
-    /// The alarm that reports it.
+    /// Returns the alarm that reports this shortage.
     #[must_use]
     pub const fn alarm(self) -> Alarm {
         let (Self::Quota { node, .. } | Self::Memory(node)) = self;
@@ -143,7 +156,7 @@ impl Codec for Shortage {
         match reader.u8()? {
             1 => Ok(Self::Quota { node, needed: reader.varint()? }),
             2 => Ok(Self::Memory(node)),
-            other => invalid("kind of shortage", other),
+            other => invalid("shortage kind", other),
         }
     }
 }
@@ -161,7 +174,10 @@ mod tests {
             |data: u64, history: u64| is_history_too_large(12_800, data + history, history);
         assert!(!too_large(0, 6_400) && too_large(0, 6_401));
         assert!(!too_large(12_000, 400) && too_large(12_000, 401));
-        assert!(!too_large(12_700, 100) && too_large(12_700, 101), "a little in any case");
+        assert!(
+            !too_large(12_700, 100) && too_large(12_700, 101),
+            "some history is always allowed"
+        );
         assert!(!too_large(20_000, 100) && too_large(20_000, 101));
     }
 }

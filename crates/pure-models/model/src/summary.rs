@@ -1,57 +1,59 @@
-//! What operators set for a keyspace, and what they see of it.
+//! Keyspace settings and statistics that are visible to operators.
 
 use crate::request::rights::Access;
 use alloc::vec::Vec;
 use base::{NodeId, Revision};
 use core::time::Duration;
 
-/// How long a keyspace keeps history and sessions.
+/// Retention, session and storage settings for a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// The history retention period; `None` disables auto-compaction.
     pub keep_history: Option<Duration>,
-    /// The number of revisions to retain, in place of a period.
+    /// The number of revisions to retain, as an alternative to a retention period.
     pub keep_revisions: Option<u64>,
-    /// The shortest time to live that a session is granted.
+    /// The minimum TTL granted to a session.
     pub session_ttl_min: Duration,
-    /// From this size on, a new value stays on disk, if the data model has such values.
+    /// The size in bytes at which new values are kept on disk, in data models that support this.
     pub large_value_bytes: usize,
 }
 
-/// The part of a state that stays on disk.
+/// The size of the large values that a state keeps on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct LargeValues {
-    /// Their part of [`Summary::bytes`].
+    /// The portion of [`Summary::bytes`] that is on disk.
     pub bytes: u64,
-    /// Their part of [`Summary::history`].
+    /// The portion of [`Summary::history`] that is on disk.
     pub history: u64,
 }
 
-/// Statistics of a state, for operators and for shard placement.
+/// Shard statistics, used by operators and for shard placement.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Summary {
-    /// It grows with every change that can be watched.
+    /// The current revision, which increases with every watchable change.
     pub revision: Revision,
-    /// How many keys exist.
+    /// The number of keys.
     pub keys: u64,
-    /// Bytes that the state holds.
+    /// The total size of the state in bytes.
     pub bytes: u64,
-    /// The part of `bytes` that is history, which a compaction frees.
+    /// The portion of `bytes` that is history and can be freed by compaction.
     pub history: u64,
-    /// The active alarms. They block either writes that need space or all writes.
+    /// The active alarms. Depending on its kind, an alarm blocks either all writes or only writes
+    /// that need space.
     pub alarms: Vec<Alarm>,
 }
 
-/// What the ACLs of a keyspace protect: those of its data model, not the permissions of users.
+/// The protection provided by a data model's own ACLs. This is independent of user permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AclCoverage {
-    /// Whether they deny anybody anything.
+    /// Whether the ACLs restrict access at all.
     pub has_acls: bool,
-    /// What they allow a caller without credentials, also if the cluster requires users.
+    /// The access that the ACLs grant to anonymous callers, even if the cluster requires
+    /// authentication.
     pub anonymous: Access,
-    /// Whether their default policy allows what no rule matches.
+    /// Whether the default policy allows requests that match no rule.
     pub allows_by_default: bool,
-    /// Whether they let that caller change the members or the tokens through the data model's own API.
+    /// Whether anonymous callers can change members or tokens through the data model's own API.
     pub anonymous_administers: bool,
 }
 
@@ -64,7 +66,8 @@ impl AclCoverage {
         anonymous_administers: false,
     };
 
-    /// Whether it lets a caller without credentials read, write or set up ACLs, where `other` does not.
+    /// Returns true if these ACLs let an anonymous caller read, write or set up ACLs in a case
+    /// where `other` does not.
     #[must_use]
     pub const fn is_weaker_than(self, other: Self) -> bool {
         let gains_read = self.anonymous.read && !other.anonymous.read;
@@ -80,27 +83,28 @@ impl AclCoverage {
 pub enum AlarmKind {
     /// The member is out of space. Commands that need more are rejected.
     NoSpace = 1,
-    /// Its data differs from that of others: no write is accepted.
+    /// The member's data differs from that of other members. All writes are rejected.
     Corrupt = 2,
 }
 
-/// A member's alarm.
+/// An alarm raised for a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Alarm {
-    /// The member's id.
+    /// The member ID.
     pub member: u64,
     /// The reported condition.
     pub kind: AlarmKind,
 }
 
 impl Summary {
-    /// Whether writes that need space are rejected.
+    /// Returns true if writes that need space are rejected.
     #[must_use]
     pub const fn is_read_only(&self) -> bool {
         !self.alarms.is_empty()
     }
 
-    /// The active alarms, plus `NoSpace` for each node whose disk is `full`. The latter clear automatically.
+    /// Returns the active alarms, plus a `NoSpace` alarm for each node in `full`. These disk alarms
+    /// clear automatically.
     #[must_use]
     pub fn alarms_with_disks(&self, full: &[NodeId]) -> Vec<Alarm> {
         let disks = full.iter().map(|node| Alarm { member: node.0, kind: AlarmKind::NoSpace });

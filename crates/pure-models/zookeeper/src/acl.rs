@@ -1,71 +1,71 @@
-//! Access control lists, and the identities that they are checked against.
+//! Access control lists (ACLs), and the identities that they are checked against.
 
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
 
-/// The accounted memory of an entry of a list, beside its id.
+/// The accounted memory of an ACL entry in bytes, excluding its ID.
 const ENTRY_COST: usize = 48;
 
-/// The bits of [`Acl::permissions`].
+/// The permission bits in [`Acl::permissions`].
 pub mod permission {
-    /// Get the data and list the children.
+    /// Allows reading a znode's data and listing its children.
     pub const READ: i32 = 1;
-    /// Set the data.
+    /// Allows setting a znode's data.
     pub const WRITE: i32 = 2;
-    /// Create a child.
+    /// Allows creating children.
     pub const CREATE: i32 = 4;
-    /// Delete a child.
+    /// Allows deleting children.
     pub const DELETE: i32 = 8;
-    /// Set the ACL.
+    /// Allows setting the ACL.
     pub const ADMIN: i32 = 16;
-    /// All of these.
+    /// All permissions.
     pub const ALL: i32 = 31;
 }
 
-/// How an identity is established.
+/// An authentication scheme.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Scheme {
-    /// Everybody is `anyone`.
+    /// Matches every client. Its only ID is `anyone`.
     World,
-    /// `user:base64(sha1(user:password))`.
+    /// A user name and password hash, in the form `user:base64(sha1(user:password))`.
     Digest,
-    /// An address; in an ACL also `address/bits`.
+    /// An IP address. ACLs may also specify a network as `address/bits`.
     Ip,
-    /// The name of a SASL user.
+    /// A SASL user name.
     Sasl,
     /// The subject of a client certificate.
     X509,
-    /// Passes every check. No ACL names it.
+    /// The superuser, which passes every check. It cannot be used in an ACL.
     Super,
 }
 
-/// Who a client is, or whom an ACL means.
+/// An identity that a client has authenticated as, or that an ACL entry applies to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Identity {
-    /// It decides the form of `id`.
+    /// The authentication scheme, which determines the format of `id`.
     pub scheme: Scheme,
-    /// The name within the scheme.
+    /// The ID within the scheme.
     pub id: Bytes,
 }
 
-/// One entry of an access control list.
+/// An entry in an access control list.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Acl {
-    /// Bits of [`permission`].
+    /// The granted permissions, as a combination of [`permission`] bits.
     pub permissions: i32,
-    /// Who has them.
+    /// The identity that the permissions are granted to.
     pub identity: Identity,
 }
 
-/// The access control list of a znode. Children do not inherit it.
+/// The access control list of a znode. It is not inherited by children.
 pub type Acls = Arc<[Acl]>;
 
-/// The identities of a connection.
+/// The identities that a connection has authenticated as.
 pub type Credentials = Arc<[Identity]>;
 
 impl Acl {
-    /// Gives these permissions to everybody.
+    /// Creates an entry that grants the given permissions to everyone.
     #[must_use]
     pub const fn world(permissions: i32) -> Self {
         Self {
@@ -76,7 +76,7 @@ impl Acl {
 }
 
 impl Identity {
-    /// Whether an ACL may name it.
+    /// Returns true if this identity can be used in an ACL.
     pub fn is_valid(&self) -> bool {
         match self.scheme {
             Scheme::World => self.id == "anyone",
@@ -100,7 +100,7 @@ impl Identity {
     }
 }
 
-/// An address as IPv6, and how many of its leading bits count.
+/// Parses an address or CIDR range into an IPv6 address and a prefix length.
 fn network(text: &[u8]) -> Option<(u128, u32)> {
     let text = str::from_utf8(text).ok()?;
     let (address, bits) = text.split_once('/').map_or((text, None), |(it, bits)| (it, Some(bits)));
@@ -112,7 +112,7 @@ fn network(text: &[u8]) -> Option<(u128, u32)> {
     Some((address.to_bits(), bits + 128 - width))
 }
 
-/// Whether the caller has one of the `wanted` permissions.
+/// Returns true if the caller has any of the `wanted` permissions.
 pub(crate) fn allows(acls: &[Acl], caller: &[Identity], wanted: i32) -> bool {
     let mut granting =
         acls.iter().filter(|acl| acl.permissions & wanted != 0).map(|acl| &acl.identity);
@@ -120,7 +120,7 @@ pub(crate) fn allows(acls: &[Acl], caller: &[Identity], wanted: i32) -> bool {
         || caller.iter().any(|it| it.scheme == Scheme::Super)
 }
 
-/// The accounted memory of a list. It is the same in every build.
+/// Returns the accounted memory of an ACL in bytes. The result is the same in every build.
 pub(crate) fn bytes_of(acls: &[Acl]) -> usize {
     acls.iter().map(|acl| ENTRY_COST + acl.identity.id.len()).sum()
 }

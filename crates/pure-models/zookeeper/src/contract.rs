@@ -1,4 +1,4 @@
-//! Implements [`model::contract`].
+//! Implements the [`model::contract`] traits for the ZooKeeper data model.
 
 use crate::path::Path;
 use crate::request::{Command, Mode, Op, Query, Read, WatchKind};
@@ -15,14 +15,15 @@ use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use model::{Access, AclCoverage, KeyRange, LogRoom, Meter, Need, Summary, Version};
 
-/// Selects every change. Only a node follows them, for the [`crate::Watches`] of its clients.
+/// A filter that matches every change. It is only used by nodes, which follow the changes to
+/// trigger their clients' [`crate::Watches`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WatchFilter;
 
 impl DataModel for Data {
     const SERVICE: u8 = 3;
     const HAS_ACLS: bool = true;
-    /// Reads beyond it fail with [`Code::MarshallingError`].
+    /// Reads that exceed this limit fail with [`Code::MarshallingError`].
     const RESPONSE_BYTES_MAX: u64 = 32 << 20;
     type Command = Command;
     type Query = Query;
@@ -61,7 +62,8 @@ impl DataModel for Data {
             Command::Write { .. } | Command::WriteQuotas { .. } => {
                 command.ops().map(|op| self.growth_of(op) as u64).sum()
             }
-            // A client needs a session to delete something. Sessions have a bound of their own.
+            // Sessions are exempt from the quota, since clients need a session to delete data. They
+            // have a separate limit.
             Command::Connect { .. }
             | Command::Close { .. }
             | Command::Expire { .. }
@@ -133,12 +135,13 @@ impl DataModel for Data {
     }
 }
 
-/// The permissions of Trimaran's users apply to paths as to keys, in addition to the ACLs.
+/// Requires access to a single path. In addition to ZooKeeper ACLs, Trimaran user permissions apply
+/// to paths in the same way as to keys.
 fn need_path(need: &mut dyn FnMut(Need), path: &Path, access: Access) {
     need(Need::Keys(Cow::Owned(KeyRange::One(path.bytes().clone())), access));
 }
 
-/// The same for all paths that begin with `stem` and a byte in `first..end`.
+/// Requires access to all paths that start with `stem` followed by a byte in `first..end`.
 fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], access: Access) {
     let start = [stem, first].concat().into();
     let end = [stem, end].concat().into();
@@ -163,7 +166,8 @@ impl Operation for Command {
             }
         }
         if matches!(self, Self::WriteQuotas { .. }) {
-            // A limit can block every write to its subtree.
+            // A quota can block every write to its subtree, so changing it requires write access to
+            // the whole subtree.
             for top in self.ops().filter_map(Op::quota_subtree) {
                 need_path(need, &top, Access::WRITE);
                 let stem = top.bytes().strip_suffix(b"/").unwrap_or(top.bytes());
@@ -182,7 +186,7 @@ impl contract::Command for Command {
         let Self::Write { transactions, .. } = self else {
             return matches!(self, Self::Renew { new_leader: false, .. });
         };
-        // A change of an ACL hashes the znode's data again.
+        // Changing an ACL rehashes the znode's data.
         !transactions.iter().flatten().any(|op| matches!(op, Op::SetAcl { .. }))
     }
 
@@ -246,7 +250,7 @@ impl contract::Command for Command {
 
     fn needed_room(&self) -> LogRoom {
         match self {
-            // A client needs a session even to read.
+            // Clients need a session even to read.
             Self::Connect { .. } | Self::Close { .. } => LogRoom::BulkDeletions,
             _ if self.ops().all(|op| op.stored_bytes() == 0) => LogRoom::Deletions,
             _ => LogRoom::Writes,
@@ -281,7 +285,7 @@ impl Read {
                 | Self::Children { path, .. }
                 | Self::Acl { path }
                 | Self::Watch { path, .. }
-// It shows whether a watch has fired.
+// The result reveals whether a watch has fired.
 | Self::FindWatch { path, .. } => need_path(need, path, Access::READ),
                 Self::Configuration => need_path(need, &crate::path::CONFIG.into(), Access::WRITE),
             Self::Ephemerals { .. } | Self::Denied => {}
@@ -290,8 +294,8 @@ impl Read {
 }
 
 impl Query {
-    /// Of several reads, replaces by [`Read::Denied`] those that need something which `allows` refuses. Returns whether
-    /// there was one.
+    /// In a query with multiple reads, replaces each read that `allows` rejects with
+    /// [`Read::Denied`]. Returns true if any read was replaced.
     pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
         let Self::Read { reads, .. } = self else { return false };
         let [_, _, ..] = reads[..] else { return false };

@@ -1,4 +1,5 @@
-//! The bytes of commands, queries, responses and changes: a tag for each variant, and then its fields in order.
+//! The binary encoding of commands, queries, responses and changes. Each enum variant is encoded as
+//! a tag followed by its fields in order.
 
 use crate::acl::{Acl, Identity, Scheme};
 use crate::path::Path;

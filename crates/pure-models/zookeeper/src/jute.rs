@@ -1,27 +1,28 @@
-//! Reads Jute, the encoding of ZooKeeper's frames and files: big-endian numbers, and strings and lists after their
-//! length, where -1 is null.
+//! A decoder for Jute, the serialization format that ZooKeeper uses on the wire and on disk.
+//! Numbers are big-endian. Strings and lists are prefixed with their length, where -1 means null.
 
 use crate::path::Path;
 use crate::response::Code;
 use alloc::vec::Vec;
 use bytes::{Buf, Bytes};
 
-/// The bytes that have not been read yet.
+/// A Jute decoder, which wraps the bytes that have not been read yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<S = Bytes>(pub S);
 
-/// Why a field cannot be read.
+/// The reason why a field could not be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Malformed {
-    /// The bytes end before it does.
+    /// The input ended in the middle of the field.
     Short,
-    /// Its length is negative.
+    /// The field has a negative length.
     Length,
 }
 
-/// What an [`Input`] reads: a frame, which its strings share, or a file, from which they are copied.
+/// The underlying buffer of an [`Input`]. Strings read from a network frame share its buffer, while
+/// strings read from a file are copied.
 pub trait Source: Buf {
-    /// The error for a field that cannot be read.
+    /// The error returned when a field cannot be decoded.
     type Error: From<Malformed>;
 }
 
@@ -40,22 +41,22 @@ impl From<Malformed> for Code {
 }
 
 impl<S: Source> Input<S> {
-    /// Four bytes.
+    /// Reads a 32-bit integer.
     pub fn int(&mut self) -> Result<i32, S::Error> {
         Ok(self.0.try_get_i32().or(Err(Malformed::Short))?)
     }
 
-    /// Eight bytes.
+    /// Reads a 64-bit integer.
     pub fn long(&mut self) -> Result<i64, S::Error> {
         Ok(self.0.try_get_i64().or(Err(Malformed::Short))?)
     }
 
-    /// One byte.
+    /// Reads a one-byte boolean.
     pub fn boolean(&mut self) -> Result<bool, S::Error> {
         Ok(self.0.try_get_u8().or(Err(Malformed::Short))? != 0)
     }
 
-    /// `None` is null.
+    /// Reads a byte buffer, returning `None` for null.
     pub fn buffer(&mut self) -> Result<Option<Bytes>, S::Error> {
         match self.int()? {
             -1 => Ok(None),
@@ -65,17 +66,18 @@ impl<S: Source> Input<S> {
         }
     }
 
-    /// Null is empty.
+    /// Reads a string, treating null as empty.
     pub fn string(&mut self) -> Result<Bytes, S::Error> {
         self.buffer().map(Option::unwrap_or_default)
     }
 
-    /// A string that names a znode. It is not checked.
+    /// Reads a znode path without validating it.
     pub fn path(&mut self) -> Result<Path, S::Error> {
         self.string().map(Path::from)
     }
 
-    /// Allocates only for items that are there, whatever the count says.
+    /// Reads a list. Memory is only allocated for items that are actually present, regardless of
+    /// the declared count.
     pub fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, S::Error>,

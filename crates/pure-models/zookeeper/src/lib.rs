@@ -1,7 +1,10 @@
-//! ZooKeeper's data model: a tree of znodes with ACLs and quotas, sessions, and watches.
+//! The ZooKeeper data model: a tree of znodes with ACLs and quotas, along with sessions and
+//! watches.
 //!
-//! A zxid is the revision of the state. It counts the transactions in the log, has 63 bits and no epoch, so it never
-//! forces an election (docs/decisions/0061-zookeeper.md). Of ZooKeeper's wire format it has only the reader `jute`.
+//! The zxid is the revision of the state, and counts the transactions in the log. Unlike in
+//! ZooKeeper, it is a plain 63-bit counter without an epoch, so it never rolls over and forces an
+//! election (docs/decisions/0061-zookeeper.md). The only part of the wire protocol in this crate is
+//! the `jute` decoder.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -1,4 +1,4 @@
-//! The path of a znode.
+//! Znode paths.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,18 +9,19 @@ use core::fmt;
 /// The znode that lists the members of the cluster.
 pub const CONFIG: &str = "/zookeeper/config";
 
-/// The znode below which clients set quotas.
+/// The znode under which clients set quotas.
 pub(crate) const QUOTAS: &str = "/zookeeper/quota";
-/// The suffix of the znode that holds the limits of a quota.
+/// The path suffix of the znode that holds a quota's limits.
 pub(crate) const LIMITS: &[u8] = b"/zookeeper_limits";
-/// The suffix of the znode that reports the usage of a quota.
+/// The path suffix of the znode that reports a quota's usage.
 pub(crate) const USAGE: &[u8] = b"/zookeeper_stats";
 
-/// A path, which may be illegal. Paths sort by their directory first, so the children of a znode are neighbours.
+/// A znode path, which is not necessarily valid. Paths sort by their directory first, so the
+/// children of a znode are adjacent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {
     bytes: Bytes,
-    /// The offset after the last slash.
+    /// The offset just past the last slash.
     name_at: usize,
 }
 
@@ -33,22 +34,22 @@ impl<T: Into<Bytes>> From<T> for Path {
 }
 
 impl Path {
-    /// The whole path.
+    /// Returns the full path.
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The part after the last slash.
+    /// Returns the final path component.
     pub(crate) fn name(&self) -> Bytes {
         self.bytes.slice(self.name_at..)
     }
 
-    /// The part up to and including the last slash, and the rest.
+    /// Splits the path after the last slash.
     pub(crate) fn parts(&self) -> (&[u8], &[u8]) {
         self.bytes.split_at(self.name_at)
     }
 
-    /// The part before the last slash. The root is its own parent.
+    /// Returns the parent path. The root is its own parent.
     #[must_use]
     pub fn parent(&self) -> Self {
         self.bytes.slice(..self.name_at.saturating_sub(1).max(self.name_at.min(1))).into()
@@ -58,13 +59,14 @@ impl Path {
         self.bytes == "/"
     }
 
-    /// This path, its parent and so on, up to the root.
+    /// Iterates over this path and its ancestors, ending with the root.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
         let next = |it: &Self| Some(it.parent()).filter(|up| up.bytes.len() < it.bytes.len());
         core::iter::successors(Some(self.clone()), next)
     }
 
-    /// All descendants sort after the first path and before the second, and the children come first.
+    /// Returns exclusive lower and upper bounds for all descendants of this path. Within that
+    /// range, direct children come first.
     pub(crate) fn descendants(&self) -> (Self, Self) {
         let stem = self.bytes.strip_suffix(b"/").unwrap_or(&self.bytes);
         let with =
@@ -72,8 +74,9 @@ impl Path {
         (with(b"/"), with(b"0"))
     }
 
-    /// For a path under [`QUOTAS`], the root of the subtree that it describes. For example, `/zookeeper/quota/a`, its
-    /// `zookeeper_limits` and anything under that all describe `/a`.
+    /// For a path under [`QUOTAS`], returns the root of the subtree that the quota applies to. For
+    /// example, `/zookeeper/quota/a`, its `zookeeper_limits` child and anything under that all map
+    /// to `/a`.
     pub(crate) fn quota_subtree(&self) -> Option<Self> {
         let rest = self.bytes.strip_prefix(QUOTAS.as_bytes())?.strip_prefix(b"/")?;
         let is_reserved = |name: &[u8]| [LIMITS, USAGE].iter().any(|it| it.get(1..) == Some(name));
@@ -82,12 +85,13 @@ impl Path {
         Some(self.bytes.slice(QUOTAS.len()..QUOTAS.len() + length.max(1)).into())
     }
 
-    /// A copy that keeps no larger buffer alive.
+    /// Returns a deep copy, which does not keep a larger buffer alive.
     pub(crate) fn detached(&self) -> Self {
         Self { bytes: Bytes::copy_from_slice(&self.bytes), name_at: self.name_at }
     }
 
-    /// Whether a znode may have this path (ZooKeeper Programmer's Guide, "The ZooKeeper Data Model").
+    /// Returns true if this is a valid znode path (ZooKeeper Programmer's Guide, "The ZooKeeper
+    /// Data Model").
     pub fn is_legal(&self) -> bool {
         let is_forbidden = |it| matches!(it, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..);
         let Some(rest) = str::from_utf8(&self.bytes).ok().and_then(|it| it.strip_prefix('/'))
@@ -103,7 +107,8 @@ impl Path {
 impl Ord for Path {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        // Directories of one length, as those of siblings, need only one comparison.
+        // If the directories have the same length, as they do for siblings, a single comparison is
+        // enough.
         if self.name_at == other.name_at {
             self.bytes[..].cmp(&other.bytes[..])
         } else {
@@ -119,7 +124,7 @@ impl PartialOrd for Path {
     }
 }
 
-/// Counts paths and keeps the first few, for a report of bounded size.
+/// Counts paths while keeping only the first few, for use in reports of bounded size.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct PathSample {
     count: usize,
@@ -130,7 +135,7 @@ impl PathSample {
     const PATHS_MAX: usize = 5;
     const PATH_CHARS_MAX: usize = 200;
 
-    /// Counts one more.
+    /// Adds a path.
     pub fn add(&mut self, path: &Path) {
         self.count += 1;
         if self.first.len() < Self::PATHS_MAX {
@@ -143,7 +148,7 @@ impl PathSample {
     }
 }
 
-/// As in `"/a", "/b" and 7 more`.
+/// Formats the sample like `"/a", "/b" and 7 more`.
 impl fmt::Display for PathSample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, path) in self.first.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What a node does for a keyspace by itself: as the leader it deletes znodes that are due.
+//! Background maintenance for a ZooKeeper keyspace. The leader deletes znodes that have expired.
 
 use crate::request::Command;
 use crate::state::Data;
@@ -7,12 +7,13 @@ use model::Limits;
 use model::machine::Machine;
 use model::quota::Space;
 
-/// The unreplicated state of a keyspace on one node.
+/// The node-local maintenance state of a keyspace. It is not replicated.
 #[derive(Debug)]
 pub struct Policy {
-    /// The newest log time, and the node time at which it was first seen. Only entries advance log time.
+    /// The latest log time, and the node time at which it was first observed. Log time only
+    /// advances with new entries, so it is extrapolated from here.
     seen: (u64, Time),
-    /// Whether some znode will become due.
+    /// Whether any znode is scheduled for deletion.
     waits: bool,
 }
 

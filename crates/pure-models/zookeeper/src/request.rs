@@ -7,57 +7,64 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 
-/// Pipelined writes share a log entry up to these limits, at which its response can still be cached for a retry.
+/// The limits for batching pipelined writes into one log entry. They keep the response small enough
+/// to be cached for retries.
 const BATCH_OPS_MAX: usize = 128;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// A session, as one connection holds it.
+/// The binding between a session and the connection that currently holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Attachment {
-    /// The session's id: the zxid at which it began.
+    /// The session ID, which is the zxid at which the session was created.
     pub id: i64,
-    /// The zxid at which the connection took it up. Requests of an earlier connection are refused.
+    /// The zxid at which this connection attached to the session. Requests from earlier connections
+    /// are rejected.
     pub owner: Revision,
 }
 
-/// A change of the state.
+/// A write request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Command {
-    /// Begins a session if `id` is 0, and otherwise takes it up. `secret` is a hash of its password, and `seen` the
-    /// highest zxid that the client knows. `source` stands for the client's address, which has a share of the sessions.
+    /// Creates a session if `id` is 0, and otherwise resumes it. `secret` is a hash of the session
+    /// password, and `seen` is the highest zxid that the client has seen. `source` identifies the
+    /// client's address, and is used to limit the sessions per address.
     Connect { id: i64, secret: Bytes, timeout_ms: u64, seen: i64, source: u64 },
     /// Ends a session and deletes its ephemeral znodes.
     Close { session: Attachment },
-    /// Runs transactions in order. Each is atomic, and has its own zxid and its own reply. `time_ms` is Unix time.
+    /// Runs transactions in order. Each is atomic and gets its own zxid and reply. `time_ms` is the
+    /// Unix time in milliseconds.
     Write {
         session: Attachment,
         credentials: Credentials,
         time_ms: i64,
         transactions: Vec<Vec<Op>>,
     },
-    /// Like [`Command::Write`], but changing a quota also requires `ADMIN` on the subtree that it limits. From cluster
-    /// version 3, a node proposes this in place of any write under `/zookeeper/quota`. It is a separate kind because older
-    /// entries must replay with their original result.
+    /// Like [`Command::Write`], but changing a quota also requires `ADMIN` permission on the
+    /// subtree that it limits. Starting with cluster version 3, nodes propose this command for all
+    /// writes under `/zookeeper/quota`. It is a separate variant because older log entries must
+    /// produce their original results when replayed.
     WriteQuotas {
         session: Attachment,
         credentials: Credentials,
         time_ms: i64,
         transactions: Vec<Vec<Op>>,
     },
-    /// [`model::session::SessionChange::Expire`].
+    /// Expires sessions. See [`model::session::SessionChange::Expire`].
     Expire { ids: Vec<i64> },
-    /// [`model::session::SessionChange::Renew`].
+    /// Records session renewals. See [`model::session::SessionChange::Renew`].
     Renew { new_leader: bool, ids: Vec<i64> },
-    /// Deletes some znodes that are due: ephemerals of ended sessions, empty containers, and those past their TTL.
+    /// Deletes a batch of expired znodes: ephemeral znodes of ended sessions, empty containers, and
+    /// znodes whose TTL has elapsed.
     Clean,
-    /// Sets the data of [`crate::CONFIG`], if its `mzxid` is still `after`. A node with an older list must not undo a newer one.
+    /// Sets the data of [`crate::CONFIG`] if its `mzxid` is still `after`. The condition prevents a
+    /// node with a stale server list from overwriting a newer one.
     Configure { text: Bytes, after: i64 },
 }
 
-/// One step of a transaction. The version -1 matches any.
+/// An operation in a transaction. A version of -1 matches any version.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "named as in ZooKeeper's API")]
+#[allow(missing_docs, reason = "the names match the ZooKeeper API")]
 pub enum Op {
     Create {
         path: Path,
@@ -84,46 +91,48 @@ pub enum Op {
         path: Path,
         version: i32,
     },
-    /// An operation that is invalid in every state. It fails only if the earlier ones succeed.
+    /// An operation that is invalid regardless of the state. Its error is only reported if all
+    /// earlier operations succeed.
     Fail {
         code: Code,
     },
 }
 
-/// When a znode is deleted without a request.
+/// The lifetime of a znode, which determines when it is deleted automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// Never.
+    /// The znode is never deleted automatically.
     Persistent,
-    /// With the session that created it. It cannot have children.
+    /// The znode is deleted when the session that created it ends. It cannot have children.
     Ephemeral,
-    /// Some time after its last child.
+    /// The znode is deleted some time after its last child is deleted.
     Container,
-    /// When it has no children and has not been changed for a time.
+    /// The znode is deleted once it has no children and has not been modified within its TTL.
     Ttl {
-        /// That time.
+        /// The TTL in milliseconds.
         ms: u64,
     },
 }
 
-/// A read of the state.
+/// A read request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Query {
-    /// Reads that see one state and succeed or fail separately. A read-only connection has no `session`.
+    /// Performs several reads against the same state. Each succeeds or fails independently.
+    /// `session` is `None` for a read-only connection.
     Read { session: Option<Attachment>, credentials: Credentials, reads: Vec<Read> },
-    /// Restarts the timeout of a session, at the leader.
+    /// Resets a session's timeout on the leader.
     Renew { id: i64 },
     /// Counts znodes and sessions.
     Statistics,
-    /// Lists sessions from the id `from` on. It looks at `paths_max` of their ephemeral znodes in all, and names those
-    /// that the credentials may read and list.
+    /// Lists sessions starting at ID `from`. Examines at most `paths_max` of their ephemeral znodes
+    /// in total, and returns the paths that the credentials are allowed to read and list.
     Sessions { from: i64, sessions_max: u64, paths_max: u64, credentials: Credentials },
 }
 
-/// One read. Those with `watch` also set a watch that fires once.
+/// A single read operation. If `watch` is true, it also sets a one-shot watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "named as in ZooKeeper's API")]
+#[allow(missing_docs, reason = "the names match the ZooKeeper API")]
 pub enum Read {
     Exists {
         path: Path,
@@ -140,49 +149,51 @@ pub enum Read {
     Acl {
         path: Path,
     },
-    /// Some children, from the name `from` on.
+    /// Lists a page of children, starting at the name `from`.
     ChildPage {
         path: Path,
         from: Bytes,
     },
-    /// The number of all descendants.
+    /// Counts all descendants of a znode.
     Descendants {
         path: Path,
     },
-    /// The session's ephemeral znodes whose paths begin with `prefix`.
+    /// Lists the session's ephemeral znodes whose paths start with `prefix`.
     Ephemerals {
         prefix: Bytes,
     },
-    /// Sets a watch, or returns the event that it has missed after the zxid `since`.
+    /// Sets a watch. If the watch would already have fired since zxid `since`, returns the missed
+    /// event instead.
     Watch {
         path: Path,
         kind: WatchKind,
         since: i64,
     },
-    /// Fails unless the connection has one of these watches.
+    /// Checks that the connection has a watch of one of the given kinds, and optionally removes it.
     FindWatch {
         path: Path,
         kinds: Vec<WatchKind>,
         remove: bool,
     },
-    /// The data of [`crate::CONFIG`], for a client that may change it.
+    /// Reads the data of [`crate::CONFIG`]. The client must have permission to change it.
     Configuration,
-    /// Takes the place of a read that the caller's user may not make, and fails with [`Code::NoAuth`].
+    /// Replaces a read that the caller's user is not allowed to make. It fails with
+    /// [`Code::NoAuth`].
     Denied,
 }
 
-/// What a watch waits for.
+/// The kind of a watch, which determines the events that trigger it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatchKind {
-    /// The next change or the deletion of a znode.
+    /// Fires once, when the znode's data changes or the znode is deleted.
     Data,
-    /// The creation of a znode that was missing. Once set, it is a `Data` watch.
+    /// Fires once, when a missing znode is created. Once set, it behaves like a `Data` watch.
     Exists,
-    /// The next change of the list of children, or the deletion.
+    /// Fires once, when a child is created or deleted, or the znode itself is deleted.
     Children,
-    /// Every event of `Data` and `Children`.
+    /// Fires for every event that would trigger a `Data` or `Children` watch.
     Persistent,
-    /// Every creation, change and deletion of a znode and its descendants.
+    /// Fires whenever the znode or any of its descendants is created, changed or deleted.
     Recursive,
 }
 
@@ -198,12 +209,14 @@ impl Op {
         }
     }
 
-    /// The root of the subtree whose quota this operation changes, if it writes under `/zookeeper/quota`.
+    /// If this operation writes under `/zookeeper/quota`, returns the root of the subtree whose
+    /// quota it changes.
     pub(crate) fn quota_subtree(&self) -> Option<Path> {
         if matches!(self, Self::Check { .. }) { None } else { self.path()?.quota_subtree() }
     }
 
-    /// The bytes that it may add to the state, without the overhead of a znode.
+    /// Returns the number of bytes that this operation may add to the state, excluding the
+    /// per-znode overhead.
     pub(crate) fn stored_bytes(&self) -> usize {
         let length = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
         match self {
@@ -228,7 +241,8 @@ impl Command {
         all.iter().flatten()
     }
 
-    /// Appends the leading commands of `later` that can share a log entry with this one. Returns how many.
+    /// Merges as many leading commands from `later` into this one as can share a log entry with it.
+    /// Returns the number of commands merged.
     pub fn append<'a>(&mut self, later: impl Iterator<Item = &'a Self>) -> usize {
         let size = |it: &Self| {
             let bytes =
@@ -263,12 +277,13 @@ impl Query {
         if let Self::Read { reads, .. } = self { reads } else { &[] }
     }
 
-    /// Whether it may set a watch, which must then see every change after the state that answered.
+    /// Returns true if this query may set a watch. Such a watch must see every change made after
+    /// the state that the query was evaluated against.
     pub fn sets_watches(&self) -> bool {
         self.watches().next().is_some()
     }
 
-    /// The watches that it sets if all its reads succeed.
+    /// Returns the watches that this query sets if all of its reads succeed.
     pub(crate) fn watches(&self) -> impl Iterator<Item = (&Path, WatchKind)> {
         self.reads().iter().filter_map(|read| match read {
             Read::Exists { path, watch: true } => Some((path, WatchKind::Exists)),

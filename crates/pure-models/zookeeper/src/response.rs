@@ -1,4 +1,4 @@
-//! Responses, and the changes that watches see.
+//! Responses, and the changes that trigger watches.
 
 use crate::acl::{self, Acls};
 use crate::path::Path;
@@ -6,19 +6,19 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 
-/// The accounted memory of an outcome beside its lists and data. It decides which responses every replica caches, so it
-/// must not depend on the build.
+/// The accounted memory of an outcome in bytes, excluding its lists and data. It determines which
+/// responses replicas cache, so it must not depend on the build.
 pub(crate) const OUTCOME_COST: usize = 112;
 
-/// Why an operation failed. The numbers are those of ZooKeeper's `KeeperException.Code`.
+/// The reason why an operation failed. The values match ZooKeeper's `KeeperException.Code`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "named as in ZooKeeper's API")]
+#[allow(missing_docs, reason = "the names match the ZooKeeper API")]
 pub enum Code {
-    /// In a transaction: an earlier operation failed.
+    /// An earlier operation in the same transaction failed.
     RuntimeInconsistency = -2,
-    /// The client has seen a zxid that this cluster never gave out.
+    /// The client has seen a zxid that this cluster never issued.
     DataInconsistency = -3,
-    /// The request is malformed, or its response or its changes would be too large.
+    /// The request is malformed, or its response or changes would be too large.
     MarshallingError = -5,
     Unimplemented = -6,
     BadArguments = -8,
@@ -37,17 +37,19 @@ pub enum Code {
     NotReadOnly = -119,
     NoWatcher = -121,
     ReconfigDisabled = -123,
-    /// The client has not logged in as the node requires. Only its connection ends.
+    /// The node requires authentication and the client has not authenticated. The connection is
+    /// closed, but the session does not end.
     SessionClosedRequireSaslAuth = -124,
-    /// A hard quota, the keyspace's quota or a disk is exhausted.
+    /// A hard quota or the keyspace quota was exceeded, or a disk is full.
     QuotaExceeded = -125,
-    /// The connection has its share of the node's watches, or its source has its share of the sessions.
+    /// The connection has too many watches, or the client's address has too many sessions.
     Throttled = -127,
 }
 
-/// The metadata of a znode (ZooKeeper Programmer's Guide, "ZooKeeper Stat Structure"). Times are Unix milliseconds.
+/// The metadata of a znode (ZooKeeper Programmer's Guide, "ZooKeeper Stat Structure"). Times are in
+/// milliseconds since the Unix epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[allow(missing_docs, reason = "named as in ZooKeeper's API")]
+#[allow(missing_docs, reason = "the names match the ZooKeeper API")]
 pub struct Stat {
     pub czxid: i64,
     pub mzxid: i64,
@@ -62,25 +64,25 @@ pub struct Stat {
     pub pzxid: i64,
 }
 
-/// A znode in a list of children.
+/// An entry in a list of children.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Child {
-    /// The last part of its path.
+    /// The final component of the child's path.
     pub name: Bytes,
-    /// `None` if the caller may not read it.
+    /// The child's metadata, or `None` if the caller is not allowed to read it.
     pub stat: Option<Stat>,
 }
 
-/// A session in a list of sessions.
+/// An entry in a list of sessions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionSummary {
-    /// The zxid at which it began.
+    /// The session ID, which is the zxid at which the session was created.
     pub id: i64,
-    /// The timeout that its client was given.
+    /// The negotiated session timeout in milliseconds.
     pub timeout_ms: u64,
-    /// The number of its ephemeral znodes.
+    /// The number of ephemeral znodes owned by the session.
     pub ephemerals: u64,
-    /// The paths of some of them.
+    /// The paths of some of those ephemeral znodes.
     pub paths: Vec<Bytes>,
 }
 
@@ -88,7 +90,8 @@ pub struct SessionSummary {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the results of `Op` and `Read`")]
 pub enum Outcome {
-    /// It has nothing to return. In a transaction that failed: it was undone.
+    /// The operation succeeded and returns nothing. In a failed transaction, it means that the
+    /// operation was rolled back.
     Done,
     Failed {
         code: Code,
@@ -118,27 +121,27 @@ pub enum Outcome {
     Count {
         count: u64,
     },
-    /// A watch was not set, because this has already happened.
+    /// The watch was not set, because the given event has already occurred.
     Missed {
         path: Path,
         event: Event,
     },
-    /// The connection holds this session from the reply's zxid on.
+    /// The connection now holds the given session, as of the reply's zxid.
     Connected {
         id: i64,
         timeout_ms: u64,
     },
-    /// `next` is the name with which the next page begins.
+    /// A page of children. `next` is the first name on the next page.
     ChildPage {
         children: Vec<Child>,
         next: Option<Bytes>,
     },
-    /// `next` is the id with which the next page begins.
+    /// A page of sessions. `next` is the first ID on the next page.
     SessionPage {
         sessions: Vec<SessionSummary>,
         next: Option<i64>,
     },
-    /// `bytes` are those of the data of all znodes below the root.
+    /// Keyspace statistics. `bytes` is the total data size of all znodes under the root.
     Statistics {
         znodes: u64,
         ephemerals: u64,
@@ -147,52 +150,56 @@ pub enum Outcome {
     },
 }
 
-/// The results of one transaction or query. If its session is refused, there is only that failure.
+/// The results of one transaction or query. If the session was rejected, that failure is the only
+/// outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// That of the transaction, or the newest one if nothing was changed.
+    /// The transaction's zxid, or the current zxid if nothing was changed.
     pub zxid: Revision,
-    /// One for each operation or read.
+    /// One outcome for each operation or read.
     pub outcomes: Vec<Outcome>,
 }
 
 /// The response to a command or a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response {
-    /// One for each transaction of a write, and otherwise one.
+    /// One reply for each transaction in a write, or a single reply for any other request.
     pub replies: Vec<Reply>,
 }
 
-/// What has happened.
+/// The type of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
     /// The znode was created.
     Created,
-    /// It was deleted.
+    /// The znode was deleted.
     Deleted,
-    /// Its data was set.
+    /// The znode's data was set.
     Data,
     /// A child was created or deleted.
     Children,
-    /// Something that no watch sees. Every zxid has a change, so that a node that follows them sees progress.
+    /// A change that does not trigger watches. Every zxid has at least one change, so that a node
+    /// following the changes can observe progress.
     Other,
-    /// A session has expired or was taken up, so a connection that held it before must close.
+    /// A session has expired or moved to a new connection, so any connection that previously held
+    /// it must be closed.
     Detached {
-        /// The session.
+        /// The session ID.
         id: i64,
     },
 }
 
-/// One change of the state.
+/// A single state change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// Its transaction.
+    /// The zxid of the transaction that made the change.
     pub zxid: Revision,
-    /// What has happened.
+    /// The type of change.
     pub event: Event,
-    /// The znode; the root for a session.
+    /// The affected znode, or the root for session events.
     pub path: Path,
-    /// The znode's ACL, because a watcher needs the permission to read. Empty if no watch sees the event.
+    /// The znode's ACL, which is needed because watchers must have read permission. Empty for
+    /// events that do not trigger watches.
     pub acls: Acls,
 }
 
@@ -203,7 +210,7 @@ impl From<Code> for Outcome {
 }
 
 impl Outcome {
-    /// Its approximate size on the wire.
+    /// Returns the approximate size on the wire, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         OUTCOME_COST
             + match self {
@@ -227,18 +234,18 @@ impl Outcome {
 }
 
 impl Response {
-    /// A response with one reply.
+    /// Creates a response with a single reply.
     #[must_use]
     pub fn of(zxid: Revision, outcomes: Vec<Outcome>) -> Self {
         Self { replies: Vec::from([Reply { zxid, outcomes }]) }
     }
 
-    /// The outcomes of all replies.
+    /// Iterates over the outcomes of all replies.
     pub fn outcomes(&self) -> impl Iterator<Item = &Outcome> {
         self.replies.iter().flat_map(|reply| &reply.outcomes)
     }
 
-    /// The first failure.
+    /// Returns the error code of the first failed outcome, if any.
     pub fn failure(&self) -> Option<Code> {
         self.outcomes()
             .find_map(|it| if let Outcome::Failed { code } = it { Some(*code) } else { None })

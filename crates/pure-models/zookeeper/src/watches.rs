@@ -1,4 +1,5 @@
-//! The watches of one node's connections. They are not replicated: a client sets them again after it reconnects.
+//! Tracks the watches of a node's client connections. Watches are not replicated, so clients set
+//! them again after reconnecting.
 
 use crate::acl::{self, Credentials, permission};
 use crate::path::Path;
@@ -12,7 +13,8 @@ use model::Meter;
 use model::contract::Response as _;
 use model::session::ConnectionId;
 
-/// The memory of all watches. A connection gets no more than remains free, so each further one finds some left.
+/// The memory limit for all watches, in bytes. A connection may use at most as much as remains
+/// free, so there is always some left for other connections.
 const BYTES_MAX: usize = 256 << 20;
 const WATCH_COST: usize = 160;
 
@@ -21,43 +23,46 @@ const CHILDREN: u8 = 2;
 const PERSISTENT: u8 = 4;
 const RECURSIVE: u8 = 8;
 
-/// What a change means for a connection.
+/// The effect of a change on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice {
     /// A watch has fired.
     Event,
-    /// A watch may fire, but the connection is paused. The change must be passed again after [`Watches::resume`].
+    /// A watch may fire, but the connection is paused. The change must be delivered again after
+    /// [`Watches::resume`].
     Postponed,
     /// The connection has lost its session.
     Detached,
 }
 
-/// The watches of a node, for operators.
+/// A summary of a node's watches, for operators.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct WatchReport {
-    /// The connections that have a watch.
+    /// The number of connections with at least one watch.
     pub connections: usize,
-    /// The different paths that are watched.
+    /// The number of distinct watched paths.
     pub paths: usize,
-    /// The watched paths, summed over the connections.
+    /// The number of watched paths, summed over all connections.
     pub total: usize,
-    /// The first of those, in the order of the paths, each with its session.
+    /// The first watches in path order, each with its session ID.
     pub listed: Vec<(Bytes, i64)>,
 }
 
 /// The watches on one keyspace.
 #[derive(Default, Debug)]
 pub struct Watches {
-    /// The kinds of watches that each connection has on each path.
+    /// A bitmask of the watch kinds that each connection has on each path.
     by_path: BTreeMap<(Bytes, ConnectionId), u8>,
     watchers: BTreeMap<ConnectionId, Watcher>,
-    /// The paused connections, each with the kinds that it had on the paths of its read.
+    /// The paused connections, each with the watch kinds that it previously had on the paths being
+    /// read.
     paused: BTreeMap<ConnectionId, BTreeMap<Bytes, u8>>,
-    /// The connections of each session, and the zxid at which each took it up.
+    /// The connections of each session, and the zxid at which each attached to it.
     sessions: BTreeMap<(i64, ConnectionId), Revision>,
-    /// How many of `by_path` are recursive. Without any, a change looks only at its own path.
+    /// The number of recursive watches in `by_path`. If there are none, a change does not need to
+    /// check its ancestors.
     recursive: usize,
-    /// The number of different paths in `by_path`.
+    /// The number of distinct paths in `by_path`.
     paths: usize,
     bytes: usize,
 }
@@ -71,12 +76,12 @@ struct Watcher {
 }
 
 impl Watches {
-    /// The number of watched paths, summed over the connections.
+    /// Returns the number of watched paths, summed over all connections.
     pub fn count(&self) -> usize {
         self.by_path.len()
     }
 
-    /// Counts the watches, and lists those that take the first `bytes_max` of their memory.
+    /// Counts the watches, and lists them until their accounted memory reaches `bytes_max`.
     pub fn report(&self, bytes_max: usize) -> WatchReport {
         let mut bytes = 0;
         let listed = self.by_path.keys().map_while(|(path, connection)| {
@@ -93,12 +98,12 @@ impl Watches {
         }
     }
 
-    /// Whether a connection has any watch.
+    /// Returns true if the connection has any watches.
     pub fn has(&self, connection: ConnectionId) -> bool {
         self.watchers.get(&connection).is_some_and(|it| !it.paths.is_empty())
     }
 
-    /// Handles the response to a command, which may give the connection a session.
+    /// Handles the response to a command, which may have attached the connection to a session.
     pub fn on_written(&mut self, connection: ConnectionId, response: &Response) {
         if let Some(Outcome::Connected { id, .. }) = response.outcomes().next() {
             self.sessions.insert((*id, connection), response.revision());
@@ -106,8 +111,9 @@ impl Watches {
         }
     }
 
-    /// Sets and removes the watches of a query, and corrects its outcomes. All changes that the response shows, and no
-    /// later one, must have been passed to [`Watches::on_change`].
+    /// Sets and removes the watches requested by a query, and updates its outcomes if that fails.
+    /// [`Watches::on_change`] must already have been called for exactly the changes that the
+    /// response reflects.
     pub fn on_read(&mut self, connection: ConnectionId, query: &Query, response: &mut Response) {
         let Query::Read { credentials, reads, .. } = query else { return };
         self.watchers.entry(connection).or_default().credentials.clone_from(credentials);
@@ -142,8 +148,9 @@ impl Watches {
         }
     }
 
-    /// Lets no watch of a connection fire while its read runs. The watches that the read may set are there meanwhile, so that
-    /// their changes are found. Returns false, and has no effect, if they do not fit.
+    /// Prevents a connection's watches from firing while one of its reads is in progress. The
+    /// watches that the read may set are registered provisionally, so that no changes are missed.
+    /// Returns false and does nothing if they would exceed the memory limit.
     pub fn pause(&mut self, connection: ConnectionId, query: &Query) -> bool {
         self.watchers.entry(connection).or_default();
         let mut before = BTreeMap::new();
@@ -155,22 +162,22 @@ impl Watches {
             fits = fits && self.add(connection, path, bit(kind)).is_ok();
         }
         let earlier = self.paused.insert(connection, before);
-        invariant!(I189, earlier.is_none(), "{connection:?} is paused twice");
+        invariant!(I189, earlier.is_none(), "{connection:?} is already paused");
         if !fits {
             self.resume(connection);
         }
         fits
     }
 
-    /// Gives a paused connection the watches that it had before.
+    /// Resumes a paused connection, restoring the watches that it had before it was paused.
     pub fn resume(&mut self, connection: ConnectionId) {
         for (path, kinds) in self.paused.remove(&connection).unwrap_or_default() {
             self.set(connection, &path, kinds);
         }
     }
 
-    /// Calls `notify` once for each connection that must learn of a change, or for `only` one to which it was postponed.
-    /// Returns the work, in the units of a [`Meter`].
+    /// Calls `notify` once for each connection affected by a change. Pass `only` to redeliver a
+    /// postponed change to a single connection. Returns the work done, in [`Meter`] units.
     pub fn on_change(
         &mut self,
         change: &Change,
@@ -211,12 +218,13 @@ impl Watches {
                     fired.extend((held & RECURSIVE != 0).then_some(connection));
                 }
             }
-            // The connections of each path are in order, and the stable sort merges such runs.
+            // Each path's connections are already sorted, and the stable sort is efficient at
+            // merging sorted runs.
             fired.sort();
             fired.dedup();
         }
         visits += fired.len() * change.acls.len();
-        // An event reveals a path (CVE-2024-23944).
+        // Events reveal paths, so they require read permission (CVE-2024-23944).
         let may_read = |it: &Watcher| acl::allows(&change.acls, &it.credentials, permission::READ);
         for connection in fired {
             if self.paused.contains_key(&connection) {
@@ -228,7 +236,7 @@ impl Watches {
         visits as u64 * Meter::VISIT
     }
 
-    /// Forgets a connection.
+    /// Removes a connection and all of its watches.
     pub fn remove(&mut self, connection: ConnectionId) {
         self.paused.remove(&connection);
         while let Some(path) =
@@ -241,7 +249,7 @@ impl Watches {
         }
     }
 
-    /// Stops the process unless the indexes and totals match the watches. For tests and the simulator.
+    /// Asserts that the indexes and totals match the watches. Used by tests and the simulator.
     pub fn validate(&self) {
         let mut listed = BTreeSet::new();
         for (connection, watcher) in &self.watchers {

@@ -1,4 +1,4 @@
-//! `/v1/catalog` and `/v1/health`.
+//! The `/v1/catalog` and `/v1/health` endpoints.
 
 use super::call::Call;
 use super::filter::{Entry, Filter, Pass};
@@ -16,16 +16,16 @@ use core::cell::LazyCell;
 use model::contract::Response as _;
 use serde_json::Value as Json;
 
-/// Each filter is compared with every row.
+/// The maximum number of `tag` or `node-meta` parameters. Each of them is compared with every row.
 const FILTERS_MAX: usize = 32;
 
-/// The parameters that select and order nodes and instances.
+/// The query parameters that filter and sort nodes and instances.
 struct Selection {
     datacenter: String,
     node_meta: Vec<(String, String)>,
     tags: Vec<String>,
     is_passing_only: bool,
-    /// This node comes first. Nothing is known about the distance of the others.
+    /// The node to sort first. The others are not reordered, since network distances are not known.
     near: Option<String>,
 }
 
@@ -35,7 +35,8 @@ impl Selection {
         let context = request.context;
         if ["node-meta", "tag"].iter().any(|name| params.all(name).count() > FILTERS_MAX) {
             return Err(bad(format!(
-                "A request can have at most {FILTERS_MAX} of tag and of node-meta"
+                "Too many filters: at most {FILTERS_MAX} tag and {FILTERS_MAX} node-meta \
+                 parameters are allowed"
             )));
         }
         let pairs = params.all("node-meta").map(|it| it.split_once(':').unwrap_or((it, "")));
@@ -69,7 +70,7 @@ impl Selection {
         wanted
     }
 
-    /// Whether a node of this name is selected, among the nodes of a response.
+    /// Returns a predicate that tests whether the named node in a response matches this selection.
     fn node_filter<'a>(&self, response: &'a Response) -> impl Fn(&str) -> bool + use<'a> {
         let nodes =
             || response.rows.iter().filter_map(|row| row.node()).filter(|it| self.has_node(it));
@@ -82,7 +83,8 @@ impl Selection {
         row.node().map(|it| shape::indexed(row, shape::node(it, &self.datacenter)))
     }
 
-    /// What a filter sees of an entry of `/v1/health/service`.
+    /// Builds the JSON that filter expressions are evaluated against for a `/v1/health/service`
+    /// entry.
     fn instance(&self, instance: &Instance) -> Json {
         let checks = instance.checks.iter().filter_map(|row| row.check());
         Json::from_iter([
@@ -97,7 +99,8 @@ fn service_in(row: &Row) -> Option<Json> {
     row.service().map(|it| shape::indexed(row, shape::service(it)))
 }
 
-/// A read of a list of such entries, which the parameter `filter` selects from.
+/// Builds a list query that supports the `filter` parameter. `entry` is the type of the list's
+/// entries.
 fn filtered(
     request: &Request,
     read: Read,
@@ -110,7 +113,7 @@ fn filtered(
     })
 }
 
-/// The list of the checks among these rows that the filter accepts.
+/// Renders the checks in `rows` that match the filter.
 fn checks<'a>(rows: impl IntoIterator<Item = &'a Arc<Row>>, pass: &mut Pass) -> Reply {
     let accepted = rows
         .into_iter()
@@ -142,7 +145,10 @@ pub(super) fn register(request: &Request) -> Checked<Call> {
         ops.push(Op::new(Verb::Set, Target::Check(check.into())));
     }
     if ops.len() > TXN_OPS {
-        return Err(bad(format!("A registration can have at most {TXN_OPS} parts")));
+        return Err(bad(format!(
+            "Registration contains too many items: at most {TXN_OPS} are allowed, including the \
+             node, service and checks"
+        )));
     }
     request.write_and_confirm(all_or_nothing(ops))
 }
@@ -198,7 +204,7 @@ pub(super) fn services(request: &Request) -> Checked<Call> {
     })
 }
 
-/// A read of the instances of the service that the path names.
+/// Builds a query for the instances of the service named in the path.
 fn instances(
     request: &Request,
     read: fn(String) -> Read,
@@ -245,7 +251,8 @@ pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
     })
 }
 
-/// A read of the node that the path names; `missing` if there is none. The filter selects its services.
+/// Builds a query for the node named in the path, applying the filter to its services. Responds
+/// with `missing` if the node does not exist.
 fn node_with(
     request: &Request,
     missing: &'static str,

@@ -1,4 +1,4 @@
-//! Reads the definitions of nodes, services and checks.
+//! Parses node, service and check definitions.
 
 use super::input::{Fields, checked_meta, checked_name, required};
 use super::reply::{Checked, bad, left_out};
@@ -7,11 +7,12 @@ use alloc::string::{String, ToString};
 use consul::{Check, Endpoint, Health, Monitor, Node, Service, Uuid};
 use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 
-/// Every check has a copy of the tags of its service.
+/// The maximum size of a service's tags in bytes. They are limited because every check stores a
+/// copy of them.
 const TAG_BYTES_MAX: usize = 32 << 10;
-/// The limit on the output and on the notes of a check.
+/// The maximum size of a check's output or notes in bytes.
 pub(super) const OUTPUT_BYTES_MAX: usize = 4096;
-/// The limit on the URL, the headers and the body of a probe together.
+/// The maximum combined size of a probe's URL, headers and body in bytes.
 pub(super) const TARGET_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn truncated(mut text: String) -> String {
@@ -34,13 +35,14 @@ pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
     })
 }
 
-/// `is_whole`: it is to be stored, and not only named.
+/// Parses a service. `is_whole` is true if it will be stored, and false if it only identifies an
+/// existing service.
 pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Service> {
     fields.refuse(&["Kind", "Proxy", "Connect"], "the service mesh")?;
     if !fields.object("Connect")?.get("SidecarService").is_null() {
         return Err(left_out("the service mesh (SidecarService)"));
     }
-    fields.refuse(&["SocketPath", "Ports"], "this field of a service")?;
+    fields.refuse(&["SocketPath", "Ports"], "this service field")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
     let name = fields.name(&["Name", "Service"])?;
     let weights = fields.object("Weights")?;
@@ -70,7 +72,7 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
     validate_service(&service).map(|()| service)
 }
 
-/// Checks the limits of a service, in whatever form it has arrived.
+/// Validates a service against the size and range limits, regardless of how it was received.
 pub(super) fn validate_service(service: &Service) -> Checked<()> {
     let endpoints = || service.tagged_addresses.values();
     let names = [&service.id, &service.name, &service.address];
@@ -90,7 +92,7 @@ pub(super) fn validate_service(service: &Service) -> Checked<()> {
         return Err(bad("Invalid service address"));
     }
     if tags.map(|it| it.len() + size_of::<String>()).sum::<usize>() > TAG_BYTES_MAX {
-        return Err(bad(format!("The tags of a service can take at most {TAG_BYTES_MAX} bytes")));
+        return Err(bad(format!("Service tags must not exceed {TAG_BYTES_MAX} bytes in total")));
     }
     Ok(())
 }
@@ -99,7 +101,8 @@ pub(super) fn status(text: &str) -> Checked<Health> {
     Health::named(text).ok_or_else(|| bad(format!("Invalid check status: '{text}'")))
 }
 
-/// The right to one service must not be enough to end or to hide the maintenance of another, or of the node.
+/// Rejects reserved maintenance check IDs. Write access to one service must not allow ending or
+/// hiding the maintenance mode of another service or of the node.
 pub(super) fn refuse_reserved(id: &str, service_id: &str) -> Checked<()> {
     let is_reserved = id == NODE_MAINTENANCE
         || id.strip_prefix(SERVICE_MAINTENANCE).is_some_and(|of| of != service_id);
@@ -109,7 +112,7 @@ pub(super) fn refuse_reserved(id: &str, service_id: &str) -> Checked<()> {
     Ok(())
 }
 
-/// What all checks have. A check starts as critical unless it says otherwise.
+/// Parses the fields common to all checks. The initial status defaults to critical.
 pub(super) fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
     let service_id = fields.name(&["ServiceID"])?;
     refuse_reserved(&id, &service_id)?;
@@ -128,7 +131,8 @@ pub(super) fn check(fields: &Fields, node: String, id: String) -> Checked<Check>
     })
 }
 
-/// A check that is given to the catalog. Nothing runs it.
+/// Parses a check that is registered directly in the catalog. Such checks are stored but never
+/// executed.
 pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
     let named =
         Some(fields.name(&["Node"])?).filter(|it| !it.is_empty()).unwrap_or_else(|| node.into());
@@ -140,10 +144,11 @@ pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
     if !node.is_empty() && !named.eq_ignore_ascii_case(node) {
         return Err(bad(format!("check node {named:?} does not match node {node:?}")));
     }
-    // Indenting deeply nested JSON would multiply its size.
+    // Limit the nesting, because pretty-printing deeply nested JSON multiplies its size.
     if definition.len() > TARGET_BYTES_MAX || definition.matches(['[', '{']).count() > 32 {
         return Err(bad(format!(
-            "The definition of a check can have at most {TARGET_BYTES_MAX} bytes and 32 brackets"
+            "Check definition must not exceed {TARGET_BYTES_MAX} bytes or contain more than 32 \
+             objects and arrays"
         )));
     }
     let id = required(fields.name(&["CheckID", "Name"])?, "check ID")?;

@@ -1,4 +1,4 @@
-//! The JSON of nodes, services and checks.
+//! Renders nodes, services and checks as JSON.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,7 +6,7 @@ use consul::{Check, Endpoint, Monitor, Node, Row, Service};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
 
-/// Adds fields to an object.
+/// Adds fields to a JSON object.
 pub(super) fn with(
     mut object: Json,
     fields: impl IntoIterator<Item = (&'static str, Json)>,
@@ -47,7 +47,8 @@ pub(super) fn service(service: &Service) -> Json {
     })
 }
 
-/// An instance and its node in one object, as `/v1/catalog/service` has them.
+/// Renders an instance and its node as a single object, in the format used by
+/// `/v1/catalog/service`.
 pub(super) fn service_on_node(service: &Service, node: &Node, datacenter: &str) -> Json {
     json!({
         "ID": node.id, "Node": node.name, "Address": node.address, "Datacenter": datacenter,
@@ -74,7 +75,7 @@ pub(super) fn check(check: &Check) -> Json {
     })
 }
 
-/// The JSON of a row that is a check.
+/// Renders a check row, or returns `None` for any other row.
 pub(super) fn check_in(row: &Row) -> Option<Json> {
     row.check().map(|it| indexed(row, check(it)))
 }

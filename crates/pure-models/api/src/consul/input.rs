@@ -1,4 +1,5 @@
-//! Reads the parts of a request: its path, its parameters, durations, and JSON with Consul's loose names.
+//! Parses the parts of a request: the path, query parameters, durations and the JSON body. JSON
+//! field names are matched as leniently as in Consul.
 
 use super::call::{Blocking, Call, Context};
 use super::reply::{Checked, Reply, bad, left_out};
@@ -17,48 +18,50 @@ use core::time::Duration;
 use model::Consistency;
 use serde_json::Value as Json;
 
-/// The limit on a key, and on the name or id of a node, a service or a check.
+/// The maximum length in bytes of a key, and of a node, service or check name or ID.
 const KEY_BYTES_MAX: usize = 8 << 10;
 const NAME_BYTES_MAX: usize = 1024;
 
-/// The limit on the memory of a parsed body beside its texts, and what each object and each other value takes of it. A
-/// transaction with 128 services of 64 pairs of metadata needs less than half.
+/// The memory limit for a parsed body, excluding its strings, followed by the estimated cost of
+/// each object and each other value. A transaction with 128 services that have 64 metadata pairs
+/// each uses less than half of the limit.
 const JSON_BYTES_MAX: usize = 4 << 20;
 const OBJECT_BYTES: usize = 704;
 const VALUE_BYTES: usize = 112;
 
-/// For how long a blocking query is held by default, and at most.
+/// The default and maximum wait times for blocking queries.
 const WAIT: Duration = Duration::from_secs(300);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// A request whose endpoint is known.
+/// A request that has been matched to an endpoint.
 pub(super) struct Request<'a> {
-    /// What follows the endpoint's path.
+    /// The remainder of the path after the endpoint's prefix.
     pub(super) name: &'a str,
     pub(super) params: Params<'a>,
     pub(super) body: Bytes,
     pub(super) context: &'a Context,
-    /// The body, once it is parsed.
+    /// The parsed body, which is cached on first use.
     pub(super) json: OnceCell<Json>,
-    /// Whether the endpoint has asked for the parameter `filter`.
+    /// Whether the endpoint has consumed the `filter` parameter.
     pub(super) takes_filter: Cell<bool>,
 }
 
 pub(super) struct Params<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
-/// A JSON object. Its names are compared without case and underscores, and a missing field has its zero value.
+/// A JSON object. Field names are matched ignoring case and underscores, and missing fields have
+/// their type's zero value.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Fields<'a>(BTreeMap<String, &'a Json>);
 
 pub(super) fn decode_path(path: &str) -> Checked<Cow<'_, str>> {
     percent_encoding::percent_decode_str(path)
         .decode_utf8()
-        .map_err(|_| bad("The path is not UTF-8"))
+        .map_err(|_| bad("Request path is not valid UTF-8"))
 }
 
 pub(super) fn checked_key(key: &str) -> Checked<String> {
     if key.len() > KEY_BYTES_MAX {
-        return Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes")));
+        return Err(bad(format!("Key length must not exceed {KEY_BYTES_MAX} bytes")));
     }
     Ok(key.into())
 }
@@ -66,27 +69,30 @@ pub(super) fn checked_key(key: &str) -> Checked<String> {
 pub(super) fn checked_name(name: &str) -> Checked<String> {
     if name.len() > NAME_BYTES_MAX || name.contains('\0') {
         return Err(bad(format!(
-            "A name or an id can have at most {NAME_BYTES_MAX} bytes, and no zero byte"
+            "Names and IDs must not exceed {NAME_BYTES_MAX} bytes or contain null bytes"
         )));
     }
     Ok(name.into())
 }
 
-/// Refuses an empty text.
+/// Returns an error if `text` is empty.
 pub(super) fn required(text: String, what: &str) -> Checked<String> {
     if text.is_empty() { Err(bad(format!("Missing {what}"))) } else { Ok(text) }
 }
 
-/// Checks Consul's limits on metadata.
+/// Checks metadata against Consul's limits.
 pub(super) fn checked_meta(meta: &Meta, name: &str) -> Checked<()> {
     let fits = meta.len() <= 64
         && meta.iter().all(|(key, value)| (1..=128).contains(&key.len()) && value.len() <= 512);
     fits.then_some(()).ok_or_else(|| {
-        bad(format!("Invalid {name}: at most 64 pairs, keys of 1 to 128 bytes, values of 512"))
+        bad(format!(
+            "Invalid {name}: at most 64 pairs are allowed, with keys of 1 to 128 bytes and \
+             values of up to 512 bytes"
+        ))
     })
 }
 
-/// Whole milliseconds, rounded up.
+/// Converts a duration to milliseconds, rounding up.
 pub(super) fn millis(time: Duration) -> u64 {
     time.as_nanos().div_ceil(1_000_000) as u64
 }
@@ -100,12 +106,12 @@ impl<'a> Params<'a> {
         self.0.iter().filter(move |(it, _)| it == name).map(|(_, value)| &**value)
     }
 
-    /// Whether it is there, with any value or none.
+    /// Returns true if the parameter is present, with or without a value.
     pub(super) fn has(&self, name: &'static str) -> bool {
         self.all(name).next().is_some()
     }
 
-    /// An empty value counts as none.
+    /// Returns a parameter's value. An empty value is treated as missing.
     pub(super) fn get(&self, name: &'static str) -> Option<&str> {
         self.all(name).next().filter(|it| !it.is_empty())
     }
@@ -117,7 +123,7 @@ impl<'a> Params<'a> {
             .transpose()
     }
 
-    /// Without a value it is true.
+    /// Parses a boolean parameter. A parameter without a value is true.
     pub(super) fn flag(&self, name: &'static str) -> Checked<bool> {
         match self.all(name).next().map(str::to_ascii_lowercase).as_deref() {
             Some("" | "1" | "t" | "true") => Ok(true),
@@ -134,18 +140,19 @@ impl<'a> Params<'a> {
 }
 
 impl Request<'_> {
-    /// The expressions in the parameter `filter`.
+    /// Returns the expressions given in `filter` parameters.
     pub(super) fn filters(&self) -> impl Iterator<Item = &str> {
         self.params.all("filter").filter(|it| !it.is_empty())
     }
 
-    /// A client must not take an unfiltered result for a filtered one.
+    /// Rejects a `filter` parameter that the endpoint does not support, so that clients do not
+    /// mistake an unfiltered result for a filtered one.
     pub(super) fn refuse_unused_filter(&self) -> Checked<()> {
         let is_unused = !self.takes_filter.get() && self.filters().next().is_some();
-        if is_unused { Err(left_out("filter expressions at this endpoint")) } else { Ok(()) }
+        if is_unused { Err(left_out("filter expressions on this endpoint")) } else { Ok(()) }
     }
 
-    /// Refuses the parameters whose effect is left out.
+    /// Rejects parameters for unsupported features.
     pub(super) fn refuse_unsupported(&self) -> Checked<()> {
         let is_set = |name| self.params.get(name).is_some_and(|it| it != "default");
         if ["ns", "partition", "peer", "sameness-group"].into_iter().any(is_set) {
@@ -160,7 +167,8 @@ impl Request<'_> {
         if is_own { Ok(()) } else { Err(Reply::error(500, "No path to datacenter")) }
     }
 
-    /// The name after the endpoint's path, which must be there.
+    /// Returns the name that follows the endpoint's prefix in the path, or an error if it is
+    /// missing.
     pub(super) fn required_name(&self, what: &str) -> Checked<String> {
         required(checked_name(self.name)?, what)
     }
@@ -172,7 +180,7 @@ impl Request<'_> {
         if parsed_bytes(&self.body) > JSON_BYTES_MAX {
             return Err(Reply::error(
                 413,
-                "Request body too large: it has too many objects and values",
+                "Request body too large: too many JSON objects and values",
             ));
         }
         let json = serde_json::from_slice(&self.body)
@@ -188,7 +196,8 @@ impl Request<'_> {
         Query { token: self.context.secret.as_deref().map(Secret::of), read }
     }
 
-    /// As in Consul, a caller without a token is not told that ACLs have hidden something.
+    /// Returns true if the caller may be told that ACLs filtered the result. As in Consul,
+    /// anonymous callers are not told.
     pub(super) fn may_know_of_more(&self) -> bool {
         !matches!(self.context.secret.as_deref(), Some("" | "anonymous"))
     }
@@ -197,7 +206,8 @@ impl Request<'_> {
         Command { token: self.context.secret.as_deref().map(Secret::of), action }
     }
 
-    /// Consul's default mode may be stale for a moment after an election. Here it is linearizable, like `consistent`.
+    /// Returns the requested consistency level. In Consul, the default mode can briefly return
+    /// stale data after an election. Here it is linearizable, just like `consistent`.
     pub(super) fn level(&self) -> Checked<Consistency> {
         let bound = self.params.duration("max-stale")?.or(self.params.duration("max_stale")?);
         match (self.params.has("stale"), self.params.has("consistent"), bound) {
@@ -212,15 +222,15 @@ impl Request<'_> {
         }
     }
 
-    /// For how long a blocking query is held. Consul adds up to a sixteenth to the time, so that clients do not come back
-    /// together.
+    /// Returns the wait time for a blocking query. Like Consul, this adds up to 1/16 of jitter, so
+    /// that clients do not all return at the same time.
     pub(super) fn wait(&self) -> Checked<Duration> {
         let wait = self.params.duration("wait")?.filter(|it| !it.is_zero());
         let wait = wait.map_or(WAIT, |it| it.min(WAIT_MAX));
         Ok(wait + wait / 16 / 256 * u32::from((self.context.random)() as u8))
     }
 
-    /// A query that blocks while its result has this index or hash.
+    /// Returns the state for a query that blocks while its result has the `known` index or hash.
     fn blocking(&self, known: Option<u64>) -> Checked<Option<Blocking>> {
         match known.filter(|it| *it > 0) {
             Some(known) => Ok(Some(Blocking::new(known, self.wait()?))),
@@ -228,7 +238,7 @@ impl Request<'_> {
         }
     }
 
-    /// A read that may block. `render` gets only responses without a failure.
+    /// Builds a read that supports blocking. `render` is only called for successful responses.
     pub(super) fn read(
         &self,
         read: Read,
@@ -253,7 +263,7 @@ impl Request<'_> {
         })
     }
 
-    /// A write. `render` gets only responses without a failure.
+    /// Builds a write. `render` is only called for successful responses.
     pub(super) fn write(
         &self,
         action: Action,
@@ -263,13 +273,14 @@ impl Request<'_> {
         Ok(Call::Write { command: self.command(action), render })
     }
 
-    /// A write whose reply is `true`, unless it fails.
+    /// Builds a write that responds with `true` on success.
     pub(super) fn write_and_confirm(&self, action: Action) -> Checked<Call> {
         self.write(action, |_| Reply::json(&true.into()))
     }
 }
 
-/// About how much memory this JSON takes as a tree, beside its texts. That can be a hundred times its size.
+/// Estimates the memory needed to parse this JSON into a tree, excluding its strings. The result
+/// can be a hundred times the size of the input.
 fn parsed_bytes(json: &[u8]) -> usize {
     let mut bytes = 0;
     let mut is_in_text = false;
@@ -299,7 +310,8 @@ fn wrong_type(name: &str, wanted: &str) -> Reply {
     bad(format!("Request decode failed: {name} must be {wanted}"))
 }
 
-/// What `read` makes of a value, or the zero of its type for `null`. `None` if it has another type.
+/// Converts a value using `read`, treating `null` as the type's zero value. Returns `None` if the
+/// value has the wrong type.
 fn or_zero<'a, T: Default>(value: &'a Json, read: fn(&'a Json) -> Option<T>) -> Option<T> {
     if value.is_null() { Some(T::default()) } else { read(value) }
 }
@@ -347,7 +359,8 @@ impl<'a> Fields<'a> {
         self.0.get(&name.to_ascii_lowercase()).copied().unwrap_or(&Json::Null)
     }
 
-    /// Whether it has another value than the zero of its type, which Go's clients send for what is not set.
+    /// Returns true if a field has a nonzero value. Go clients send zero values for fields that are
+    /// not set.
     pub(super) fn is_set(&self, name: &str) -> bool {
         !is_zero(self.get(name))
     }
@@ -356,18 +369,20 @@ impl<'a> Fields<'a> {
         self.0.values().copied().all(is_zero)
     }
 
-    /// Refuses the request if one of these fields is set.
+    /// Rejects the request if any of the given fields is set.
     pub(super) fn refuse(&self, names: &[&str], what: &str) -> Checked<()> {
         let found = names.iter().find(|name| self.is_set(name) && self.get(name) != "default");
         found.map_or(Ok(()), |name| Err(left_out(&format!("{what} ({name})"))))
     }
 
-    /// Refuses the request if this object, which is `what`, has another field than the `known` ones that is not null.
+    /// Rejects the request if this object has a non-null field that is not in `known`. `what`
+    /// describes the object in the error message.
     pub(super) fn allow_only(&self, known: &[&str], what: &str) -> Checked<()> {
         self.refuse_others(known, what, Json::is_null)
     }
 
-    /// The same, but a field may have any zero value: clients in many languages send all that they know of.
+    /// Like `allow_only`, but accepts unknown fields with zero values, because many client
+    /// libraries send every field they know about.
     pub(super) fn refuse_unknown(&self, known: &[&str], what: &str) -> Checked<()> {
         self.refuse_others(known, what, is_zero)
     }
@@ -389,7 +404,7 @@ impl<'a> Fields<'a> {
         text_of(self.get(name), name)
     }
 
-    /// The first of these fields that is set, as a name or an id.
+    /// Returns the first of the given fields that is set, validated as a name or ID.
     pub(super) fn name(&self, names: &[&str]) -> Checked<String> {
         names
             .iter()
@@ -403,14 +418,14 @@ impl<'a> Fields<'a> {
 
     pub(super) fn number(&self, name: &str) -> Checked<u64> {
         or_zero(self.get(name), Json::as_u64)
-            .ok_or_else(|| wrong_type(name, "a whole number, not negative"))
+            .ok_or_else(|| wrong_type(name, "a non-negative integer"))
     }
 
     pub(super) fn flag(&self, name: &str) -> Checked<bool> {
         or_zero(self.get(name), Json::as_bool).ok_or_else(|| wrong_type(name, "true or false"))
     }
 
-    /// A text, or a number of nanoseconds.
+    /// Parses a duration, given as either a string or a number of nanoseconds.
     pub(super) fn duration(&self, name: &str) -> Checked<Duration> {
         match self.get(name).as_str() {
             Some("") => Ok(Duration::ZERO),
@@ -429,7 +444,7 @@ impl<'a> Fields<'a> {
         items_of(self.get(name), name)?.iter().map(|it| Self::of(it, name)).collect()
     }
 
-    /// An object whose names are the client's own.
+    /// Parses an object with arbitrary client-defined keys.
     pub(super) fn map<T>(
         &self,
         name: &str,
@@ -440,7 +455,7 @@ impl<'a> Fields<'a> {
             .collect()
     }
 
-    /// Metadata, within Consul's limits.
+    /// Parses metadata and checks it against Consul's limits.
     pub(super) fn meta(&self, name: &str) -> Checked<Meta> {
         let meta = self.map(name, text_of)?;
         checked_meta(&meta, name).map(|()| meta)

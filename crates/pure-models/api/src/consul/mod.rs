@@ -1,8 +1,9 @@
-//! Consul's HTTP API, version 1: [`route`] turns a request into a [`Call`], and an [`Exchange`] leads from there
-//! to the reply.
+//! Version 1 of the Consul HTTP API. [`route`] turns a request into a [`Call`], and an [`Exchange`]
+//! drives that call to completion.
 //!
-//! `input`, `reply`, `filter` and `call` are shared. Each other file has the endpoints below one path, and `format` the JSON of the
-//! catalog. What is left out gets status 501 and a text that says so (docs/consul/differences.md).
+//! The `input`, `reply`, `filter` and `call` modules are shared, and `format` renders catalog
+//! entries as JSON. The remaining modules each implement the endpoints under one path. Unsupported
+//! features return status 501 with an explanation (docs/consul/differences.md).
 
 mod acl;
 mod agent;
@@ -44,19 +45,20 @@ use proto::access::RouteClass;
 pub use reply::Reply;
 use reply::{Checked, left_out};
 
-/// The header in which an agent names its node, when it forwards a request. It gives no rights.
+/// The header in which an agent passes its node name when forwarding a request. It does not grant
+/// any permissions.
 pub const AGENT_HEADER: &str = "x-trimaran-agent";
 
-/// The limit on the name of an agent's node: that of a name in DNS.
+/// The maximum length of an agent's node name, which is the same as for a DNS name.
 pub const NODE_NAME_BYTES_MAX: usize = 255;
 
-/// Every path of the API begins with this.
+/// The common prefix of all API paths.
 pub const PREFIX: &str = "/v1/";
 
 type Endpoint<T = Call> = fn(&Request) -> Checked<T>;
 
-/// Method, path and handler. A path that ends with a slash is followed by a name, which may have slashes. The first
-/// match wins.
+/// The routing table, as (method, path, handler). A path that ends with a slash is followed by a
+/// name, which may itself contain slashes. The first match wins.
 const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
     ("GET", "kv/", kv::get),
     ("PUT", "kv/", kv::put),
@@ -114,7 +116,7 @@ const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
     ("PUT", "acl/default-policy", acl::set_default_policy),
 ];
 
-/// The same for what an agent serves by itself.
+/// The routing table for endpoints that an agent serves locally.
 const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
     ("GET", "agent/services", agent::services),
     ("GET", "agent/checks", agent::checks),
@@ -138,7 +140,8 @@ const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
     ("PUT", "agent/token/", agent::set_token),
 ];
 
-/// The beginnings of the paths that are left out, and what they are for.
+/// The path prefixes of unsupported endpoints, each with a description of the feature for the error
+/// message.
 const LEFT_OUT: &[(&[&str], &str)] = &[
     (
         &[
@@ -153,31 +156,35 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
     ),
     (&["health/connect", "health/ingress"], "the service mesh"),
     (&["peering", "exported-services", "coordinate"], "federation"),
-    (&["agent/metrics"], "Consul's metrics; scrape `/metrics`"),
+    (&["agent/metrics"], "the Consul metrics endpoint; scrape `/metrics` instead"),
     (&["query"], "prepared queries"),
-    (&["snapshot"], "Consul's snapshots; use `trimaran snapshot save`"),
+    (&["snapshot"], "Consul snapshots; use `trimaran snapshot save` instead"),
     (&["acl/"], "auth methods, binding rules, templated policies and legacy tokens"),
     (
         &["agent/", "operator/", "internal/"],
-        "this call; use `trimaran status` and `trimaran member`",
+        "this endpoint; use `trimaran status` and `trimaran member` instead",
     ),
 ];
 
-/// Whether a request with this path is for [`route_local`]. An agent forwards all others to a server.
+/// Returns true if requests for this path are handled by [`route_local`]. Agents forward all other
+/// requests to a server.
 #[must_use]
 pub fn is_local(path: &str) -> bool {
     let rest = path.strip_prefix("/v1/agent/");
     rest.is_some_and(|it| it != "members" && !it.starts_with("force-leave/"))
 }
 
-/// Whether a request with this path needs the node of its agent in the catalog, and so should wait for that.
+/// Returns true if requests for this path must wait until the agent's node is registered in the
+/// catalog.
 #[must_use]
 pub fn needs_node(path: &str) -> bool {
     path == "/v1/session/create"
 }
 
-/// Whether a request with this method and target is a read of keys or sessions that needs a leader. It fails at once at an agent that is cut
-/// off: the holder of a lock gives up only after some failed reads, and must do so before its session ends.
+/// Returns true if the request reads keys or sessions and requires a leader.
+///
+/// An agent that is cut off from the servers fails these requests immediately. Lock holders only
+/// give up after several failed reads, and they must do so before their session ends.
 #[must_use]
 pub fn needs_leader(method: &str, target: &str) -> bool {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
@@ -185,29 +192,31 @@ pub fn needs_leader(method: &str, target: &str) -> bool {
     method == "GET" && is_of_locks && !Params::parse(query).has("stale")
 }
 
-/// The limit on the body of a request with this path.
+/// Returns the maximum body size for requests to the given path.
 #[must_use]
 pub fn body_bytes_max(path: &str, settings: &Settings) -> usize {
     match path {
         link::PATH => link::BODY_BYTES_MAX,
-        // What an agent accepts must fit in its calls.
+        // Use the default limit, so that anything an agent accepts fits in its calls to the
+        // servers.
         _ if is_local(path) => Settings::default().value_bytes_max,
         _ => settings.value_bytes_max,
     }
 }
 
-/// Parses a request for the keyspace. `target` is its path and query as they were sent.
+/// Parses a request for the keyspace. `target` is the raw path and query string.
 ///
 /// # Errors
-/// The reply to a request that is malformed, too large, or asks for something that is left out.
+/// Returns the error response for a request that is malformed, too large, or uses an unsupported
+/// feature.
 pub fn route(method: &str, target: &str, body: Bytes, context: &Context) -> Result<Call, Reply> {
     dispatch(ENDPOINTS, Call::pretty, method, target, body, context)
 }
 
-/// The same for a request that [`is_local`].
+/// Like [`route`], but for requests where [`is_local`] returns true.
 ///
 /// # Errors
-/// As for [`route`].
+/// See [`route`].
 pub fn route_local(
     method: &str,
     target: &str,
@@ -228,7 +237,7 @@ fn dispatch<T>(
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let bytes_max = body_bytes_max(path, &context.settings);
     let path = input::decode_path(path.strip_prefix(PREFIX).unwrap_or_default())?;
-    // An endpoint is not served until it has a class.
+    // Only serve endpoints that have been assigned a route class.
     let is_listed = RouteClass::of_route(&[PREFIX, &path].concat()) == Some(RouteClass::Consul);
     let endpoints = if is_listed { endpoints } else { &[] };
     let name_after = |pattern: &str| {
@@ -269,10 +278,12 @@ fn dispatch<T>(
     Ok(if request.params.has("pretty") { pretty(call) } else { call })
 }
 
-/// The secret of a request's token, from the deprecated parameter `token` or from its headers; empty if it has none.
+/// Extracts the token secret from the deprecated `token` parameter or from the request headers.
+/// Returns an empty string if there is none.
 pub fn secret_in<'a>(query: Option<&str>, header: impl Fn(&str) -> Option<&'a str>) -> String {
     let header = |name| header(name).filter(|it| !it.is_empty());
-    // Trimaran's own clients send a token without a scheme. Basic credentials are meant for something in between.
+    // Trimaran clients send the token without a scheme. Basic credentials are ignored, since they
+    // are meant for an intermediate proxy.
     let authorization = header("authorization").and_then(|it| match it.split_once(' ') {
         Some((scheme, token)) => scheme.eq_ignore_ascii_case("bearer").then_some(token),
         None => Some(it),
@@ -282,16 +293,17 @@ pub fn secret_in<'a>(query: Option<&str>, header: impl Fn(&str) -> Option<&'a st
     params.get("token").or_else(given).unwrap_or_default().into()
 }
 
-/// The reply to a request with this method and path if its token may write nothing, unless such a token can be enough.
-/// It needs neither the body nor the log.
+/// Returns the response for a caller whose token has no write permissions at all, or `None` if such
+/// a token may be sufficient for this request. This allows rejecting a request without reading its
+/// body or writing to the log.
 #[must_use]
 pub fn refusal_without_write_right(method: &str, path: &str) -> Option<fn() -> Reply> {
     match (method, path.strip_prefix(PREFIX)?) {
-        // A transaction may consist of reads.
+        // A transaction may be read-only.
         ("PUT", "txn") => None,
-        // So may a call of an agent.
+        // Agent calls may be read-only too.
         _ if path == link::PATH => None,
-        // Only with ACLs is there such a token.
+        // A token without write permissions can only exist if ACLs are already bootstrapped.
         ("PUT", "acl/bootstrap") => Some(acl::already_bootstrapped),
         ("PUT" | "DELETE", _) => Some(|| consul::Refusal::Denied.into()),
         _ => None,

@@ -1,4 +1,5 @@
-//! HTTP responses, and the status and text of each error. Clients read some of the texts.
+//! HTTP responses, including the status code and message for each error. Clients depend on the
+//! wording of some messages.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -20,24 +21,24 @@ const TEXT: &str = "text/plain; charset=utf-8";
 pub struct Reply {
     /// The status code.
     pub status: u16,
-    /// The type of the body.
+    /// The value of the `Content-Type` header.
     pub content_type: &'static str,
-    /// Further headers. Their names are in lower case.
+    /// Additional headers, with lowercase names.
     pub headers: Vec<(&'static str, String)>,
-    /// At most a few bytes more than [`TXN_READ_BYTES`].
+    /// The body, which can exceed [`TXN_READ_BYTES`] by at most a few bytes.
     pub body: Vec<u8>,
-    /// A hash that blocking queries compare in place of an index.
+    /// A hash that blocking queries compare instead of an index.
     pub(super) tag: Option<u64>,
 }
 
-/// Writes JSON piece by piece, and stops at [`TXN_READ_BYTES`].
+/// An incremental JSON writer that stops once the output reaches [`TXN_READ_BYTES`].
 #[derive(Default, Debug)]
 pub(super) struct JsonWriter {
     bytes: Vec<u8>,
     is_full: bool,
 }
 
-/// A result whose error is the response to send.
+/// A result whose error is the HTTP response to send.
 pub(super) type Checked<T> = Result<T, Reply>;
 
 pub(super) fn bad(text: impl Into<String>) -> Reply {
@@ -49,29 +50,30 @@ pub(super) fn left_out(what: &str) -> Reply {
 }
 
 impl Reply {
-    /// A hash of its status and its body.
+    /// Returns a hash of the status code and body.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         base::checksum::hash64(&self.body) ^ u64::from(self.status)
     }
 
-    /// Status 200 with this text.
+    /// Creates a plain text response with status 200.
     pub(super) fn text(body: impl Into<Vec<u8>>) -> Self {
         Self { status: 200, content_type: TEXT, headers: Vec::new(), body: body.into(), tag: None }
     }
 
-    /// The reply to a request that has no result.
+    /// Creates an empty response with status 200.
     #[must_use]
     pub fn done() -> Self {
         Self::text("")
     }
 
-    /// An error with this text.
+    /// Creates a plain text error response.
     pub fn error(status: u16, text: impl Into<String>) -> Self {
         Self::text(text.into()).with_status(status)
     }
 
-    /// The error for a body of at least so many bytes. OpenTofu splits its state when it reads "too large".
+    /// Creates the error for an oversized body of at least `bytes` bytes. OpenTofu looks for "too
+    /// large" in the message to decide when to split its state.
     #[must_use]
     pub fn too_large(bytes: usize, bytes_max: usize) -> Self {
         Self::error(
@@ -80,14 +82,15 @@ impl Reply {
         )
     }
 
-    /// The reply to a transaction whose results cannot be sent. It has taken effect, so this is no error.
+    /// Creates the response for a transaction whose results are too large to send. This is not an
+    /// error, because the transaction has taken effect.
     #[must_use]
     pub fn without_results() -> Self {
         Self::json(&serde_json::json!({ "Results": null, "Errors": null }))
             .with_header("x-consul-reason", "results-too-large")
     }
 
-    /// Adds `X-Consul-Default-ACL-Policy`, if the policy is known.
+    /// Adds the `X-Consul-Default-ACL-Policy` header if the policy is known.
     #[must_use]
     pub fn with_default_policy(self, policy: Option<DefaultPolicy>) -> Self {
         match policy {
@@ -96,7 +99,7 @@ impl Reply {
         }
     }
 
-    /// Tells the client that ACLs have hidden a part of the result, if `is_filtered`.
+    /// If `is_filtered` is true, adds a header telling the client that ACLs filtered the result.
     pub(super) fn with_filter_notice(self, is_filtered: bool) -> Self {
         if is_filtered { self.with_header("x-consul-results-filtered-by-acls", true) } else { self }
     }
@@ -105,12 +108,13 @@ impl Reply {
         Self { content_type: JSON, ..Self::text(value.to_string()) }
     }
 
-    /// A JSON array, of which only one item at a time is in memory beside it.
+    /// Creates a JSON array response, serializing one item at a time to limit memory use.
     pub(super) fn list(items: impl IntoIterator<Item = impl Serialize>) -> Self {
         Self::written(|out| out.list(items, |out, item| out.value(&item)))
     }
 
-    /// The JSON that `write` writes, or an error if that is too large. Use it for all that grows with the state.
+    /// Creates a response from the JSON produced by `write`, or an error if it is too large. Use
+    /// this for any response whose size grows with the state.
     pub(super) fn written(write: impl FnOnce(&mut JsonWriter)) -> Self {
         let mut out = JsonWriter::default();
         write(&mut out);
@@ -130,11 +134,11 @@ impl Reply {
         self
     }
 
-    /// Indents JSON, unless it is large.
+    /// Pretty-prints a JSON response, unless it is large.
     pub(super) fn pretty(mut self) -> Self {
         let is_wanted = self.content_type == JSON && self.body.len() < 1 << 20;
         if let Some(Ok(value)) = is_wanted.then(|| serde_json::from_slice::<Json>(&self.body)) {
-            // Deep nesting multiplies the size.
+            // Use a bounded writer, because indenting deeply nested JSON multiplies its size.
             let mut out = JsonWriter::default();
             if writeln!(out, "{value:#}").is_ok() {
                 self.body = out.bytes;
@@ -145,7 +149,7 @@ impl Reply {
 }
 
 impl JsonWriter {
-    /// Appends text that is JSON already.
+    /// Appends raw JSON text.
     pub(super) fn raw(&mut self, text: impl AsRef<[u8]>) {
         self.is_full |= (self.bytes.len() + text.as_ref().len()) as u64 > TXN_READ_BYTES;
         if !self.is_full {
@@ -153,19 +157,20 @@ impl JsonWriter {
         }
     }
 
-    /// Appends a value that is no larger than one row.
+    /// Appends a value, which must not be larger than a single row.
     pub(super) fn value(&mut self, value: &impl Serialize) {
         self.is_full = self.is_full
             || serde_json::to_writer(&mut self.bytes, value).is_err()
             || self.bytes.len() as u64 > TXN_READ_BYTES;
     }
 
-    /// Makes room for about so many bytes, so that the text is not copied as it grows.
+    /// Reserves capacity for roughly `bytes` bytes, to avoid copying the output as it grows.
     pub(super) fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes.min(TXN_READ_BYTES as usize));
     }
 
-    /// Appends a string of Base64. It needs no escapes, and a search for them would cost more than the encoding.
+    /// Appends a Base64-encoded string. Base64 never needs escaping, so this skips the escaping
+    /// pass, which would cost more than the encoding itself.
     pub(super) fn base64(&mut self, bytes: &[u8]) {
         self.raw("\"");
         let start = self.bytes.len();
@@ -179,7 +184,7 @@ impl JsonWriter {
         self.raw("\"");
     }
 
-    /// Appends an array. `write` appends one item.
+    /// Appends an array, calling `write` for each item.
     pub(super) fn list<T>(
         &mut self,
         items: impl IntoIterator<Item = T>,
@@ -190,7 +195,7 @@ impl JsonWriter {
         self.raw("]");
     }
 
-    /// Appends an object, whose names must differ.
+    /// Appends an object. The field names must be unique.
     pub(super) fn object(
         &mut self,
         fields: impl IntoIterator<Item = (impl Serialize, impl Serialize)>,
@@ -232,7 +237,10 @@ impl From<Refusal> for Reply {
             Refusal::Denied => Self::error(403, "Permission denied"),
             Refusal::UnknownToken => Self::error(403, "ACL not found"),
             Refusal::AclDisabled => Self::error(401, "ACL support disabled"),
-            Refusal::NoSpace => Self::error(507, "The keyspace or a disk is full"),
+            Refusal::NoSpace => Self::error(
+                507,
+                "Out of space: the keyspace has reached its quota or a disk is full",
+            ),
             Refusal::TooLarge => Self::error(
                 413,
                 format!("The response is too large, max size: {TXN_READ_BYTES} bytes"),
@@ -242,9 +250,9 @@ impl From<Refusal> for Reply {
             Refusal::UnknownSession => Self::error(500, "invalid session"),
             Refusal::Conflict(text) => Self::error(500, text),
             Refusal::Stale => Self::error(409, "index is stale"),
-            Refusal::Exists => Self::error(409, "it exists already"),
+            Refusal::Exists => Self::error(409, "the entry already exists"),
             Refusal::Locked => Self::error(409, "lock is already held"),
-            Refusal::LockDelay => Self::error(409, "lock delay has not passed"),
+            Refusal::LockDelay => Self::error(409, "lock delay is still in effect"),
             Refusal::NotHolder => {
                 Self::error(409, "lock isn't held, or is held by another session")
             }
@@ -253,7 +261,8 @@ impl From<Refusal> for Reply {
 }
 
 impl From<RequestError> for Reply {
-    /// `X-Consul-Reason` tells whether the request may have had an effect. Consul's clients retry only on 500.
+    /// The `X-Consul-Reason` header indicates whether the request may have taken effect. Consul
+    /// clients only retry on status 500.
     fn from(why: RequestError) -> Self {
         let unavailable = |status, text: &str| {
             Self::error(status, text).with_header("x-consul-reason", "unavailable")
@@ -269,12 +278,14 @@ impl From<RequestError> for Reply {
                 unavailable(429, "Too many requests")
             }
             RequestError::Unavailable(Unavailable::NoSpace) => Refusal::NoSpace.into(),
-            RequestError::Unavailable(Unavailable::Rebuilding) => {
-                unavailable(500, "Not done: the store is being copied into a new group")
-            }
+            RequestError::Unavailable(Unavailable::Rebuilding) => unavailable(
+                500,
+                "Request not executed: the store is being rebuilt; try again later",
+            ),
             RequestError::Unavailable(Unavailable::LocksDelayed) => unavailable(
                 500,
-                "Not done: the store was restored, and grants no lock until earlier sessions have run out",
+                "Request not executed: the store was restored, and locks cannot be acquired \
+                 until earlier sessions have expired",
             ),
             RequestError::Unavailable(_) | RequestError::Bad(BadRequest::NoSuchKeyspace) => {
                 unavailable(500, "No cluster leader")
@@ -283,11 +294,15 @@ impl From<RequestError> for Reply {
             RequestError::Bad(BadRequest::TooLarge) => Self::error(413, "Request too large"),
             RequestError::Unknown(_) | RequestError::Bad(BadRequest::SequenceOld) => unknown(),
             RequestError::Bad(BadRequest::SequenceGap) => {
-                bad("The request's number does not follow the last one")
+                bad("The request's sequence number does not follow the client's previous one")
                     .with_header("x-consul-reason", Cause::SequenceGap.name())
             }
+            RequestError::Bad(BadRequest::NeedsUpgrade) => {
+                bad("Bad request: this request requires a higher cluster version; see `trimaran \
+                     upgrade status`")
+            }
             RequestError::Bad(_) | RequestError::SeveralShards(_) => {
-                bad(format!("Bad request: {why:?}"))
+                bad("Bad request: the request is not valid for this keyspace")
             }
         }
     }

@@ -1,27 +1,28 @@
-//! The addresses of a node or an instance, and those of them that a question asks for.
+//! Selects the addresses of a node or instance that match a DNS question.
 
 use consul::{Instance, Node};
 use core::net::IpAddr;
 use simple_dns::{Name, QTYPE, TYPE};
 
-/// Where a node or an instance is reached.
+/// The addresses of a node or instance.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Host<'r> {
-    /// An address or a host name.
+    /// An IP address or hostname.
     pub(super) address: &'r str,
-    /// The tagged addresses `lan_ipv4` and `lan_ipv6`. Each replaces `address` for its own family.
+    /// The tagged addresses `lan_ipv4` and `lan_ipv6`. Each overrides `address` for its address
+    /// family.
     ipv4: Option<&'r str>,
     ipv6: Option<&'r str>,
 }
 
-/// The addresses that are asked for.
+/// The address families to return.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wanted {
     Ipv4,
     Ipv6,
-    /// For the additional section.
+    /// Both families, for the additional section.
     Both,
-    /// `ANY` gets only one (RFC 8482).
+    /// A single address of either family, for `ANY` queries (RFC 8482).
     One,
     None,
 }
@@ -52,7 +53,7 @@ impl<'r> Host<'r> {
         Self { address: &node.address, ipv4: tagged("lan_ipv4"), ipv6: tagged("lan_ipv6") }
     }
 
-    /// For an instance that is listed under this name.
+    /// Returns the addresses of an instance that is being resolved under `name`.
     pub(super) fn of_instance(instance: &Instance<'r>, name: &Name<'_>) -> Self {
         let service = instance.service;
         let host = own_address(instance, name).map_or_else(
@@ -67,7 +68,7 @@ impl<'r> Host<'r> {
         }
     }
 
-    /// At most one address of each family.
+    /// Returns at most one address per family.
     pub(super) fn addresses(self, wanted: Wanted) -> impl Iterator<Item = IpAddr> {
         let find = move |family: Wanted, tagged: Option<&str>| {
             let is_wanted = wanted == family || matches!(wanted, Wanted::Both | Wanted::One);
@@ -78,7 +79,9 @@ impl<'r> Host<'r> {
     }
 }
 
-/// The address of an instance, unless that of its node applies: it has none, or it would be an alias of itself.
+/// Returns the instance's own address, or `None` if its node's address should be used instead. That
+/// is the case if the instance has no address, or if its address would be an alias for `name`
+/// itself.
 pub(super) fn own_address<'r>(instance: &Instance<'r>, name: &Name<'_>) -> Option<&'r str> {
     let address = instance.service.address.as_str();
     let mut labels = address.strip_suffix('.').unwrap_or(address).split('.');

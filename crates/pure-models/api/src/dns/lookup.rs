@@ -1,4 +1,4 @@
-//! The catalog reads of one DNS query, and their results.
+//! The catalog lookups needed by a DNS query, and their results.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -9,51 +9,56 @@ use consul::{Read, Refusal, Response, Row};
 use core::net::IpAddr;
 use model::{BadRequest, RequestError};
 
-/// The most lookups that one query needs: one for its own name, and the others for names that its answer points to.
+/// The maximum number of lookups per query: one for the queried name, and the rest for names that
+/// the answer refers to.
 pub const LOOKUPS_MAX: usize = 8;
 
-/// One read of the catalog. Names are in lower case.
+/// A catalog lookup. Names are lowercase.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Lookup {
-    /// The instances of this service.
+    /// Looks up the instances of the given service.
     Instances(String),
-    /// This node.
+    /// Looks up the given node.
     Node(String),
-    /// The owners of all addresses. The state has no such index, so this reads all nodes and services: cache its result.
+    /// Looks up the owners of all addresses. There is no index for this, so it reads all nodes and
+    /// services, and its result should be cached.
     Addresses,
 }
 
-/// Why a [`Lookup`] has no result. Neither means that the name does not exist.
+/// The reason why a [`Lookup`] failed. Neither error implies that the name does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LookupError {
-    /// The DNS token is not accepted.
+    /// The DNS token was rejected.
     Refused,
-    /// The node cannot tell.
+    /// The node could not determine the result.
     Unknown,
 }
 
-/// The result of a [`Lookup`]. It is cheap to clone, and serves every query that needs the same lookup.
+/// The result of a [`Lookup`]. It is cheap to clone, and can be shared by all queries that need the
+/// same lookup.
 #[derive(Clone, Debug)]
 pub enum Found {
-    /// For [`Lookup::Instances`] and [`Lookup::Node`].
+    /// The result of [`Lookup::Instances`] or [`Lookup::Node`].
     Rows(Arc<Response>),
-    /// For [`Lookup::Addresses`].
+    /// The result of [`Lookup::Addresses`].
     Addresses(Arc<AddressIndex>),
 }
 
-/// For each address, the first node that has it, or else the first service.
+/// Maps each address to the first node that has it, or to the first service if no node does.
 pub type AddressIndex = BTreeMap<IpAddr, Arc<Row>>;
 
-/// What has been found for one query so far.
+/// The lookup results collected for a query so far.
 #[derive(Clone, Debug)]
 pub struct Findings {
-    /// It decides the order of instances, and so which names the answer points to.
+    /// The random seed for ordering instances, which also determines the names that the answer
+    /// refers to.
     pub(super) seed: u64,
     results: Vec<(Lookup, Result<Found, LookupError>)>,
 }
 
 impl Lookup {
-    /// The read that answers it. For instances, a driver may put in the index of a response that it has kept.
+    /// Returns the read that performs this lookup. For instance lookups, the driver may fill in the
+    /// index of a cached response.
     #[must_use]
     pub fn read(&self) -> Read {
         match self {
@@ -63,10 +68,10 @@ impl Lookup {
         }
     }
 
-    /// What the result of [`Self::read`] means. Without the keyspace, no name exists.
+    /// Interprets the result of [`Self::read`]. If the keyspace does not exist, no names exist.
     ///
     /// # Errors
-    /// The read has failed or was refused.
+    /// Fails if the read failed or was rejected.
     pub fn found(&self, result: Result<Response, RequestError>) -> Result<Found, LookupError> {
         let response = response_in(result)?;
         Ok(match self {
@@ -76,7 +81,7 @@ impl Lookup {
     }
 }
 
-/// Indexes a response to [`Read::Services`], which lists the nodes first.
+/// Builds the address index from a [`Read::Services`] response, which lists nodes first.
 fn address_index(response: &Response) -> AddressIndex {
     let mut owners = BTreeMap::new();
     for row in &response.rows {
@@ -88,18 +93,19 @@ fn address_index(response: &Response) -> AddressIndex {
 }
 
 impl Findings {
-    /// Nothing yet. `seed` is a random number.
+    /// Creates an empty set of results. `seed` must be a random number.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { seed, results: Vec::new() }
     }
 
-    /// Adds the result of a lookup, also if it has failed.
+    /// Adds the result of a lookup, whether or not it succeeded.
     pub fn add(&mut self, lookup: Lookup, result: Result<Found, LookupError>) {
         self.results.push((lookup, result));
     }
 
-    /// The rows from which the answer is made. The work of a [`super::Resolution`] grows with them.
+    /// Returns the number of rows that the answer is built from. The cost of a
+    /// [`super::Resolution`] grows with this number.
     #[must_use]
     pub fn rows(&self) -> usize {
         let rows = |it: &Result<Found, LookupError>| match it {
@@ -115,7 +121,7 @@ impl Findings {
     }
 }
 
-/// The address or host name of a row that is a node or a service.
+/// Returns the IP address or hostname in a node or service row.
 pub(super) fn address_in(row: &Row) -> Option<&str> {
     row.node().map(|it| it.address.as_str()).or_else(|| Some(&row.service()?.address))
 }

@@ -1,39 +1,42 @@
-//! Parses queries, and encodes responses within a limit on their size (RFC 1035, section 4; EDNS: RFC 6891).
+//! Parses DNS queries, and encodes responses within a size limit (RFC 1035, section 4, and RFC 6891
+//! for EDNS).
 //!
-//! `simple_dns` reads and writes names and records. It refuses questions of types that it does not know, has the version
-//! and the extended code of EDNS in the wrong bytes, and does not truncate, so these three are done here.
+//! Names and records are handled by the `simple_dns` crate. This module works around three of its
+//! limitations: it rejects questions with unknown types, it puts the EDNS version and extended
+//! response code in the wrong bytes, and it does not truncate responses.
 
 use alloc::vec::Vec;
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
 };
 
-/// The largest query, and the largest response over UDP: it fits in the least MTU of IPv6, so it is never fragmented.
+/// The maximum size of a query, and of a UDP response. It fits in the minimum IPv6 MTU, so packets
+/// are never fragmented.
 pub const DATAGRAM_BYTES_MAX: usize = 1232;
 
-/// What every client accepts over UDP.
+/// The UDP response size that every client must accept.
 const DATAGRAM_BYTES_MIN: usize = 512;
 
 const HEADER_BYTES: usize = 12;
 
-/// A record's type, class, TTL and length.
+/// The size of a record's type, class, TTL and length fields.
 const RECORD_FIELDS_BYTES: usize = 10;
 
-/// An OPT record without options.
+/// The size of an OPT record without options.
 const OPT_BYTES: usize = 1 + RECORD_FIELDS_BYTES;
 
-/// Flags in the third byte of the header.
+/// The flag bits in the third byte of the header.
 const RESPONSE: u8 = 0x80;
 const OPCODE: u8 = 0x78;
 const TRUNCATED: u8 = 0x02;
 const RECURSION_DESIRED: u8 = 0x01;
 
-/// The transport of a query.
+/// The transport over which a query was received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
-    /// A datagram, whose response has a small limit.
+    /// UDP, which has a small response size limit.
     Udp,
-    /// A stream.
+    /// TCP.
     Tcp,
 }
 
@@ -44,23 +47,23 @@ pub(super) struct Query<'a> {
     desires_recursion: bool,
     pub(super) question: Question<'a>,
     edns_version: Option<u8>,
-    /// The limit on its response.
+    /// The maximum size of the response in bytes.
     bytes_max: usize,
 }
 
-/// What becomes of a packet.
+/// The outcome of handling a packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It gets a response.
+    /// A response should be sent.
     Response {
         /// The packet to send.
         bytes: Vec<u8>,
-        /// The usual name of its code, such as `NXDOMAIN`.
+        /// The conventional name of the response code, such as `NXDOMAIN`.
         code: &'static str,
-        /// Whether records are missing because they did not fit.
+        /// Whether records were omitted because they did not fit.
         is_truncated: bool,
     },
-    /// It gets none, for this reason.
+    /// The packet was dropped for the given reason.
     Dropped(&'static str),
 }
 
@@ -70,7 +73,8 @@ pub(super) struct Answer<'a> {
     pub(super) code: RCODE,
     pub(super) records: Vec<ResourceRecord<'a>>,
     pub(super) authority: Option<ResourceRecord<'a>>,
-    /// The addresses of the names in `records`. A client can ask for those that are left out.
+    /// The addresses of the names in `records`. They can be omitted safely, since clients can query
+    /// them separately.
     pub(super) additional: Vec<ResourceRecord<'a>>,
 }
 
@@ -81,7 +85,8 @@ impl From<RCODE> for Answer<'_> {
 }
 
 impl<'a> Query<'a> {
-    /// Accepts one question and at most an OPT record. It overwrites the question's type in `packet`.
+    /// Parses a query with exactly one question and at most one OPT record. This overwrites the
+    /// question's type in `packet`.
     pub(super) fn parse(packet: &'a mut [u8], transport: Transport) -> Result<Self, Outcome> {
         let Some(&[id_high, id_low, flags, _, ref counts @ ..]) =
             packet.first_chunk::<HEADER_BYTES>()
@@ -110,7 +115,8 @@ impl<'a> Query<'a> {
         let mut packet = Packet::parse(bytes).ok()?;
         let mut question = packet.questions.pop()?;
         question.qtype = QTYPE::try_from(kind).unwrap_or(TYPE::Unknown(kind).into());
-        // A name that points into the header would make the response larger than the query.
+        // Reject compressed names, since a pointer into the header could make the response larger
+        // than the query.
         if name_bytes(&question.qname) != name_end - HEADER_BYTES
             || !packet.additional_records.is_empty()
         {
@@ -130,7 +136,7 @@ impl<'a> Query<'a> {
         Some(Self { id: packet.id(), desires_recursion, question, edns_version, bytes_max })
     }
 
-    /// The error for a query that is not served whatever its name is.
+    /// Returns the error code for a query that is unsupported regardless of its name.
     pub(super) fn refusal(&self) -> Option<RCODE> {
         match (self.question.qclass, self.question.qtype) {
             _ if self.edns_version.is_some_and(|it| it > 0) => Some(RCODE::BADVERS),
@@ -140,13 +146,13 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// So many records never fit in the response.
+    /// Returns an upper bound on the number of records that fit in the response.
     pub(super) const fn records_max(&self) -> usize {
         self.bytes_max / (RECORD_FIELDS_BYTES + 2)
     }
 
-    /// The response, with as many records as fit. It has the TC flag if one is missing that is not additional
-    /// (RFC 2181, section 9).
+    /// Encodes a response with as many records as fit. The TC flag is set if any record outside the
+    /// additional section was omitted (RFC 2181, section 9).
     pub(super) fn respond(&self, answer: Answer<'_>) -> Outcome {
         let code = answer.code;
         self.encode(answer).map_or(Outcome::Dropped("malformed"), |bytes| outcome(code, bytes))
@@ -178,8 +184,8 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Removes all records but OPT from a response and sets its TC flag, so that the client repeats the query over TCP. The
-/// result is no larger than the query.
+/// Removes all records except OPT from a response and sets the TC flag, so that the client retries
+/// over TCP. The result is no larger than the query.
 pub fn strip(response: &mut Vec<u8>) -> Option<()> {
     let question_end = end_of_name(response, HEADER_BYTES)? + 4;
     let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
@@ -204,12 +210,13 @@ fn outcome(code: RCODE, bytes: Vec<u8>) -> Outcome {
     Outcome::Response { is_truncated, code, bytes }
 }
 
-/// The size of a name without compression.
+/// Returns the uncompressed size of a name.
 pub(super) fn name_bytes(name: &Name<'_>) -> usize {
     name.as_bytes().map(|label| 1 + label.len()).sum::<usize>() + 1
 }
 
-/// Keeps the records that fit in `room` bytes. That is safe because a compressed name only points backwards.
+/// Truncates a response to the records that fit in `room` bytes. This is safe because compression
+/// pointers only point backwards.
 fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
     let mut end = end_of_name(bytes, HEADER_BYTES)? + 4;
     let mut kept = 0;
@@ -233,7 +240,8 @@ fn append_opt(bytes: &mut Vec<u8>, code: RCODE) -> Option<()> {
     let count = bytes.get_mut(10..)?.first_chunk_mut()?;
     *count = (u16::from_be_bytes(*count) + 1).to_be_bytes();
     let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
-    // The root name, type 41, the size that is accepted, the upper bits of the code, version 0, no flags and no options.
+    // The fields are: root name, type 41, accepted UDP size, upper bits of the response code,
+    // version 0, no flags and no options.
     bytes.extend([0, 0, 41, high, low, code as u8 >> 4, 0, 0, 0, 0, 0]);
     Some(())
 }

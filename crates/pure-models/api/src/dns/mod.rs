@@ -1,10 +1,11 @@
-//! Consul's DNS interface: from a packet to the part of the catalog that it needs, and from that to the response.
+//! The Consul DNS interface. It parses a query, determines the catalog data needed to answer it,
+//! and builds the response.
 //!
-//! A driver calls [`Resolution::next_lookup`] until it returns `None`, adds each result to the [`Findings`], and then calls
-//! [`Resolution::respond`].
+//! A driver calls [`Resolution::next_lookup`] until it returns `None`, adds each result to the
+//! [`Findings`], and then calls [`Resolution::respond`].
 //!
-//! `message` parses and encodes, `subject` says what a name stands for, `lookup` what that needs of the catalog, `host`
-//! which addresses an instance has, and `records` makes the answer.
+//! `message` handles the wire format, `subject` interprets names, `lookup` defines the catalog
+//! reads, `host` selects an instance's addresses, and `records` builds the answer.
 
 mod host;
 mod lookup;
@@ -21,7 +22,7 @@ pub use message::{DATAGRAM_BYTES_MAX, Outcome, Transport, strip};
 use records::{Records, Trail};
 use subject::{Subject, may_be_in_domain};
 
-/// A query that is being answered.
+/// A DNS query that is being resolved.
 #[derive(Debug)]
 pub struct Resolution<'a> {
     query: Query<'a>,
@@ -30,10 +31,10 @@ pub struct Resolution<'a> {
 }
 
 impl<'a> Resolution<'a> {
-    /// Parses a packet, and overwrites a part of it.
+    /// Parses a packet, overwriting part of it.
     ///
     /// # Errors
-    /// What becomes of a packet that is not a query that is served.
+    /// Returns the final outcome if the packet is not a supported query.
     pub fn begin(
         packet: &'a mut [u8],
         transport: Transport,
@@ -47,13 +48,15 @@ impl<'a> Resolution<'a> {
         Ok(Self { query, subject, settings })
     }
 
-    /// What [`Self::respond`] needs beside `findings`. It returns no lookup twice, and at most [`LOOKUPS_MAX`] of them.
+    /// Returns the next lookup that [`Self::respond`] needs and that is not in `findings` yet. It
+    /// never returns the same lookup twice, and returns at most [`LOOKUPS_MAX`] in total.
     #[must_use]
     pub fn next_lookup(&self, findings: &Findings) -> Option<Lookup> {
         let first = self.subject.lookup()?;
         let Some(result) = findings.get(&first) else { return Some(first) };
         let Ok(Found::Rows(response)) = result else { return None };
-        // Most answers point to no other name of the domain, and are not made twice.
+        // Most answers do not refer to other names in the domain. Check for that first, to avoid
+        // building them twice.
         let mut hosts = response.rows.iter().filter_map(|row| address_in(row));
         if !hosts.any(|it| may_be_in_domain(it, self.settings)) {
             return None;
@@ -63,8 +66,9 @@ impl<'a> Resolution<'a> {
         trail.into_inner().needed
     }
 
-    /// The response at this Unix time in milliseconds. A lookup that `findings` lacks counts as
-    /// [`LookupError::Unknown`], so a driver can stop at any time.
+    /// Builds the response, given the current Unix time in milliseconds. Lookups that are missing
+    /// from `findings` are treated as [`LookupError::Unknown`], so a driver can give up at any
+    /// time.
     #[must_use]
     pub fn respond(&self, findings: &Findings, wall_ms: u64) -> Outcome {
         let trail = RefCell::default();

@@ -1,4 +1,4 @@
-//! Makes the records that answer a question.
+//! Builds the resource records that answer a DNS question.
 
 use super::host::{Host, Wanted, own_address};
 use super::lookup::{AddressIndex, Findings, Found, LOOKUPS_MAX, Lookup, LookupError};
@@ -15,32 +15,33 @@ use core::net::IpAddr;
 use simple_dns::rdata::{CNAME, NS, PTR, RData, SOA, SRV};
 use simple_dns::{CLASS, Label, Name, QTYPE, RCODE, ResourceRecord, TYPE};
 
-/// The limits of RFC 1035, section 2.3.4.
+/// The size limits from RFC 1035, section 2.3.4.
 const LABEL_BYTES_MAX: usize = 63;
 const NAME_BYTES_MAX: usize = 255;
 
-/// The members that an answer names as the domain's servers.
+/// The maximum number of members to list as the domain's name servers.
 const NAME_SERVERS_MAX: usize = 3;
 
-/// Makes the answers to one query.
+/// Builds the records for one query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Records<'a> {
     pub(super) query: &'a Query<'a>,
     pub(super) settings: &'a Settings,
     pub(super) findings: &'a Findings,
     pub(super) trail: &'a RefCell<Trail>,
-    /// The Unix time in milliseconds.
+    /// The current Unix time in milliseconds.
     pub(super) wall_ms: u64,
-    /// The TTL of the records that it makes, in seconds.
+    /// The TTL of the generated records, in seconds.
     pub(super) ttl: u32,
 }
 
-/// The other names of the domain that an answer has led to.
+/// Tracks the other names in the domain that were followed while building an answer.
 #[derive(Default, Debug)]
 pub(super) struct Trail {
-    /// Those that were resolved, in lower case. Each is resolved only once, which ends a loop of aliases.
+    /// The names resolved so far, in lowercase. Each name is only resolved once, which breaks alias
+    /// loops.
     names: BTreeSet<String>,
-    /// The first lookup that the findings lacked.
+    /// The first lookup that was missing from the findings.
     pub(super) needed: Option<Lookup>,
 }
 
@@ -50,7 +51,7 @@ struct Target<'a> {
     location: Location<'a>,
 }
 
-/// Where the addresses of a [`Target`] come from.
+/// The source of a [`Target`]'s addresses.
 enum Location<'a> {
     Node(&'a Node),
     Address(IpAddr),
@@ -60,7 +61,7 @@ enum Location<'a> {
 type Section<'a> = Vec<ResourceRecord<'a>>;
 
 impl<'a> Records<'a> {
-    /// The answer to the question, whose name stands for `subject`.
+    /// Builds the answer to the question, whose name refers to `subject`.
     pub(super) fn answer(self, subject: &Subject) -> Answer<'a> {
         self.with_ttl_of(subject).try_answer(subject).unwrap_or_else(|why| match why {
             LookupError::Refused => RCODE::Refused.into(),
@@ -68,7 +69,8 @@ impl<'a> Records<'a> {
         })
     }
 
-    /// As in Consul, the addresses beside SRV records have the service's TTL, and reverse names have none.
+    /// Selects the TTL for a subject. As in Consul, addresses that accompany SRV records use the
+    /// service's TTL, and reverse lookups use 0.
     fn with_ttl_of(self, subject: &Subject) -> Self {
         let ttl = match subject {
             Subject::Service { name, .. } => self.settings.dns.service_ttl(name),
@@ -94,7 +96,8 @@ impl<'a> Records<'a> {
             },
             Subject::Missing => self.missing(),
             Subject::Unsupported => RCODE::NotImplemented.into(),
-            // As from a Consul without recursors. A stub resolver then asks its next server.
+            // Respond like Consul does without recursors. Stub resolvers then try their next
+            // server.
             Subject::Foreign => RCODE::ServerFailure.into(),
         })
     }
@@ -114,12 +117,13 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// For a name in the domain that does not exist.
+    /// Builds the answer for a name in the domain that does not exist.
     fn missing(self) -> Answer<'a> {
         Answer { code: RCODE::NameError, ..self.found(Vec::new()) }
     }
 
-    /// For the domain itself. `members` has the instances of the service `consul`.
+    /// Builds the answer for the domain itself. `members` contains the instances of the `consul`
+    /// service.
     fn apex(self, members: &'a Response) -> Answer<'a> {
         match self.query.question.qtype {
             QTYPE::TYPE(TYPE::SOA) | QTYPE::ANY => {
@@ -135,7 +139,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The SRV records of a service.
+    /// Builds the SRV records for a service.
     fn locations(self, all: &'a Response, tag: Option<&str>) -> Answer<'a> {
         let instances = self.healthy(all, tag);
         if instances.is_empty() {
@@ -154,7 +158,7 @@ impl<'a> Records<'a> {
         self.with_addresses(locations.take(self.query.records_max()))
     }
 
-    /// The addresses of a name, or its alias; `None` if the name does not exist.
+    /// Resolves a name to its addresses or its alias. Returns `None` if the name does not exist.
     fn resolve(
         self,
         name: &Name<'a>,
@@ -180,8 +184,9 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// For a name of these hosts. An alias must be alone (RFC 1034, section 3.6.2), so a host name counts only if there
-    /// is no address.
+    /// Builds the records for a name that refers to the given hosts. A CNAME cannot coexist with
+    /// other records (RFC 1034, section 3.6.2), so hostnames are only used if there are no IP
+    /// addresses.
     fn hosts(
         self,
         name: &Name<'a>,
@@ -206,8 +211,8 @@ impl<'a> Records<'a> {
         Ok(records)
     }
 
-    /// The records of a host name that a record points to. The client resolves one that is outside the domain, and
-    /// those beyond the limit.
+    /// Resolves a hostname that a record points to. Names outside the domain, and names beyond the
+    /// lookup limit, are left for the client to resolve.
     fn follow(
         self,
         host: &str,
@@ -217,7 +222,7 @@ impl<'a> Records<'a> {
         let is_followed = wanted != Wanted::None && may_be_in_domain(host, self.settings) && {
             let names = &mut self.trail.borrow_mut().names;
             let key = name.to_string().to_ascii_lowercase();
-            // An answer has the alias of its own name already.
+            // The answer already contains the alias for the queried name.
             let is_own = wanted != Wanted::Both
                 && key.eq_ignore_ascii_case(&self.query.question.qname.to_string());
             !is_own && names.len() + 1 < LOOKUPS_MAX && names.insert(key)
@@ -229,7 +234,8 @@ impl<'a> Records<'a> {
         Ok(self.with_ttl_of(&subject).resolve(name, &subject, wanted)?.unwrap_or_default())
     }
 
-    /// For the reverse name of an address. It is outside the domain, so the domain's SOA does not apply.
+    /// Builds the answer for a reverse lookup. The name is outside the domain, so the domain's SOA
+    /// record is not included.
     fn reverse(self, index: &AddressIndex, address: IpAddr) -> Answer<'a> {
         let name = index.get(&address).and_then(|row| match row.node() {
             Some(node) => self.name_below(&node.name, "node"),
@@ -241,13 +247,15 @@ impl<'a> Records<'a> {
         Answer { records, ..RCODE::NoError.into() }
     }
 
-    /// An empty answer has the SOA record, which tells resolvers for how long to cache it (RFC 2308).
+    /// Builds a successful answer. An empty answer includes the SOA record, which tells resolvers
+    /// how long to cache it (RFC 2308).
     fn found(self, records: Vec<ResourceRecord<'a>>) -> Answer<'a> {
         let authority = records.is_empty().then(|| self.start_of_authority()).flatten();
         Answer { records, authority, ..RCODE::NoError.into() }
     }
 
-    /// Records that each point to a name, with the addresses of those names.
+    /// Builds an answer from records that point to other names, adding the addresses of those names
+    /// to the additional section.
     fn with_addresses(self, all: impl Iterator<Item = (RData<'a>, Target<'a>)>) -> Answer<'a> {
         let mut records = Vec::new();
         let mut additional = Vec::new();
@@ -263,7 +271,7 @@ impl<'a> Records<'a> {
                     additional.extend(addresses.map(|it| self.address_record(&name, it)));
                 }
                 Location::Address(address) => additional.push(self.address_record(&name, address)),
-                // The answer is complete without these, so a failed lookup only leaves them out.
+                // Additional records are optional, so they are simply omitted if the lookup fails.
                 Location::HostName(host) => {
                     additional.extend(self.follow(host, &name, Wanted::Both).unwrap_or_default());
                 }
@@ -304,7 +312,7 @@ impl<'a> Records<'a> {
         ))
     }
 
-    /// The name by which a record points to a node.
+    /// Returns the target name for a record that points to a node.
     fn node_target(self, node: &'a Node) -> Option<Target<'a>> {
         match (self.name_below(&node.name, "node"), node.address.parse::<IpAddr>()) {
             (Some(name), Ok(_)) => Some(Target { name, location: Location::Node(node) }),
@@ -312,7 +320,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The same for an address or a host name.
+    /// Returns the target name for a record that points to an IP address or hostname.
     fn host_target(self, host: &'a str) -> Option<Target<'a>> {
         Some(match host.parse() {
             Ok(address) => Target {
@@ -327,8 +335,9 @@ impl<'a> Records<'a> {
         name_of(&[name, kind, &self.settings.datacenter, &self.settings.domain])
     }
 
-    /// The healthy instances with this tag, with their weights. The order is random: the chance to come first
-    /// is proportional to the weight (Efraimidis and Spirakis, 2006), and weight 0 comes last.
+    /// Returns the healthy instances with the given tag, along with their weights. The order is a
+    /// weighted random shuffle (Efraimidis and Spirakis, 2006): an instance's chance of coming
+    /// first is proportional to its weight, and instances with weight 0 come last.
     fn healthy(self, all: &'a Response, tag: Option<&str>) -> Vec<(Instance<'a>, u16)> {
         let mut prng = Prng::new(self.findings.seed);
         let tagged = all.instances().filter(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
@@ -348,12 +357,13 @@ impl<'a> Records<'a> {
     }
 }
 
-/// `-log2((draw + 0.5) / 2^32)`, with 20 binary places. Squaring a number doubles its logarithm, which gives the next one.
+/// Computes `-log2((draw + 0.5) / 2^32)` in fixed point, with 20 fractional bits. Squaring a number
+/// doubles its logarithm, so each squaring yields one more bit.
 fn negative_log(draw: u32) -> u64 {
     const PLACES: u32 = 20;
     let number = 2 * u64::from(draw) + 1;
     let mut log = u64::from(number.ilog2());
-    // From 1 up to 2, with 31 binary places.
+    // The mantissa is between 1 and 2, with 31 fractional bits.
     let mut mantissa = (number << 31) >> log;
     for _ in 0..PLACES {
         mantissa = (mantissa * mantissa) >> 31;
@@ -364,7 +374,8 @@ fn negative_log(draw: u32) -> u64 {
     (33 << PLACES) - log
 }
 
-/// Joins texts, each of one or more labels. `None` if DNS cannot express the result: clients register any text.
+/// Joins parts of one or more labels each into a name. Returns `None` if the result is not a valid
+/// DNS name, which can happen because clients may register arbitrary strings.
 fn name_of(parts: &[&str]) -> Option<Name<'static>> {
     let labels = parts.iter().flat_map(|it| it.strip_suffix('.').unwrap_or(it).split('.'));
     let labels = labels.map(|it| {
@@ -379,8 +390,8 @@ mod tests {
     use super::negative_log;
 
     #[test]
-    fn the_logarithm_is_right_to_its_last_place() {
-        // The third is log2(4 / 3).
+    fn negative_log_is_accurate_to_the_last_bit() {
+        // The third expected value is log2(4 / 3).
         assert_eq!(
             [0, 1 << 31, 3 << 30, u32::MAX].map(negative_log),
             [33 << 20, 1 << 20, 435_199, 1]

@@ -1,4 +1,4 @@
-//! Says what the name in a question stands for.
+//! Interprets the name in a DNS question.
 
 use super::lookup::Lookup;
 use crate::consul::Settings;
@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use simple_dns::Name;
 
-/// What a name stands for. Its texts are in lower case.
+/// The entity that a DNS name refers to. All strings are lowercase.
 #[derive(Debug)]
 pub(super) enum Subject {
     /// The domain itself.
@@ -19,9 +19,9 @@ pub(super) enum Subject {
     Node(String),
     /// `<hexadecimal address>.addr[.dc].consul`.
     Address(IpAddr),
-    /// The name of an address below `in-addr.arpa` or `ip6.arpa`.
+    /// A reverse lookup name under `in-addr.arpa` or `ip6.arpa`.
     Reverse(IpAddr),
-    /// A prepared query, or a name of the service mesh.
+    /// A prepared query or service mesh name.
     Unsupported,
     /// Any other name in the domain.
     Missing,
@@ -40,7 +40,7 @@ impl Subject {
         };
         match labels {
             [] => Self::Apex,
-            // A zero byte separates the parts of the catalog's keys.
+            // Zero bytes are used as separators in catalog keys, so no name can contain one.
             _ if labels.iter().any(|it| it.contains('\0')) => Self::Missing,
             [name, tag, datacenter @ ..]
                 if name.starts_with('_')
@@ -62,7 +62,7 @@ impl Subject {
         }
     }
 
-    /// What the catalog must say about it, if anything.
+    /// Returns the catalog lookup needed to resolve this subject, if any.
     pub(super) fn lookup(&self) -> Option<Lookup> {
         match self {
             Self::Apex => Some(Lookup::Instances("consul".into())),
@@ -92,7 +92,7 @@ impl Subject {
     }
 }
 
-/// Whether these labels name this datacenter, or none.
+/// Returns true if the labels are empty or specify the local datacenter.
 fn is_local(labels: &[&str], settings: &Settings) -> bool {
     match labels {
         [] => true,
@@ -101,14 +101,14 @@ fn is_local(labels: &[&str], settings: &Settings) -> bool {
     }
 }
 
-/// Whether a host name may be in the domain. It is cheap, and never false for one that is.
+/// Returns true if a hostname may be in the domain. This is a cheap check with no false negatives.
 pub(super) fn may_be_in_domain(host: &str, settings: &Settings) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host).as_bytes();
     let end = host.len().checked_sub(settings.domain.len()).and_then(|start| host.get(start..));
     end.is_some_and(|it| it.eq_ignore_ascii_case(settings.domain.as_bytes()))
 }
 
-/// The first label of the name below `addr` that has this address.
+/// Encodes an address as the first label of its `addr` name.
 pub(super) fn to_hex(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08x}", address.to_bits()),

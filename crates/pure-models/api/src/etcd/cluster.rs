@@ -1,4 +1,4 @@
-//! Translates the membership calls of the Cluster service.
+//! Translates the membership RPCs of the Cluster service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
@@ -8,7 +8,8 @@ use base::Revision;
 use base::limits::{URL_BYTES_MAX, URLS_MAX};
 use proto::etcdserverpb as wire;
 
-/// Validates the peer URLs of a request: `http://host:port`, `https://host:port`, or a Unix socket.
+/// Validates the peer URLs in a request. Each must be `http://host:port`, `https://host:port`, or a
+/// Unix socket.
 pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     let port = |text: &str| text.parse::<u16>().is_ok();
     let valid = |url: &String| {
@@ -23,7 +24,7 @@ pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     if valid { Ok(urls) } else { Err(Status::MEMBER_URLS) }
 }
 
-/// The header of this service's responses, which shows no revision.
+/// Returns the response header for this service, which does not include a revision.
 #[must_use]
 pub fn header(header: Header) -> wire::ResponseHeader {
     header.at(Revision::ZERO).wire()
@@ -43,7 +44,7 @@ mod tests {
             assert_eq!(peer_urls(vec![url.into()]), Err(Status::MEMBER_URLS), "{url}");
         }
         assert_eq!(peer_urls(vec![]), Err(Status::MEMBER_URLS));
-        // Every node keeps it in one chunk of a checkpoint, which has a limit.
+        // URL length is limited because every node stores the URLs in a single checkpoint chunk.
         let long = format!("http://{}:1", "a".repeat(URL_BYTES_MAX));
         assert_eq!(peer_urls(vec![long]), Err(Status::MEMBER_URLS));
     }

@@ -1,4 +1,4 @@
-//! Every error of the etcd API: its gRPC code, its exact text and its cause.
+//! All errors returned by the etcd API, each with its gRPC code, exact message and cause.
 
 use alloc::borrow::Cow;
 use alloc::format;
@@ -10,10 +10,10 @@ use etcd::KvError;
 use model::{BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome};
 use proto::cause::Cause;
 
-/// The codes of gRPC, by their numbers.
+/// The gRPC status codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-#[expect(missing_docs, reason = "the names are those of gRPC")]
+#[expect(missing_docs, reason = "the names match the gRPC specification")]
 pub enum Code {
     Ok = 0,
     Canceled = 1,
@@ -34,19 +34,20 @@ pub enum Code {
     Unauthenticated = 16,
 }
 
-/// An error as the client sees it. etcd clients identify errors by their text, so spelling and case are part of the
-/// interface.
+/// An error as seen by the client. etcd clients identify errors by their message, so its exact
+/// spelling and case are part of the API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// The kind, for gRPC.
+    /// The gRPC status code.
     pub code: Code,
-    /// The reason, for Trimaran's own clients and for the audit log.
+    /// The machine-readable cause, used by Trimaran clients and the audit log.
     pub cause: Cause,
-    /// The text, for etcd's clients and for people.
+    /// The message, used by etcd clients and shown to users.
     pub text: Cow<'static, str>,
 }
 
-/// Defines errors whose texts share a prefix. The cause of each follows from its code, unless `as` names one.
+/// Defines errors whose messages share a prefix. The cause is derived from the code unless it is
+/// given with `as`.
 macro_rules! statuses {
     (@cause $code:ident) => { Cause::of_code(Code::$code as i32) };
     (@cause $code:ident $cause:ident) => { Cause::$cause };
@@ -67,246 +68,266 @@ statuses! {
     ETCD, "etcdserver: ";
     /// A key is empty.
     EMPTY_KEY = InvalidArgument, "key is not provided";
-    /// A key must exist and does not; also an operation that names nothing to do.
+    /// A required key does not exist. Also returned for an empty transaction operation.
     KEY_NOT_FOUND = InvalidArgument, "key not found";
     /// A put sets `ignore_value` and has a value.
     VALUE_PROVIDED = InvalidArgument, "value is provided";
     /// A put sets `ignore_lease` and has a lease.
     LEASE_PROVIDED = InvalidArgument, "lease is provided";
-    /// A transaction is too large or too deep.
+    /// A transaction is too large or too deeply nested.
     TOO_MANY_OPS = InvalidArgument as TooManyOperations, "too many operations in txn request";
-    /// A transaction would read or copy more than a replica may spend on one entry. Not in etcd.
+    /// A transaction would read or copy more data than is allowed for one log entry. Not in etcd.
     TXN_TOO_COSTLY = InvalidArgument, "txn request reads too much data, split it into smaller ones";
-    /// A range that cannot be streamed has more than 512 MiB of large values. Not in etcd.
+    /// A range that cannot be streamed contains more than 512 MiB of large values. Not in etcd.
     RANGE_TOO_LARGE = InvalidArgument, "range request reads too much data at once, use a limit or a smaller range";
-    /// One branch writes a key twice, or writes one that it also deletes.
+    /// A transaction branch writes the same key twice, or both writes and deletes it.
     DUPLICATE_KEY = InvalidArgument, "duplicate key given in txn request";
-    /// A sort order or target that does not exist.
+    /// The sort order or target is unknown.
     INVALID_SORT = InvalidArgument, "invalid sort option";
-    /// The request is larger than a log entry may be.
+    /// The request exceeds the maximum size of a log entry.
     TOO_LARGE = InvalidArgument, "request is too large";
-    /// An unknown comparison. etcd treats it as true, but an unknown condition must not let a write through.
+    /// The comparison is unknown. etcd treats this as true, but an unknown condition must not allow
+    /// a write.
     INVALID_COMPARE = InvalidArgument, "invalid comparison in txn request";
-    /// The revision is no longer kept.
+    /// The revision has been compacted.
     COMPACTED = OutOfRange, "mvcc: required revision has been compacted";
     /// The revision does not exist yet.
     FUTURE_REVISION = OutOfRange, "mvcc: required revision is a future revision";
     /// The lease does not exist.
     LEASE_NOT_FOUND = NotFound as LeaseNotFound, "requested lease not found";
-    /// The lease exists already.
+    /// The lease already exists.
     LEASE_EXISTS = FailedPrecondition, "lease already exists";
     /// The TTL exceeds the maximum.
     LEASE_TTL_TOO_LARGE = OutOfRange, "too large lease TTL";
-    /// The space is used up and the command would take more.
+    /// The command needs more space than is available.
     NO_SPACE = ResourceExhausted, "mvcc: database space exceeded";
-    /// The command was already applied and its response is no longer cached. etcd lacks this error and the next.
+    /// The command was already applied, and its response is no longer cached. Not in etcd.
     SEQUENCE_OLD = FailedPrecondition, "sequence number is old";
-    /// An earlier sequence number is missing, or the client was evicted.
+    /// An earlier sequence number is missing, or the client was evicted. Not in etcd.
     SEQUENCE_GAP = FailedPrecondition as SequenceGap, "sequence number has a gap";
-    /// The sequence number in the metadata is malformed. Not in etcd.
-    BAD_NUMBER = InvalidArgument, "trimaran-number is not CLIENT.SEQUENCE";
+    /// The sequence number in the request metadata is malformed. Not in etcd.
+    BAD_NUMBER = InvalidArgument, "trimaran-number must have the format CLIENT.SEQUENCE";
     /// The keyspace does not exist. Not in etcd.
     KEYSPACE_NOT_FOUND = NotFound as KeyspaceNotFound, "requested keyspace not found";
-    /// A call names a keyspace at the listener of another one. Not in etcd.
+    /// A request specifies a keyspace, but was sent to a listener dedicated to a different one. Not
+    /// in etcd.
     OTHER_KEYSPACE = InvalidArgument,
-        "this port serves one keyspace, and the call names another one: name none, or connect to a \
-         port of --listen-client-urls";
-    /// The group in the metadata is malformed, or no shard of the keyspace. Not in etcd.
+        "this port serves one keyspace, but the request specifies a different one: omit the \
+         keyspace, or connect to a port in --listen-client-urls";
+    /// The group in the request metadata is malformed, or is not a shard of the keyspace. Not in
+    /// etcd.
     SHARD_NOT_FOUND = NotFound as ShardNotFound,
-        "trimaran-group is no shard of this keyspace, which may have new shards: read their list and the keys again";
-    /// A call that may create keys names a shard. Not in etcd.
-    SHARD_CHOSEN = InvalidArgument, "a put goes to the shard of its key, send it without trimaran-group";
-    /// A snapshot in etcd's format of a keyspace with several shards, or one in our format at a keyspace's port. Not in etcd.
+        "trimaran-group is no shard of this keyspace: the shards may have changed, so list them \
+         and read the keys again";
+    /// A request that may create keys specifies a shard. Not in etcd.
+    SHARD_CHOSEN = InvalidArgument, "a put is routed by its key and cannot specify a shard: send it without trimaran-group";
+    /// The client requested an etcd-format snapshot of a sharded keyspace, or a native snapshot on
+    /// a keyspace's dedicated port. Not in etcd.
     SNAPSHOT_OF_SHARDS = FailedPrecondition,
-        "this port gives only a snapshot of one shard in etcd's format: run `trimaran \
-         snapshot save` at a port of --listen-client-urls";
+        "this port only supports etcd-format snapshots of a single shard: run `trimaran \
+         snapshot save` against a port in --listen-client-urls";
     /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,
-        "this revision comes from a response of several shards, which share no revision: use \
-         the revision of a response about this key alone";
-    /// The client chose a lease id in a keyspace of several shards. Not in etcd.
-    LEASE_ID = InvalidArgument, "this keyspace assigns lease IDs itself, request ID 0";
-    /// No member that holds the shard has answered in time.
+        "this revision is a placeholder from a response that spans several shards: use the \
+         revision from a response for this key only";
+    /// The client specified a lease ID in a sharded keyspace. Not in etcd.
+    LEASE_ID = InvalidArgument, "this keyspace assigns lease IDs automatically: request ID 0 instead";
+    /// None of the members that hold the shard responded in time.
     ELSEWHERE = Unavailable, "no member that holds the shard is reachable";
-    /// Too many requests are in flight. (etcd's server sends this text as `Unknown`; its clients expect this code.)
+    /// Too many requests are in flight. The etcd server sends this message with code `Unknown`, but
+    /// its clients expect this code.
     TOO_MANY_REQUESTS = ResourceExhausted as TooManyRequests, "too many requests";
     /// No leader is known.
     NO_LEADER = Unavailable as NoLeader, "no leader";
-    /// Not in etcd. etcd's Go client abandons a watch on "no leader", but resumes it after this error.
+    /// This member cannot confirm that its permissions are up to date. Not in etcd. The etcd Go
+    /// client abandons a watch on "no leader", but resumes it after this error.
     RIGHTS_UNCONFIRMED = Unavailable as Declined, "member cannot confirm permissions";
-    /// Not in etcd. Too many events wait for the client of a stream. Clients resume their watches after this error.
-    WATCH_OVERFLOW = Unavailable, "watch stream is too slow for its events";
-    /// Leadership moved while the request was under way.
+    /// Too many events are queued for a stream's client. Clients resume their watches after this
+    /// error. Not in etcd.
+    WATCH_OVERFLOW = Unavailable, "watch stream closed because the client is not keeping up with events";
+    /// The leader changed while the request was in flight.
     LEADER_CHANGED = Unavailable, "leader changed";
-    /// No decision came in time.
+    /// The request did not complete in time.
     TIMED_OUT = Unavailable, "request timed out";
-    /// The answer was lost on its way between members.
+    /// The response was lost between members.
     OUTCOME_LOST = Unavailable, "request timed out, possibly due to connection lost";
-    /// Only the leader can do that, and this member is not the leader.
+    /// The request must be sent to the leader, and this member is not the leader.
     NOT_LEADER = FailedPrecondition, "not leader";
-    /// Leadership cannot go to that member.
+    /// Leadership cannot be transferred to the requested member.
     BAD_TRANSFEREE = FailedPrecondition, "bad leader transferee";
     /// The member's URLs are missing or invalid.
     MEMBER_URLS = InvalidArgument, "given member URLs are invalid";
-    /// There is no such member.
+    /// The member does not exist.
     MEMBER_NOT_FOUND = NotFound, "member not found";
-    /// A current or former member has this id.
+    /// The ID is used by a current or former member.
     MEMBER_ID_TAKEN = FailedPrecondition, "member ID already exist";
-    /// Another member has these peer URLs.
+    /// The peer URLs are used by another member.
     PEER_URLS_TAKEN = FailedPrecondition, "Peer URLs already exists";
     /// The member is already a voter.
     NOT_LEARNER = FailedPrecondition, "can only promote a learner member";
     /// The learner has not caught up.
     LEARNER_BEHIND =
         FailedPrecondition, "can only promote a learner member which is in sync with leader";
-    /// The learner limit is reached.
+    /// The maximum number of learners has been reached.
     TOO_MANY_LEARNERS = FailedPrecondition, "too many learner members in cluster";
-    /// The member limit is reached. Not in etcd.
+    /// The maximum number of members has been reached. Not in etcd.
     TOO_MANY_MEMBERS = FailedPrecondition, "too many members in cluster";
-    /// No voter would remain, or too few members have started for one more.
+    /// No voters would remain, or too few members have started to add another one.
     LAST_VOTER =
         FailedPrecondition, "re-configuration failed due to not enough started members";
     /// A shard would lose its last replica. Not in etcd.
     LAST_COPY = FailedPrecondition, "this member holds the only replica of a shard";
-    /// The member's shards must move before it is removed. etcd lacks this error and the next three.
+    /// The member's shards have to move before it can be removed. Not in etcd.
     HOLDS_SHARDS = FailedPrecondition as ChangeUnderWay,
-        "member still holds shards, which are moving to other members: retry to remove it when they have moved";
-    /// Too few members would remain for all replicas.
+        "member still holds shards that are being moved to other members: retry the removal \
+         once they have moved";
+    /// Too few members would remain to hold all replicas. Not in etcd.
     TOO_FEW_HOLDERS = FailedPrecondition,
-        "too few members would remain for all replicas of the shards: add a member first, or \
-         lower the number of replicas";
-    /// Draining of the member was cancelled.
-    REMOVAL_CALLED_OFF = FailedPrecondition, "the drain or removal was cancelled: member may hold shards again";
-    /// A shard has no quorum without the unreachable member.
+        "too few members would remain to hold all shard replicas: add a member first, or reduce \
+         the number of replicas";
+    /// The member's drain was cancelled. Not in etcd.
+    REMOVAL_CALLED_OFF = FailedPrecondition, "the drain or removal was cancelled, so the member can hold shards again";
+    /// A shard has no quorum without the unreachable member. Not in etcd.
     NO_MAJORITY = FailedPrecondition,
-        "member is unreachable, and a shard has no majority without it: restart it";
-    /// Some group has not committed a change of the members yet, or the one before it. Not in etcd.
+        "member is unreachable, and a shard has no majority without it: restart the member";
+    /// Some group has not yet committed this membership change or the previous one. Not in etcd.
     CHANGE_UNDER_WAY = FailedPrecondition as ChangeUnderWay,
-        "the change of members is under way: stop no member yet, and repeat the call until it succeeds";
-    /// The cluster version cannot rise yet.
+        "the change of members is under way: do not stop any member yet, and retry the request \
+         until it succeeds";
+    /// The cluster version cannot be raised yet.
     NOT_UPGRADED = FailedPrecondition, "not every member supports this cluster version";
-    /// The list of servers has another version than its change expects.
-    LIST_CHANGED = FailedPrecondition, "the list of servers has changed";
-    /// An earlier change of the list of servers is not complete.
-    LIST_CHANGING = FailedPrecondition, "an earlier change of the list of servers is not complete";
-    /// The new list of servers would have no quorum.
-    LIST_WITHOUT_QUORUM = FailedPrecondition, "most participants of the new list of servers are not up";
-    /// A change of peer URLs would leave no quorum.
+    /// The server list does not have the version that the change expects.
+    LIST_CHANGED = FailedPrecondition, "the server list has changed";
+    /// A previous change to the server list has not completed.
+    LIST_CHANGING = FailedPrecondition, "a previous change to the server list is still in progress";
+    /// The new server list would not have a quorum.
+    LIST_WITHOUT_QUORUM = FailedPrecondition, "a majority of the participants in the new server list must be running";
+    /// Changing the peer URLs would result in a loss of quorum.
     URLS_WITHOUT_QUORUM = FailedPrecondition,
-        "most voters would not answer at their peer URLs; let the member listen at the new ones first, and start or \
-         correct the others (--strict-reconfig-check=false skips this check)";
-    /// A later version than the cluster's has introduced the request.
+        "a majority of voters would be unreachable at their peer URLs; make the member listen \
+         on the new URLs first, and start the other members or correct their URLs \
+         (--strict-reconfig-check=false skips this check)";
+    /// The request requires a newer cluster version.
     NEEDS_UPGRADE = FailedPrecondition,
-        "this request needs a higher cluster version: see `trimaran upgrade status`";
+        "this request requires a higher cluster version: see `trimaran upgrade status`";
     /// Too few of the remaining members are reachable.
     UNHEALTHY = Unavailable as Rejected, "unhealthy cluster";
-    /// Authentication is enabled, and the caller is not authenticated; or a new user has no name.
+    /// Authentication is enabled but the caller is not authenticated, or a new user has an empty
+    /// name.
     USER_EMPTY = InvalidArgument as NoUser, "user name is empty";
-    /// The caller lacks the permission.
+    /// The caller does not have the required permission.
     PERMISSION_DENIED = PermissionDenied, "permission denied";
     /// The auth token is invalid or expired.
     INVALID_TOKEN = Unauthenticated, "invalid auth token";
     /// A permission was revoked after the request was authorized. The caller should retry.
     AUTH_OLD_REVISION = InvalidArgument as RightsChanged, "revision of auth store is old";
-    /// There is no such user, or it has another password.
+    /// The user does not exist, or the password is wrong.
     AUTH_FAILED = InvalidArgument as LoginFailed, "authentication failed, invalid user ID or password";
-    /// A password hash that a client supplies cannot be used. Not in etcd.
-    BAD_PASSWORD_HASH = InvalidArgument, "hashedPassword is not the base 64 of a bcrypt hash with a cost from 4 to 14";
-    /// Login is impossible while authentication is disabled.
+    /// The password hash supplied by the client is invalid. Not in etcd.
+    BAD_PASSWORD_HASH = InvalidArgument, "hashedPassword must be a base64-encoded bcrypt hash with a cost between 4 and 14";
+    /// Clients cannot log in while authentication is disabled.
     AUTH_NOT_ENABLED = FailedPrecondition as AuthDisabled, "authentication is not enabled";
-    /// Authentication requires the user `root`.
+    /// Enabling authentication requires the `root` user to exist.
     ROOT_USER_MISSING = FailedPrecondition, "root user does not exist";
-    /// The user `root` lacks the role `root`.
+    /// The `root` user does not have the `root` role.
     ROOT_ROLE_MISSING = FailedPrecondition as RootRoleMissing, "root user does not have root role";
     /// The user already exists.
     USER_EXISTS = FailedPrecondition, "user name already exists";
-    /// There is no such user.
+    /// The user does not exist.
     USER_NOT_FOUND = FailedPrecondition, "user name not found";
-    /// A new role has no name.
+    /// A new role has an empty name.
     ROLE_EMPTY = InvalidArgument, "role name is empty";
     /// The role already exists.
     ROLE_EXISTS = FailedPrecondition as RoleExists, "role name already exists";
-    /// There is no such role.
+    /// The role does not exist.
     ROLE_NOT_FOUND = FailedPrecondition, "role name not found";
-    /// The user does not have that role.
+    /// The user does not have the given role.
     ROLE_NOT_GRANTED = FailedPrecondition, "role is not granted to the user";
-    /// The role does not permit that.
+    /// The role does not have the given permission.
     PERMISSION_NOT_GRANTED = FailedPrecondition, "permission is not granted to the role";
-    /// A call for a permission names none.
+    /// The request does not specify a permission.
     PERMISSION_NOT_GIVEN = InvalidArgument, "permission not given";
     /// The range is invalid, or the change would leave no administrator.
     INVALID_AUTH_MANAGEMENT = InvalidArgument, "invalid auth management";
-    /// The size limit for users and roles is reached. Not in etcd.
+    /// The size limit for users and roles has been reached. Not in etcd.
     TOO_MANY_USERS = ResourceExhausted, "too many users, roles or permissions, or a name is too long";
-    /// Logins are throttled, after password guessing or many concurrent logins. Not in etcd.
+    /// Logins are being throttled because of password guessing or too many concurrent logins. Not
+    /// in etcd.
     TOO_MANY_LOGINS = ResourceExhausted as TooManyLogins, "too many logins, try again later";
     /// The downgrade version is malformed.
     DOWNGRADE_VERSION_FORMAT = InvalidArgument, "wrong downgrade target version format";
-    /// A downgrade names a version that is not one minor below.
+    /// The downgrade target is not the previous minor version.
     DOWNGRADE_TARGET = InvalidArgument, "invalid downgrade target version";
     /// There is no downgrade to cancel.
     NO_DOWNGRADE = FailedPrecondition, "no inflight downgrade job";
-    /// The cluster cannot do that.
+    /// The cluster does not support the operation.
     NOT_CAPABLE = FailedPrecondition, "not capable";
-    /// An action that does not exist.
+    /// The requested action is unknown.
     UNKNOWN_METHOD = Unknown, "unknown method";
     /// This server has stopped or is stopping.
     STOPPED = Unavailable, "server stopped";
-    /// The members do not agree, or the data is damaged.
+    /// The members' data is inconsistent or damaged.
     CORRUPT = DataLoss, "corrupt cluster";
     /// The response type does not match the request, which is a server bug.
     WRONG_RESPONSE = Internal, "response does not match the request";
 }
 
-// Errors of storage, rebuilds, consistency levels and closed clusters, which etcd does not have.
+// Errors related to storage, rebuilds, consistency levels and closed clusters. None of these exist
+// in etcd.
 statuses! {
     OWN, "trimaran: ";
     /// A large value is damaged in every copy that this member can reach (docs/guides/damage.md).
     VALUE_UNREADABLE = Unavailable as ValueUnreadable,
         "a value cannot be read from a replica's disk or from its peers; see `trimaran doctor`";
-    /// A read has lost its replica while it waited for the disk.
-    MOVED = Unavailable as Declined, "not done: the shard has left this member; try again";
-    /// The request had no effect, and will succeed when the keyspace has its new shards.
+    /// The replica was removed from this member while a read was waiting for the disk.
+    MOVED = Unavailable as Declined, "not done: the shard has moved off this member; try again";
+    /// The keyspace is being rebuilt. The request had no effect, and will succeed once the new
+    /// shards are ready.
     REBUILDING = Unavailable as Declined,
         "not done: the keyspace is being copied into new shards; try again";
-    /// The same for a write with a lease, after a restore or a recovery.
+    /// Writes with a lease are delayed after a restore or recovery. The request had no effect.
     LOCKS_DELAYED = Unavailable as Declined,
-        "not done: the keyspace was restored, and attaches no key to a lease until earlier leases have run out; see `trimaran keyspace list`";
+        "not done: the keyspace was restored, and keys cannot be attached to leases until \
+         earlier leases have expired; see `trimaran keyspace list`";
     /// An uploaded page cannot be imported.
     INVALID_ITEM = InvalidArgument, "the uploaded data is not valid";
-    /// No level of the read could be met in time.
+    /// None of the read's consistency levels could be satisfied in time.
     CONSISTENCY_NOT_MET = Unavailable as ConsistencyNotMet,
-        "consistency not met: this member cannot prove in time that its data is recent enough; \
-         try another member, a longer limit or a weaker level";
-    /// The message and the metadata of a read contradict each other.
+        "consistency not met: this member could not confirm in time that its data is recent \
+         enough; try another member, a longer time limit or a weaker level";
+    /// The read request conflicts with its consistency metadata.
     CONSISTENCY_CONFLICT = InvalidArgument,
-        "the read is marked serializable, but its consistency metadata accepts only linearizable";
+        "the read is marked serializable, but its consistency metadata requires a linearizable read";
     /// See [`Forbidden::Closed`].
     CLOSED = PermissionDenied as Closed,
-        "the cluster is closed. Run this on a member's machine, as the user that runs the member or as root, \
-         with --endpoints unix://DATA_DIR/member/trimaran.sock; or enable authentication there";
+        "the cluster is closed to unauthenticated administration. Run this command on a \
+         member's machine, as root or as the user that runs the member, with --endpoints \
+         unix://DATA_DIR/member/trimaran.sock; or enable authentication from there";
     /// The cluster cannot be opened.
     CLOSED_BY_MEMBER = FailedPrecondition,
-        "the configuration of a member closes the cluster, or is not known. First restart with --open or TRIMARAN_OPEN=true \
-         each member that serves ZooKeeper's API or has Consul's settings for ACLs or client certificates, and start or remove those that are down";
-    /// A session token is of another keyspace.
+        "cannot open the cluster because a member's configuration closes it or is unknown. \
+         First restart every member that serves the ZooKeeper API or has Consul ACL or client \
+         certificate settings with --open or TRIMARAN_OPEN=true, and start or remove any \
+         members that are down";
+    /// The session token belongs to a different keyspace.
     SESSION_OF_OTHER_KEYSPACE = InvalidArgument,
-        "the session token belongs to another keyspace; begin a new session";
-    /// A session token is of another cluster, such as the one from whose backup this one was restored.
+        "the session token belongs to another keyspace; start a new session";
+    /// The session token belongs to a different cluster, such as the one that this cluster's backup
+    /// was taken from.
     SESSION_OF_OTHER_CLUSTER = InvalidArgument as SessionObsolete,
-        "the session token belongs to another cluster; begin a new session";
-    /// A session token names a position that was never committed.
+        "the session token belongs to another cluster; start a new session";
+    /// The session token refers to a log position that was never committed.
     SESSION_FROM_FUTURE = InvalidArgument as SessionObsolete,
-        "the session token names writes that this cluster does not have; begin a new session";
+        "the session token names writes that this cluster does not have; start a new session";
 }
 
-// Errors of logins, locks and elections, which lack the usual prefix in etcd.
+// Login, lock and election errors, for which etcd omits its usual prefix.
 statuses! {
     BARE, "";
-    /// The user must authenticate with a certificate. etcd omits its usual prefix here.
+    /// The user has no password and must authenticate with a certificate.
     NO_PASSWORD_USER = Unknown as LoginFailed,
         "auth: authentication failed, password was given for no password user";
-    /// The text comes from etcd's bcrypt library.
+    /// The password is too long. The message comes from the bcrypt library used by etcd.
     PASSWORD_TOO_LONG = Unknown, "bcrypt: password length exceeds 72 bytes";
     /// The caller lost its position in the lock queue.
     LOCK_LOST = Unknown, "mutex: session is expired";
@@ -314,7 +335,7 @@ statuses! {
     CAMPAIGN_LOST = Unknown, "election: session is expired";
     /// The election has no leader.
     NOBODY_ELECTED = Unknown, "election: no leader";
-    /// The caller does not lead, or not any more.
+    /// The caller is not the election's current leader.
     NOT_ELECTED = Unknown, "election: not leader";
     /// The request has no leader key.
     LEADER_MISSING = Unknown, "\"leader\" field must be provided";
@@ -322,8 +343,8 @@ statuses! {
     CALLER_GONE = Canceled, "context canceled";
 }
 
-/// The cancel reason for a duplicate watch id. etcd sends this one and the next inside a response, without its usual
-/// prefix.
+/// The cancel reason for a duplicate watch ID. etcd sends cancel reasons inside a response, without
+/// its usual prefix.
 pub const WATCH_DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
 /// The cancel reason for a watch on an empty range.
@@ -336,27 +357,29 @@ impl From<ConsistencyError> for Status {
 }
 
 impl Status {
-    /// An error whose cause follows from its code.
+    /// Creates an error whose cause is derived from its code.
     pub fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Self {
         Self { code, cause: Cause::of_code(code as i32), text: text.into() }
     }
 }
 
-/// The shards and the way out are in the text, because clients show nothing else of an error.
+/// The message includes the shards involved and a suggested fix, because clients display nothing
+/// but the message.
 impl From<SeveralShards> for Status {
     fn from(shards: SeveralShards) -> Self {
         let way_out = match shards {
             SeveralShards::Keys { .. } => {
-                "send one request for each shard, or keep related keys in one shard with `trimaran \
-                 keyspace create --partition`"
+                "send a separate request to each shard, or keep related keys in one shard with \
+                 `trimaran keyspace create --partition`"
             }
             SeveralShards::Range(_) => {
-                "narrow the range to one partition, or ask each shard by itself with `trimaran del \
-                 --each-shard`, `trimaran watch --each-shard` or the metadata trimaran-group"
+                "narrow the range to one partition, or access each shard separately with \
+                 `trimaran del --each-shard`, `trimaran watch --each-shard` or the \
+                 trimaran-group metadata"
             }
             SeveralShards::Keyspace(_) => {
-                "use a keyspace of one shard for this call; shards compact their history by \
-                 themselves, and `trimaran shard list` shows their state"
+                "use a keyspace with a single shard for this request; shards compact their \
+                 history automatically, and `trimaran shard list` shows their state"
             }
         };
         Self::of_shards(shards, way_out)
@@ -364,7 +387,7 @@ impl From<SeveralShards> for Status {
 }
 
 impl Status {
-    /// The refusal of a call that needs one order of these shards. Not in etcd.
+    /// Creates the error for a request that spans several shards. Not in etcd.
     pub(crate) fn of_shards(shards: SeveralShards, way_out: &str) -> Self {
         let named = match shards {
             SeveralShards::Keys { count, lowest } => {
@@ -381,8 +404,8 @@ impl Status {
             }
         };
         let text = format!(
-            "etcdserver: keys are in several shards of this keyspace (shards {named}), which have no \
-             common order: {way_out}"
+            "etcdserver: keys are in several shards of this keyspace (shards {named}), and \
+             operations are not ordered across shards: {way_out}"
         );
         Self { code: Code::FailedPrecondition, cause: Cause::SeveralShards, text: text.into() }
     }
@@ -408,8 +431,8 @@ impl From<KvError> for Status {
     }
 }
 
-/// Clients do not retry a write automatically on any of these texts, so the caller decides how to handle an unknown
-/// outcome.
+/// Clients never retry a write automatically after any of these errors, which leaves it to the
+/// application to handle an unknown outcome.
 impl From<RequestError> for Status {
     fn from(why: RequestError) -> Self {
         match why {
@@ -471,12 +494,12 @@ mod tests {
         (status.code as u8, status.text.into_owned())
     }
 
-    /// A proxy or member of release 0.1 sends the same texts without a cause.
+    /// Proxies and members running release 0.1 send the same messages without a cause.
     #[test]
-    fn the_table_of_texts_agrees_with_the_cause_of_every_error() {
+    fn message_table_matches_the_cause_of_every_error() {
         let made = [SeveralShards::Range(2).into(), crate::etcd::lease::elsewhere("other")];
         for status in ETCD.iter().chain(OWN).chain(BARE).chain(&made) {
-            // Without a prefix, only the trailer tells an error from a broken connection.
+            // Without a prefix, only the trailer distinguishes an error from a broken connection.
             let is_ambiguous = BARE.contains(status) && status.cause == Cause::Failed;
             let expected = if is_ambiguous { Cause::Transport } else { status.cause };
             assert_eq!(Cause::read(None, status.code as i32, &status.text), expected, "{status:?}");
@@ -484,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn no_unknown_outcome_has_a_cause_that_denies_its_effect() {
+    fn unknown_outcomes_map_to_causes_with_unknown_effect() {
         for why in RequestError::all().filter(|why| matches!(why, RequestError::Unknown(_))) {
             assert_eq!(Status::from(why).cause.effect(), proto::cause::CallEffect::Unknown);
         }
@@ -544,7 +567,7 @@ mod tests {
             (
                 RequestError::Bad(BadRequest::SessionIdChosen),
                 3,
-                "etcdserver: this keyspace assigns lease IDs itself, request ID 0",
+                "etcdserver: this keyspace assigns lease IDs automatically: request ID 0 instead",
             ),
             (
                 RequestError::Unavailable(Unavailable::Elsewhere),
@@ -583,7 +606,7 @@ mod tests {
             (keys(4), "(shards 1, 3, 7 and 9)", "--partition"),
             (keys(6), "(shards 1, 3, 7, 9 and 2 more)", "--partition"),
             (SeveralShards::Range(12), "(shards 0 to 11)", "--each-shard"),
-            (SeveralShards::Keyspace(2), "(shards 0 to 1)", "a keyspace of one shard"),
+            (SeveralShards::Keyspace(2), "(shards 0 to 1)", "a keyspace with a single shard"),
         ] {
             let (code, text) = seen(RequestError::from(shards));
             assert!(code == 9 && text.contains(named) && text.contains(way_out), "{text}");

@@ -1,30 +1,30 @@
-//! Converts response headers, numbers and key-value pairs to their wire form.
+//! Converts response headers, numbers and key-value pairs to their wire format.
 
 use base::{ClusterId, NodeId, Revision};
 use etcd::KeyValue;
 use proto::{etcdserverpb, mvccpb};
 
-/// The response header: the responding member and its revision.
+/// The response header, which identifies the responding member and its revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The cluster; never 0 on the wire.
+    /// The cluster ID. Never 0 on the wire.
     pub cluster_id: ClusterId,
-    /// The member that answers; never 0 on the wire.
+    /// The ID of the responding member. Never 0 on the wire.
     pub member_id: NodeId,
-    /// The newest revision that the member knows. A response with its own revision overrides it.
+    /// The latest revision known to the member. Responses that have their own revision override it.
     pub revision: Revision,
-    /// The term that clients see; never 0 on the wire.
+    /// The term reported to clients. Never 0 on the wire.
     pub raft_term: u64,
 }
 
 impl Header {
-    /// A copy with another revision.
+    /// Returns a copy of the header with the given revision.
     #[must_use]
     pub const fn at(self, revision: Revision) -> Self {
         Self { revision, ..self }
     }
 
-    /// Converts to the wire form.
+    /// Converts the header to its wire format.
     #[must_use]
     pub fn wire(self) -> etcdserverpb::ResponseHeader {
         etcdserverpb::ResponseHeader {
@@ -36,14 +36,14 @@ impl Header {
     }
 }
 
-/// Converts a count or revision to `i64`, saturating. They grow by one from zero, so they never get that far in
-/// practice.
+/// Converts a count or revision to `i64`, saturating on overflow. These values start at zero and
+/// grow by one, so they never overflow in practice.
 #[must_use]
 pub fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Converts a key-value pair to the wire form.
+/// Converts a key-value pair to its wire format.
 #[must_use]
 pub fn pair(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {

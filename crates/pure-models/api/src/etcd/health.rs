@@ -1,24 +1,25 @@
-//! Builds the responses of the gRPC health service.
+//! Builds responses for the gRPC health service.
 
 use crate::etcd::error::{Code, Status};
 use proto::health::HealthCheckResponse;
 use proto::health::health_check_response::ServingStatus;
 
-/// Only the empty service name, which means the whole server, is known: all services start and stop together.
+/// Returns the status of a service. Only the empty service name, which refers to the whole server,
+/// is supported, since all services start and stop together.
 fn known(service: &str, serving: bool) -> Option<ServingStatus> {
     let whole = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
     service.is_empty().then_some(whole)
 }
 
-/// The response to `Check`.
+/// Builds the response to `Check`.
 pub fn check(service: &str, serving: bool) -> Result<HealthCheckResponse, Status> {
-    // The text is gRPC's own, without the prefix of etcd.
+    // This message is defined by gRPC, so it has no etcd prefix.
     let unknown = Status::new(Code::NotFound, "unknown service");
     known(service, serving).map(response).ok_or(unknown)
 }
 
-/// The response that `Watch` sends at first and on each change. An unknown service does not end the stream, because
-/// it may become known.
+/// Builds the response that `Watch` sends initially and on each change. An unknown service does not
+/// end the stream, because it may be registered later.
 #[must_use]
 pub fn watch(service: &str, serving: bool) -> HealthCheckResponse {
     response(known(service, serving).unwrap_or(ServingStatus::ServiceUnknown))

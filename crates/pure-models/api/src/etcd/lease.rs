@@ -1,7 +1,7 @@
-//! Translates the Lease service.
+//! Translates requests and responses for the Lease service.
 //!
-//! Grant and revoke go through the log. The other calls go to the leader, because only its clock determines the
-//! remaining TTL.
+//! Grants and revocations go through the log. All other requests are served by the leader, because
+//! the remaining TTL is determined by its clock.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, signed};
@@ -20,8 +20,8 @@ const GONE: i64 = -1;
 
 const MILLIS: u64 = 1000;
 
-/// `LeaseGrant`. The TTL is raised to one second, and by the node to what outlives an election.
-/// With id 0 the node picks the id.
+/// Translates a `LeaseGrant` request. The TTL is raised to at least one second here, and the node
+/// raises it further so that the lease survives an election. If the ID is 0, the node picks one.
 pub fn grant(request: wire::LeaseGrantRequest) -> Result<KvRequest, Status> {
     let ttl_s = u64::try_from(request.ttl).unwrap_or(0);
     if ttl_s > LEASE_TTL_S_MAX {
@@ -31,13 +31,13 @@ pub fn grant(request: wire::LeaseGrantRequest) -> Result<KvRequest, Status> {
     Ok(KvRequest::Write(Command::LeaseGrant(grant)))
 }
 
-/// `LeaseRevoke`.
+/// Translates a `LeaseRevoke` request.
 #[must_use]
 pub const fn revoke(request: wire::LeaseRevokeRequest) -> KvRequest {
     KvRequest::Write(Command::LeaseRevoke { id: request.id })
 }
 
-/// The response to `LeaseGrant`.
+/// Builds the response to `LeaseGrant`.
 pub fn granted(
     response: etcd::Response,
     header: Header,
@@ -49,7 +49,7 @@ pub fn granted(
     Ok(wire::LeaseGrantResponse { header, id, ttl: signed(ttl_s), error: String::new() })
 }
 
-/// The response to `LeaseRevoke`.
+/// Builds the response to `LeaseRevoke`.
 pub fn revoked(
     response: etcd::Response,
     header: Header,
@@ -58,26 +58,27 @@ pub fn revoked(
     Ok(wire::LeaseRevokeResponse { header: Some(header.at(response.revision).wire()) })
 }
 
-/// The response to one request of `LeaseKeepAlive`. A lease that does not exist
-/// is no error: it has zero seconds to live.
+/// Builds the response to a `LeaseKeepAlive` request. A missing lease is not an error, and is
+/// reported with a TTL of zero.
 #[must_use]
 pub fn kept_alive(id: i64, ttl_s: i64, header: Header) -> wire::LeaseKeepAliveResponse {
     wire::LeaseKeepAliveResponse { header: Some(header.wire()), id, ttl: ttl_s.max(0) }
 }
 
-/// The error for a lease that belongs to another keyspace.
+/// Returns the error for a lease that belongs to a different keyspace.
 #[must_use]
 pub fn elsewhere(keyspace: &str) -> Status {
     let why = format!(
-        "{}: it belongs to the keyspace {keyspace}, name that keyspace in the metadata of every call ({})",
+        "{}: it belongs to the keyspace {keyspace}; specify that keyspace in the metadata of \
+         every request ({})",
         Status::LEASE_NOT_FOUND.text,
         KEYSPACE
     );
     Status::new(Status::LEASE_NOT_FOUND.code, why)
 }
 
-/// The response to `LeaseTimeToLive`, with the attached keys if requested. For a missing lease it echoes the id with
-/// a TTL of -1.
+/// Builds the response to `LeaseTimeToLive`, including the attached keys if requested. A missing
+/// lease is reported with its ID and a TTL of -1.
 #[must_use]
 pub fn time_to_live(
     request: wire::LeaseTimeToLiveRequest,
@@ -102,7 +103,7 @@ pub fn time_to_live(
     }
 }
 
-/// The response to `LeaseLeases`, in the order given.
+/// Builds the response to `LeaseLeases`, preserving the order of `ids`.
 #[must_use]
 pub fn leases(ids: Vec<i64>, header: Header) -> wire::LeaseLeasesResponse {
     let leases = ids.into_iter().map(|id| wire::LeaseStatus { id }).collect();

@@ -1,7 +1,8 @@
-//! The etcd v3 API: one module per service, plus shared helpers.
+//! The etcd v3 API, with one module per service plus shared helpers.
 //!
-//! A service's module turns a request into a command, a query, a watch to open, or an error with etcd's code and text,
-//! and builds the response. Clients identify errors by their text, so all texts are defined in `error`.
+//! Each service module translates a request into a command, a query, a watch, or an error with
+//! etcd's code and message, and then builds the response. Clients identify errors by their message,
+//! so all messages are defined in `error`.
 
 pub mod cluster;
 pub mod error;
@@ -13,7 +14,8 @@ pub mod maintenance;
 pub mod recipe;
 pub mod watch;
 
-/// The etcd version reported to clients: the oldest whose whole API is served. kubeadm refuses old versions.
+/// The etcd version reported to clients, which is the oldest one that has the entire API served
+/// here. kubeadm rejects old versions.
 pub const VERSION: &str = "3.7.0";
 
 /// The etcd storage version reported to clients.

@@ -1,4 +1,5 @@
-//! Identities: their names on the wire, digests, the ACLs that clients send, and SASL DIGEST-MD5 (RFC 2831).
+//! Authentication: scheme names, digest identities, validation of client ACLs, and SASL DIGEST-MD5
+//! (RFC 2831).
 
 use super::settings::Settings;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,27 +21,28 @@ const SCHEMES: [(&str, Scheme); 6] = [
     ("super", Scheme::Super),
 ];
 
-/// Every operation is checked against an ACL, and every change carries one, so it must be small. Its `ip` entries are
-/// parsed for each check.
+/// The size limits for an ACL. ACLs must be small because every operation is checked against one
+/// and every change carries one. `ip` entries have a lower limit because they are parsed on each
+/// check.
 pub(super) const ACL_ENTRIES_MAX: usize = 128;
 pub(super) const ACL_ADDRESSES_MAX: usize = 32;
 pub(super) const ACL_ID_BYTES_MAX: usize = 4 << 10;
 
-/// The realm that ZooKeeper's clients expect.
+/// The realm that ZooKeeper clients expect.
 const REALM: &str = "zk-sasl-md5";
 
-/// The name of a scheme in an ACL.
+/// Returns the name used for a scheme in ACLs.
 #[must_use]
 pub fn name_of(scheme: Scheme) -> &'static [u8] {
     SCHEMES.iter().find(|it| it.1 == scheme).map_or(&[], |it| it.0.as_bytes())
 }
 
-/// The part before the first colon.
+/// Returns the user name, which is the part before the first colon.
 pub(super) fn user_in(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == b':').next().unwrap_or_default()
 }
 
-/// The identity of `user:password`.
+/// Returns the digest identity for `user:password` credentials.
 pub(super) fn digest(credentials: &[u8]) -> Identity {
     let hash = BASE64_STANDARD.encode(Sha1::digest(credentials));
     Identity {
@@ -49,8 +51,8 @@ pub(super) fn digest(credentials: &[u8]) -> Identity {
     }
 }
 
-/// Validates the permissions, schemes and ids that a client sent, removes duplicates, and replaces the scheme `auth` by
-/// the identities that the client has proven.
+/// Validates the ACL entries sent by a client and removes duplicates. Entries with the `auth`
+/// scheme are replaced by the identities that the client has authenticated as.
 pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Result<Acls, Code> {
     let mut acls = Vec::new();
     let mut seen = BTreeSet::new();
@@ -75,17 +77,18 @@ pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Resul
     if is_small { Ok(acls.into()) } else { Err(Code::InvalidAcl) }
 }
 
-/// The server's first message.
+/// Builds the server's initial SASL challenge.
 pub(super) fn challenge(nonce: &str) -> String {
     format!(r#"realm="{REALM}",nonce="{nonce}",qop="auth",charset=utf-8,algorithm=md5-sess"#)
 }
 
-/// The user that a client's answer names.
+/// Returns the user name in a client's SASL response.
 pub(super) fn claimed_user(answer: &[u8]) -> Option<String> {
     directives(str::from_utf8(answer).ok()?)?.remove("username")
 }
 
-/// Checks the client's answer to [`challenge`] (RFC 2831 section 2.1.2). Returns the user and the server's proof.
+/// Verifies the client's response to [`challenge`] (RFC 2831, section 2.1.2). Returns the user name
+/// and the server's proof.
 pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<(String, String)> {
     let fields = directives(str::from_utf8(answer).ok()?)?;
     let field = |name: &str| fields.get(name).map(String::as_str);
@@ -107,12 +110,13 @@ pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<
         let second = Md5::digest(format!("{method}:{uri}"));
         format!("{:x}", Md5::digest(format!("{first:x}:{nonce}:00000001:{cnonce}:auth:{second:x}")))
     };
-    // A connection has one attempt and its own nonce, so the time of this comparison tells nothing.
+    // Each connection has its own nonce and gets only one attempt, so the timing of this comparison
+    // does not leak anything useful.
     (is_plain && field("response")? == proof("AUTHENTICATE"))
         .then(|| (user.into(), format!("rspauth={}", proof(""))))
 }
 
-/// Parses `name=value,name="quoted value"`.
+/// Parses a list of directives such as `name=value,name="quoted value"`.
 fn directives(text: &str) -> Option<BTreeMap<String, String>> {
     let mut fields = BTreeMap::new();
     let mut chars = text.chars().peekable();
@@ -139,7 +143,7 @@ fn directives(text: &str) -> Option<BTreeMap<String, String>> {
 mod tests {
     use super::*;
 
-    /// A `multi` on a znode with a large ACL stopped every replica for seconds.
+    /// Regression test: a `multi` on a znode with a large ACL stalled every replica for seconds.
     #[test]
     fn oversized_acl_is_rejected() {
         let is_valid = |scheme: &'static str, ids: Vec<String>| {

@@ -1,5 +1,5 @@
-//! Reads and writes the `server.N` lines of `zoo.cfg`, `reconfig` and `/zookeeper/config` (ZooKeeper's guide "Dynamic
-//! Reconfiguration").
+//! Parses and formats the `server.N` lines used in `zoo.cfg`, `reconfig` and `/zookeeper/config`
+//! (see the ZooKeeper guide "Dynamic Reconfiguration").
 
 use super::wire::Input;
 use alloc::format;
@@ -11,10 +11,12 @@ use core::time::Duration;
 use model::servers::{Leaving, Reconfiguration, Server, ServerList};
 use zookeeper::Code;
 
-/// For how long the reply to a `reconfig` waits for the groups. The client then loses its connection, and so learns that the outcome is unknown.
+/// How long a `reconfig` waits for all groups to apply the change. After that the connection is
+/// closed, which tells the client that the outcome is unknown.
 pub const RECONFIG_WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Parses the value of `server.N`: `HOST:PORT:PORT[:ROLE][;[ADDRESS:]PORT]`. The peer URL gets this scheme.
+/// Parses a `server.N` value of the form `HOST:PORT:PORT[:ROLE][;[ADDRESS:]PORT]`. `scheme` is used
+/// for the peer URL.
 #[must_use]
 pub fn parse_server(number: &str, value: &str, scheme: &str) -> Option<Server> {
     let number = number.trim().parse::<i64>().ok()?.try_into().ok()?;
@@ -35,7 +37,8 @@ pub fn parse_server(number: &str, value: &str, scheme: &str) -> Option<Server> {
     Some(Server { number, peer_url, is_observer, details }).filter(Server::fits)
 }
 
-/// `HOST:PORT`, where the host is a name, an IPv4 address, or an IPv6 address in brackets.
+/// Validates a `HOST:PORT` address, where the host is a name, an IPv4 address, or an IPv6 address
+/// in brackets.
 fn checked_address(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     let is_name =
@@ -45,21 +48,23 @@ fn checked_address(address: &str) -> Option<&str> {
     is_valid.then_some(address)
 }
 
-/// The `ADDRESS:PORT` at which a server's line says that it serves clients.
+/// Returns the client `ADDRESS:PORT` from a server's line, if it has one.
 #[must_use]
 pub fn client_address(server: &Server) -> Option<&str> {
     server.details.split_once(';').map(|(_, address)| address)
 }
 
-/// The line that a starting server asks for, from the listed one and that of its own file. The file says where it serves
-/// clients, and without `reconfig` whether it is an observer.
+/// Returns the line that a starting server wants to have in the server list, by merging the listed
+/// line with the one in its own configuration file. The file determines the client address, and
+/// also the observer role if `reconfig` is disabled.
 #[must_use]
 pub fn wanted_line(listed: &Server, own: &Server, has_reconfig: bool) -> Server {
     let mut wanted = listed.clone();
     if !has_reconfig {
         wanted.is_observer = own.is_observer;
     }
-    // A server's own line often has a wildcard where the other files have its address.
+    // Ignore wildcards. A server's own file often has one where the other servers' files have its
+    // real address.
     let is_wildcard = |it: &str| it.starts_with("0.0.0.0:") || it.starts_with("[::]:");
     if let Some(address) = client_address(own).filter(|it| !is_wildcard(it))
         && let Some((election_port, _)) = listed.details.split_once(';')
@@ -69,14 +74,14 @@ pub fn wanted_line(listed: &Server, own: &Server, has_reconfig: bool) -> Server 
     wanted
 }
 
-/// The text of `/zookeeper/config`. A client address appears only if a line has named it: Curator uses it in place of
-/// those that it was given.
+/// Formats the contents of `/zookeeper/config`. Client addresses are only included if they were
+/// explicitly configured, because Curator uses them in place of the addresses that it was given.
 #[must_use]
 pub fn config_text(list: &ServerList) -> String {
     list.servers.iter().map(server_line).chain([format!("version={:x}", list.version)]).collect()
 }
 
-/// A server's line in that text, with its end.
+/// Formats a server's line for `/zookeeper/config`, including the trailing newline.
 #[must_use]
 pub fn server_line(server: &Server) -> String {
     let role = if server.is_observer { "observer" } else { "participant" };
@@ -90,7 +95,7 @@ pub fn server_line(server: &Server) -> String {
     )
 }
 
-/// Decodes the body of a `reconfig`.
+/// Decodes the body of a `reconfig` request.
 pub(super) fn decode(input: &mut Input, scheme: &str) -> Result<Reconfiguration, Code> {
     let joining = input.string()?;
     let leaving = input.string()?;
@@ -115,7 +120,8 @@ pub(super) fn decode(input: &mut Input, scheme: &str) -> Result<Reconfiguration,
     change().ok_or(Code::BadArguments)
 }
 
-/// Splits a list at commas and line ends. `None` if it is no text, or longer than a cluster.
+/// Splits a list at commas and newlines. Returns `None` if it is not valid UTF-8, or has more items
+/// than a cluster can have members.
 fn items(list: &Bytes) -> Option<Vec<&str>> {
     let all = str::from_utf8(list).ok()?.split([',', '\n']).map(str::trim);
     let items: Vec<&str> = all.filter(|it| !it.is_empty()).take(MEMBERS_MAX + 1).collect();
@@ -127,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_shown_as_zookeeper_shows_them() {
+    fn server_lines_match_the_zookeeper_format() {
         let lines =
             ["a:2888:3888", "[::1]:1:2:Observer;2181", "10.0.0.1:1:2:participant; b_c.d:3 "];
         let servers = ["7", "10", "255"].into_iter().zip(lines);
@@ -149,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_lines_are_refused() {
+    fn malformed_lines_are_rejected() {
         let long = format!("{}:1:2", "a".repeat(600));
         for line in [
             "",

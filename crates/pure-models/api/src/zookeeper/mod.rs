@@ -1,5 +1,5 @@
-//! ZooKeeper's client protocol, version 3.9. [`Connection`] turns frames into commands and queries, and their responses
-//! into frames. `node` keeps them in order.
+//! The ZooKeeper 3.9 client protocol. [`Connection`] turns frames into commands and queries, and
+//! turns their responses back into frames. The `node` crate keeps them in order.
 
 mod auth;
 mod connection;

@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zookeeper::{Code, Event, Outcome, Path};
 
-/// The `xid` of a watch event, and the state `SyncConnected` that it always has.
+/// The `xid` of watch events, and their connection state, which is always `SyncConnected`.
 const EVENT_XID: i32 = -1;
 const CONNECTED: i32 = 3;
 
-/// What every reply begins with.
+/// The header at the start of every reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyHeader {
     pub(super) xid: i32,
@@ -21,15 +21,16 @@ pub(super) struct ReplyHeader {
     pub(super) error: Option<Code>,
 }
 
-/// Appends the reply to a failed SASL login. Java's client reads a token whatever the error is, and reports the failure
-/// only if that is null; without one it would reconnect for ever.
+/// Appends the reply to a failed SASL login. The Java client reads a token regardless of the error,
+/// and only reports the failure if that token is null. If the token were missing, it would
+/// reconnect forever.
 pub(super) fn without_token(out: &mut Vec<u8>, ReplyHeader { xid, zxid, error }: ReplyHeader) {
     frame(out, |out| {
         out.int(xid).long(zxid).int(error.map_or(0, |code| code as i32)).buffer(None);
     });
 }
 
-/// Appends a reply. One with an error has no body.
+/// Appends a reply. Error replies have no body.
 pub(super) fn reply(
     out: &mut Vec<u8>,
     ReplyHeader { xid, zxid, error }: ReplyHeader,
@@ -56,7 +57,7 @@ pub(super) fn event(out: &mut Vec<u8>, zxid: i64, event: Event, path: &Path) {
     });
 }
 
-/// The body for one operation that has succeeded.
+/// Writes the reply body for a successful operation.
 pub(super) fn outcome(out: &mut Output<'_>, opcode: i32, outcome: &Outcome) {
     let strings = |out: &mut Output<'_>, all: &[Bytes]| {
         out.count(all.len());
@@ -89,7 +90,8 @@ pub(super) fn outcome(out: &mut Output<'_>, opcode: i32, outcome: &Outcome) {
     }
 }
 
-/// The body for a `multi` or a `multiRead`. If a `multi` has failed, all its results are errors, some with the code 0.
+/// Writes the reply body for a `multi` or `multiRead`. If a `multi` fails, all of its results are
+/// errors, some of which have code 0.
 pub(super) fn multi(out: &mut Output<'_>, opcode: i32, parts: &[i32], outcomes: &[Outcome]) {
     let is_undone =
         opcode == MULTI && outcomes.iter().any(|it| matches!(it, Outcome::Failed { .. }));

@@ -1,4 +1,4 @@
-//! Decodes the bodies of the requests that read or change znodes.
+//! Decodes the bodies of requests that read or modify znodes.
 
 use super::auth;
 use super::wire::Input;
@@ -10,24 +10,27 @@ use super::wire::opcode::{
 use alloc::vec::Vec;
 use zookeeper::{Acls, Code, Identity, Mode, Op, Read, WatchKind};
 
-/// The longest time to live of a znode.
+/// The maximum TTL of a znode in milliseconds.
 const TTL_MS_MAX: u64 = (1 << 40) - 1;
 
-/// Quotas and recursive watches look at every ancestor of a znode.
+/// The maximum depth of a path. It is limited because quotas and recursive watches visit every
+/// ancestor of a znode.
 pub(super) const DEPTH_MAX: usize = 256;
 
-/// Bounds the memory of a decoded request. The meter bounds its work.
+/// The maximum number of operations in a `multi`. This bounds the memory of a decoded request,
+/// while the meter bounds its work.
 const MULTI_OPS_MAX: usize = base::limits::TXN_OPS_MAX;
 
-/// The most that the ACLs of one request may hold after the scheme `auth` is replaced.
+/// The maximum total size of the ACLs in one request, after expanding the `auth` scheme.
 const ACL_BYTES_MAX: usize = 4 << 20;
 
-/// Decodes the operations of one request.
+/// Decodes the operations in one request.
 #[derive(Debug)]
 pub(super) struct Decoder<'a> {
     pub(super) credentials: &'a [Identity],
     pub(super) acl_bytes: usize,
-    /// In a `multi`, invalid flags make the whole request malformed.
+    /// Whether the request is a `multi`, in which case invalid flags make the entire request
+    /// malformed.
     pub(super) is_multi: bool,
 }
 
@@ -69,7 +72,8 @@ impl Decoder<'_> {
         })
     }
 
-    /// The outer error is one of the frame, the inner one of the operation.
+    /// Decodes an ACL. An outer error means that the frame is malformed, while an inner error only
+    /// fails the operation.
     fn acls(&mut self, input: &mut Input) -> Result<Result<Acls, Code>, Code> {
         let sent = input.list(|it| Ok((it.int()?, it.string()?, it.string()?)))?;
         let acls = auth::resolve(sent, self.credentials);
@@ -89,7 +93,7 @@ fn mode(flags: i32, ttl: Option<i64>) -> Option<Mode> {
     }
 }
 
-/// Decodes a read.
+/// Decodes a read request.
 pub(super) fn read(input: &mut Input, opcode: i32) -> Result<Read, Code> {
     use WatchKind::{Children, Data, Persistent, Recursive};
     let path = input.path()?;
@@ -121,7 +125,8 @@ pub(super) fn read(input: &mut Input, opcode: i32) -> Result<Read, Code> {
     })
 }
 
-/// Decodes the list of a `multi` or `multiRead`: the operation codes, and what `item` makes of each.
+/// Decodes the operations in a `multi` or `multiRead`, using `item` for each. Returns the opcodes
+/// and the decoded operations.
 pub(super) fn multi<T>(
     input: &mut Input,
     allowed: &[i32],

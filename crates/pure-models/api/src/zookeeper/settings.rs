@@ -1,4 +1,4 @@
-//! What an operator can set.
+//! Configuration for the ZooKeeper API.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -6,51 +6,53 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use zookeeper::Scheme;
 
-/// The four-letter words that a node can answer.
+/// The supported four-letter words.
 pub const WORDS: [&str; 15] = [
     "conf", "cons", "crst", "dirs", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat",
     "wchc", "wchp", "wchs",
 ];
 
-/// Those that it answers unless an operator lists others. None shows a path, a session or a client's address.
+/// The four-letter words enabled by default. None of them reveal paths, sessions or client
+/// addresses.
 const DEFAULT_WORDS: [&str; 8] = ["conf", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"];
 
-/// The settings that all connections of a node share.
+/// The settings shared by all of a node's connections.
 #[derive(Clone, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent switches of an operator")]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent configuration flags")]
 pub struct Settings {
-    /// The shortest session timeout that a client gets, whatever it asks for.
+    /// The minimum session timeout. Shorter timeouts requested by clients are raised to this value.
     pub session_timeout_min: Duration,
-    /// The longest.
+    /// The maximum session timeout.
     pub session_timeout_max: Duration,
-    /// Whether a node without a leader serves reads to clients that accept that.
+    /// Whether a node without a leader serves reads to clients that allow read-only mode.
     pub has_read_only_mode: bool,
-    /// The digest identity that passes every ACL: `user:base64(sha1(user:password))`.
+    /// The digest identity that bypasses all ACLs, in the form `user:base64(sha1(user:password))`.
     pub super_digest: Option<String>,
-    /// The SASL users and certificate subjects that pass every ACL.
+    /// The SASL users and certificate subjects that bypass all ACLs.
     pub super_users: Vec<String>,
     /// The names and passwords of SASL users.
     pub sasl_users: BTreeMap<String, String>,
-    /// A connection is served only once it has an identity of one of these schemes, if there are any.
+    /// If not empty, a connection must authenticate with one of these schemes before it is served.
     pub required_schemes: Vec<Scheme>,
-    /// Whether a connection outlives a failed SASL login, unless SASL is required.
+    /// Whether a connection stays open after a failed SASL login. Ignored if SASL is required.
     pub allows_failed_sasl: bool,
-    /// The four-letter words that are answered, of [`WORDS`].
+    /// The enabled four-letter words, a subset of [`WORDS`].
     pub words: Vec<String>,
-    /// The largest frame that a client may send, in bytes: `jute.maxbuffer`. At most [`base::limits::REQUEST_BYTES_MAX`].
+    /// The maximum size of a client frame in bytes (`jute.maxbuffer`). Must not exceed
+    /// [`base::limits::REQUEST_BYTES_MAX`].
     pub max_buffer_bytes: usize,
-    /// Whether every client passes every ACL.
+    /// Whether ACL checks are disabled for all clients.
     pub skips_acls: bool,
-    /// Whether `reconfig` is served.
+    /// Whether `reconfig` is enabled.
     pub has_reconfig: bool,
-    /// The scheme of the peer URLs of the servers that it adds.
+    /// The URL scheme for the peer URLs of servers added by `reconfig`.
     pub peer_scheme: &'static str,
-    /// Whether the only member of a cluster calls itself `standalone` instead of `leader`.
+    /// Whether a single-node cluster reports its mode as `standalone` instead of `leader`.
     pub has_standalone_mode: bool,
 }
 
 impl Settings {
-    /// Adds a required scheme. `None` if no login has this name.
+    /// Adds a required authentication scheme. Returns `None` if the name is unknown.
     pub fn require(&mut self, name: &str) -> Option<()> {
         self.required_schemes.push(match name {
             "sasl" => Scheme::Sasl,
@@ -62,20 +64,21 @@ impl Settings {
         Some(())
     }
 
-    /// Whether a client without credentials is refused. Every client has an address, and can invent a digest identity.
+    /// Returns true if clients without credentials are rejected. The `ip` and `digest` schemes do
+    /// not count, since every client has an address and can make up a digest identity.
     #[must_use]
     pub fn requires_credentials(&self) -> bool {
         !self.required_schemes.is_empty()
             && self.required_schemes.iter().all(|it| matches!(it, Scheme::Sasl | Scheme::X509))
     }
 
-    /// Whether SASL is among the required schemes.
+    /// Returns true if SASL is one of the required schemes.
     #[must_use]
     pub fn requires_sasl(&self) -> bool {
         self.required_schemes.contains(&Scheme::Sasl)
     }
 
-    /// Whether a four-letter word is in the whitelist.
+    /// Returns true if the four-letter word is in the whitelist.
     #[must_use]
     pub fn answers(&self, word: &str) -> bool {
         self.words.iter().any(|it| it == word)
@@ -83,7 +86,7 @@ impl Settings {
 }
 
 impl Default for Settings {
-    /// The timeouts of ZooKeeper's sample configuration.
+    /// The default timeouts match ZooKeeper's sample configuration.
     fn default() -> Self {
         Self {
             session_timeout_min: Duration::from_secs(4),

@@ -1,4 +1,5 @@
-//! Finds the znodes of an imported tree that clients could not read or write again as they did on ZooKeeper.
+//! Finds znodes in an imported tree that clients would no longer be able to read or write the way
+//! they did on ZooKeeper.
 
 use super::auth::{self, ACL_ADDRESSES_MAX, ACL_ENTRIES_MAX, ACL_ID_BYTES_MAX};
 use super::request::DEPTH_MAX;
@@ -11,14 +12,15 @@ use bytes::Bytes;
 use model::contract::DataModel;
 use zookeeper::{Acl, Acls, Data, Path, PathSample, Scheme, StoredZnode};
 
-/// A create request beside its path, data and ACL entries: the header, three lengths, the flags and a TTL.
+/// The size of a create request excluding its path, data and ACL entries: the header, three
+/// lengths, the flags and a TTL.
 const CREATE_BYTES: usize = 32;
-/// An ACL entry beside its scheme and id.
+/// The size of an ACL entry excluding its scheme and ID.
 const ACL_ENTRY_BYTES: usize = 12;
-/// A response beside its data or its names: the header, a length and a `Stat`.
+/// The size of a response excluding its data or names: the header, a length and a `Stat`.
 const RESPONSE_BYTES: usize = 88;
 
-/// What can be wrong with a znode.
+/// A potential problem with a znode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Finding {
     LargeData,
@@ -33,17 +35,18 @@ enum Finding {
     HardQuota,
 }
 
-/// The findings so far.
+/// The findings collected so far.
 #[derive(Default, Debug)]
 struct Survey {
     found: BTreeMap<Finding, PathSample>,
-    /// The `jute.maxbuffer` that the data of [`Finding::LargeData`] needs.
+    /// The `jute.maxbuffer` value needed for the znodes in [`Finding::LargeData`].
     data_bytes: usize,
-    /// The same for [`Finding::LongList`].
+    /// The `jute.maxbuffer` value needed for the znodes in [`Finding::LongList`].
     list_bytes: usize,
 }
 
-/// Says what an operator must know about `tree`, as whole sentences. `max_buffer_bytes` is `jute.maxbuffer`.
+/// Returns warnings about `tree` for the operator, as complete sentences. `max_buffer_bytes` is the
+/// value of `jute.maxbuffer`.
 #[must_use]
 pub fn survey(tree: &Data, max_buffer_bytes: usize) -> Vec<String> {
     let mut survey = Survey::default();
@@ -102,41 +105,52 @@ impl Survey {
     fn text(&self, finding: Finding, max_buffer_bytes: usize) -> String {
         match finding {
             Finding::LargeData => format!(
-                "Some znodes are too large to be written again: jute.maxbuffer is {max_buffer_bytes}. Set \
-                 jute.maxbuffer={} or more, in zoo.cfg or with --zookeeper-max-buffer-bytes, and in the clients.",
+                "Some znodes are too large to be rewritten, because jute.maxbuffer is \
+                 {max_buffer_bytes}. Set jute.maxbuffer={} or higher on the servers (in zoo.cfg \
+                 or with --zookeeper-max-buffer-bytes) and on the clients.",
                 self.data_bytes
             ),
             Finding::DataBeyondRequests => format!(
-                "Some znodes can be read, but not written again with any jute.maxbuffer: a request has at most \
-                 {REQUEST_BYTES_MAX} bytes."
+                "Some znodes can be read but not rewritten, regardless of jute.maxbuffer, \
+                 because requests are limited to {REQUEST_BYTES_MAX} bytes."
             ),
             Finding::LongList => format!(
-                "Some lists of children are so long that Java clients need jute.maxbuffer={} or more to read them.",
+                "Some znodes have so many children that Java clients need jute.maxbuffer={} or \
+                 higher to list them.",
                 self.list_bytes
             ),
             Finding::ListBeyondResponses => format!(
-                "Some lists of children cannot be read: a response has at most {} bytes.",
+                "Some znodes have too many children to list, because responses are limited to \
+                 {} bytes.",
                 Data::RESPONSE_BYTES_MAX
             ),
             Finding::DeepPath => format!(
-                "Some znodes could not be created again: a new path has at most {DEPTH_MAX} parts."
+                "Some znodes cannot be recreated if deleted, because new paths are limited to \
+                 {DEPTH_MAX} components."
             ),
             Finding::RefusedAcl => format!(
-                "Some ACLs are enforced, but could not be set again: a new ACL has at most {ACL_ENTRIES_MAX} entries, \
-                 {ACL_ADDRESSES_MAX} of them `ip`, with {ACL_ID_BYTES_MAX} bytes of ids, and no malformed id."
+                "Some ACLs will be enforced but cannot be set again. New ACLs are limited to \
+                 {ACL_ENTRIES_MAX} entries, {ACL_ADDRESSES_MAX} `ip` entries and \
+                 {ACL_ID_BYTES_MAX} bytes of IDs, and must not contain malformed IDs."
             ),
-            Finding::SaslAcl => "Some ACLs name SASL users, who need --zookeeper-sasl-users to log in. Kerberos is not \
-                                 supported."
-                .into(),
+            Finding::SaslAcl => {
+                "Some ACLs refer to SASL users, who can only log in if they are configured with \
+                 --zookeeper-sasl-users. Kerberos is not supported."
+                    .into()
+            }
             Finding::CertificateAcl => {
-                "Some ACLs name certificates, whose clients need a TLS listener with --trusted-ca-file.".into()
+                "Some ACLs refer to client certificates, which require a TLS listener with \
+                 --trusted-ca-file."
+                    .into()
             }
             Finding::LastSequenceNumber => format!(
-                "Some znodes have used up their sequence numbers, which stop at {} here.",
+                "Some znodes have exhausted their sequence numbers, which stop at {} in Trimaran.",
                 i32::MAX
             ),
             Finding::HardQuota => {
-                "Some quotas have hard limits. They are enforced here, also without enforceQuota.".into()
+                "Some quotas have hard limits. Trimaran always enforces them, even without \
+                 enforceQuota."
+                    .into()
             }
         }
     }

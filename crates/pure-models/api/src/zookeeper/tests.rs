@@ -1,4 +1,4 @@
-//! A connection on a state machine, without a node.
+//! Tests a connection directly against a state machine, without a node.
 
 use super::wire::{Output, frame};
 use super::{Connection, Disconnect, Peer, Settings, Step};
@@ -70,7 +70,7 @@ fn connect_supports_old_clients_and_reports_a_wrong_password_as_expiry() {
     assert!(result.is_err());
 }
 
-/// Valid requests with another operation code, damaged bytes or a missing end.
+/// Fuzzes valid requests by changing their opcode, corrupting bytes or truncating them.
 #[test]
 fn malformed_request_gets_a_response_or_a_disconnect() {
     let create = |out: &mut Output<'_>| {
@@ -121,7 +121,7 @@ fn malformed_request_gets_a_response_or_a_disconnect() {
     assert!(succeeded > 2000 && machine.summary().keys > 100);
 }
 
-/// A small request must not be much work for every replica.
+/// A small request must not cause a lot of work on every replica.
 #[test]
 fn oversized_multi_and_too_deep_path_are_rejected() {
     let mut connection = connection();
@@ -149,7 +149,7 @@ fn oversized_multi_and_too_deep_path_are_rejected() {
     assert_eq!(error_of(create(257)), -8);
 }
 
-/// One such request kept the node from all others for a second.
+/// Regression test: one such request blocked the node from serving other clients for a second.
 #[test]
 fn large_set_watches_runs_in_batches_with_one_response() {
     let mut connection = connection();
@@ -193,7 +193,7 @@ fn a_client_learns_no_zxid_before_its_watches_are_set() {
     assert_eq!(reply.get(4..).unwrap(), moved);
 }
 
-/// A ping overtakes the requests before it, and a client may keep the zxid of every reply.
+/// A ping can overtake earlier requests, and a client may remember the zxid from any reply.
 #[test]
 fn a_pong_reveals_no_zxid_before_the_watches_are_set() {
     let mut connection = connection();
@@ -207,7 +207,8 @@ fn a_pong_reveals_no_zxid_before_the_watches_are_set() {
     }
 }
 
-/// The reply had one result, however many operations the request had.
+/// Regression test: the reply had a single result regardless of the number of operations in the
+/// request.
 #[test]
 fn a_multi_that_does_not_fit_in_the_quota_fails_as_a_whole() {
     let mut connection = connection();
@@ -259,7 +260,7 @@ fn session_that_needs(schemes: &str, mut settings: Settings, machine: &mut Machi
 }
 
 #[test]
-fn any_request_before_a_required_login_ends_the_connection_and_tells_no_zxid() {
+fn request_before_required_login_disconnects_without_revealing_zxid() {
     let mut machine = Machine::new(KeyspaceId(2));
     for opcode in (-11..110).filter(|it| ![100, 102].contains(it)) {
         let settings = Settings { skips_acls: true, ..Settings::default() };
@@ -274,9 +275,10 @@ fn any_request_before_a_required_login_ends_the_connection_and_tells_no_zxid() {
     }
 }
 
-/// The reply had no token, so Java's client reconnected for ever and did not report the failure.
+/// Regression test: the reply had no token, so the Java client reconnected forever without
+/// reporting the failure.
 #[test]
-fn a_failed_sasl_login_gets_a_null_token_and_the_error_of_the_settings() {
+fn failed_sasl_login_gets_a_null_token_and_the_configured_error() {
     let mut machine = Machine::new(KeyspaceId(2));
     for (schemes, allows_failed_sasl, error) in
         [("", false, -115), ("", true, 0), ("x509", true, 0), ("sasl", true, -124)]

@@ -1,4 +1,5 @@
-//! Jute, ZooKeeper's encoding: big-endian numbers, and strings and lists after their length, where -1 is null.
+//! An encoder for Jute, ZooKeeper's serialization format. Numbers are big-endian. Strings and lists
+//! are prefixed with their length, where -1 means null.
 
 use alloc::vec::Vec;
 use zookeeper::Stat;
@@ -9,7 +10,7 @@ pub(super) use zookeeper::jute::Input;
 #[derive(Debug)]
 pub(super) struct Output<'a>(&'a mut Vec<u8>);
 
-/// Appends a frame with the fields that `write` gives it.
+/// Appends a length-prefixed frame, whose fields are written by `write`.
 pub(super) fn frame(out: &mut Vec<u8>, write: impl FnOnce(&mut Output<'_>)) {
     let start = out.len();
     out.extend([0; 4]);
@@ -57,7 +58,7 @@ impl Output<'_> {
     }
 }
 
-/// The operation codes of `ZooDefs.OpCode`.
+/// The opcodes from `ZooDefs.OpCode`.
 pub(super) mod opcode {
     macro_rules! opcodes {
         ($($name:ident = $code:literal),*) => { $(pub(in crate::zookeeper) const $name: i32 = $code;)* };

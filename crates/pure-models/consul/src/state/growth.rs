@@ -1,4 +1,5 @@
-//! Estimates how many bytes a command adds. A full keyspace still tells the truth about health, and gives up locks.
+//! Estimates how many bytes a command adds. Health updates and lock releases count as zero, so that
+//! they still work in a full keyspace.
 
 use super::lookup;
 use super::table::{ROW_COST, Table};
@@ -7,24 +8,26 @@ use crate::request::{Action, Command, Op, Target, Verb};
 use crate::row::{Pair, Value};
 use base::codec::Codec;
 
-/// A row of the catalog, a session or a token comes with links, topics and a timer.
+/// The estimated overhead of a catalog, session or token row, including its links, topics and
+/// timer.
 const LINKED_ROW_COST: usize = 4 * LINK_COST;
 const LINK_COST: usize = ROW_COST + 96;
 
 pub(crate) fn of_command(table: &Table, Command { action, .. }: &Command) -> usize {
     match action {
         Action::Txn { ops, .. } => ops.iter().map(|op| of_op(table, op, ops)).sum(),
-        // The output of a report has a bound for each check.
+        // Reports are exempt, since the output of each check has its own size limit.
         Action::Reconcile { update, .. } if update.needs_no_space() => 0,
         Action::Reconcile { agent, update, .. } => {
             let ops = update.definitions(&agent.node);
             ops.iter().map(|op| of_op(table, op, &ops)).sum()
         }
-        // The boot ID is not counted: there is one for each agent, and a reboot must release locks in a full keyspace too.
+        // The boot ID is not counted. There is only one per agent, and a reboot must release locks
+        // even in a full keyspace.
         Action::Enroll(it) | Action::Replace(it) | Action::Heartbeat { enrollment: it, .. } => {
             match table.get(&key::node(&it.node.name)).and_then(|row| row.node()) {
                 Some(old) => it.node.footprint().saturating_sub(old.footprint()),
-                // A node, its check and its agent.
+                // A new node adds three rows: the node, its check and its agent.
                 None => 3 * LINKED_ROW_COST + 2 * it.node.footprint(),
             }
         }
@@ -57,7 +60,8 @@ pub(crate) fn of_command(table: &Table, Command { action, .. }: &Command) -> usi
         | Action::DeletePolicy(_)
         | Action::DeleteRole(_)
         | Action::SetDefaultPolicy(_) => 0,
-        // Only nodes send these, and the number of members bounds what they store.
+        // Only nodes send these commands, and the data they store is bounded by the number of
+        // members.
         Action::Members(_)
         | Action::MoveAgents(_)
         | Action::Expire { .. }
@@ -80,7 +84,8 @@ fn of_op(table: &Table, op: &Op, all: &[Op]) -> usize {
     new_row + link + value.len().saturating_sub(old.map_or(0, |it| it.value.len()))
 }
 
-/// The copies of a service's tags that the operation makes in checks. The service may be one of the same transaction.
+/// Returns the size of the service tags that the operation copies into checks. The service may be
+/// registered in the same transaction.
 fn copied_tags(table: &Table, op: &Op, all: &[Op]) -> usize {
     let tags_in =
         |op: &Op| if let Target::Service(it) = &op.target { it.tags.footprint() } else { 0 };

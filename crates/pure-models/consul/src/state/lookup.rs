@@ -1,4 +1,5 @@
-//! Finds nodes, services and checks by their names, for the modules whose rows depend on them.
+//! Helpers that look up nodes, services and checks by name, shared by the modules whose rows depend
+//! on them.
 
 use super::table::Table;
 use crate::catalog::{Check, Health, NODE_CHECK, Service};
@@ -8,7 +9,7 @@ use crate::response::Refusal;
 use alloc::format;
 use alloc::string::String;
 
-/// The name of a node as it was registered.
+/// Returns a node's name as it was registered, or an error if the node does not exist.
 pub(super) fn require_node(table: &Table, name: &str) -> Result<String, Refusal> {
     let node = table.get(&key::node(name)).and_then(|row| row.node());
     node.map(|it| it.name.clone())
@@ -27,7 +28,8 @@ pub(super) fn presence<'a>(table: &'a Table, node: &str) -> Option<&'a Presence>
     table.get(&key::agent(node))?.presence()
 }
 
-/// Whether a check lets the sessions that depend on it live. An agent's silence is critical at once, but ends them later.
+/// Returns true if sessions that depend on this check remain valid. An unresponsive agent's check
+/// becomes critical right away, but its sessions only end once the agent has failed.
 pub(super) fn keeps_sessions(table: &Table, check: &Check) -> bool {
     let is_silent =
         || presence(table, &check.node).is_some_and(|it| it.liveness == Liveness::Silent);

@@ -1,7 +1,9 @@
-//! The replicated state. `table` stores rows and timers, and the other modules use it through its methods.
+//! The replicated state. The `table` module stores rows and timers, and all other modules access
+//! them through its methods.
 //!
-//! `acl`, `pairs`, `sessions` and `catalog` each change their own kinds of rows; `catalog` also ends `sessions`. `txn` and
-//! this file pass commands to them, and `read` answers queries.
+//! `acl`, `pairs`, `sessions` and `catalog` each manage their own kinds of rows, and `catalog` also
+//! ends `sessions`. Commands are dispatched to them by this module and by `txn`, while `read`
+//! evaluates queries.
 
 pub(crate) mod acl;
 
@@ -35,17 +37,17 @@ pub use pairs::LOCKS_PER_SESSION_MAX;
 pub(crate) use table::ROW_COST;
 use table::Table;
 
-/// So many of the newest user events are kept, as in Consul.
+/// The number of recent user events to keep, which is the same as in Consul.
 pub const EVENTS_MAX: usize = 256;
 
-/// The state of a keyspace.
+/// The replicated state of a Consul keyspace.
 #[derive(Clone, Default, Debug)]
 pub struct Data {
     pub(crate) table: Table,
     pub(crate) history: History<Change>,
 }
 
-/// A pair or a topic has changed.
+/// A notification that a pair or topic has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub(crate) key: Bytes,
@@ -69,7 +71,7 @@ impl contract::Change for Change {
 }
 
 impl Data {
-    /// The lowest cluster version at which every member can read all rows.
+    /// Returns the lowest cluster version at which every member can decode all rows.
     #[must_use]
     pub fn needed_version(&self) -> model::Version {
         let mut tokens = self.table.scan(crate::key::TOKENS).filter_map(|row| row.token());
@@ -106,7 +108,7 @@ impl Data {
         Response { revision, index: revision, rows, is_filtered: false, failures }
     }
 
-    /// Skips revisions and forgets the history.
+    /// Skips ahead by `by` revisions and discards the history.
     pub(crate) fn skip(&mut self, by: u64) {
         self.table.skip(by);
         self.history = History::after(self.table.revision());

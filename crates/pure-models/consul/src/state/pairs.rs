@@ -1,4 +1,4 @@
-//! The operations on pairs and their locks.
+//! Operations on key-value pairs and their locks.
 
 use super::acl::allow;
 use super::table::Table;
@@ -14,10 +14,12 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 
-/// The end of a session releases all its locks in one log entry.
+/// The maximum number of locks per session. It is limited because a single log entry releases all
+/// of them when the session ends.
 pub const LOCKS_PER_SESSION_MAX: u64 = 16_384;
 
-/// The pairs of [`Rights::readable_ranges`]. Rules that deny some of them have yet to be applied.
+/// Returns the pairs in [`Rights::readable_ranges`]. The caller must still filter out pairs that
+/// match a deny rule.
 pub(super) fn readable<'a>(
     table: &'a Table,
     rights: &Rights,
@@ -45,7 +47,7 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
     };
     allow(is_allowed(rights, verb, name))?;
     let key = key::pair(name);
-    // A plain write has no condition, so it needs only the search that stores it.
+    // A plain write is unconditional, so it can skip the extra lookup.
     let old = if verb == Verb::Set { None } else { table.get(&key).cloned() };
     let holder = old.as_ref().and_then(|row| row.pair()?.session);
     let mut acquisitions = 0;
@@ -96,7 +98,7 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
             Verb::Unlock => None,
             _ => old.and_then(|it| it.session),
         };
-        // A copy, so that the row does not keep the log entry in memory.
+        // Copy the value, so that the row does not keep the log entry in memory.
         Value::Pair(Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session })
     });
     Ok(Vec::from([updated.row]))
@@ -109,7 +111,8 @@ fn acquire(
     holder: Option<Uuid>,
     session: Option<Uuid>,
 ) -> Result<(), Refusal> {
-    // The entry that removes a delay comes a little after its end.
+    // Check the timer itself, because the entry that removes a delay is applied slightly after the
+    // delay ends.
     if let Some(Value::Delay { timer }) =
         table.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
         && base::mutant!(LockDelayIgnored, !table.is_over(*timer), false)

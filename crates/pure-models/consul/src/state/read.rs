@@ -1,4 +1,4 @@
-//! Answers queries, and says which rows decide the index of each.
+//! Evaluates queries, and determines which rows each query's index is derived from.
 
 use super::acl::{self, Permit, allow, guard};
 use super::catalog::ChangedNodes;
@@ -15,10 +15,11 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::{KeyRange, Meter};
 
-/// The index of a result that the caller may see nothing of. It reveals nothing about hidden rows.
+/// The index returned when the caller is not allowed to see any part of a result. It is constant,
+/// so that it reveals nothing about the hidden rows.
 const HIDDEN_INDEX: Revision = Revision(1);
 
-/// Which checks of a node or a service a list of instances has.
+/// Selects which node or service checks to include in a list of instances.
 #[derive(Clone, Copy, Debug)]
 enum ListedChecks {
     None,
@@ -27,12 +28,13 @@ enum ListedChecks {
 }
 
 impl Read {
-    /// Whether it needs the right to read [`Resource::Acl`].
+    /// Returns true if this query requires read permission on [`Resource::Acl`].
     const fn lists_acls(&self) -> bool {
         matches!(self, Self::Tokens(_) | Self::Policies | Self::Roles | Self::DefaultPolicy)
     }
 
-    /// The rows that are written whenever its result changes; `None` if it cannot block.
+    /// Returns the range of rows that are written whenever this query's result changes, or `None`
+    /// if the query does not support blocking.
     pub(crate) fn source(&self) -> Option<KeyRange> {
         let topic = match self {
             Self::Pair(name) => return Some(KeyRange::One(key::pair(name))),
@@ -76,7 +78,8 @@ pub(crate) fn answer(table: &Table, Query { token, read }: &Query, meter: &mut M
     meter.charge(permit.as_ref().map_or(0, Permit::work));
     let rights = permit.as_ref().map(Permit::rights);
     let is_hidden = rights.as_ref().map_or(true, |it| hides_all(it, read));
-    // One pass is always allowed, and this is no more than a part of it.
+    // Computing the index takes at most one pass over the state, which is always allowed, so it
+    // does not count against the allowance.
     let allowance = meter.allowance();
     let mut index = match (&rights, read) {
         _ if is_hidden => HIDDEN_INDEX,
@@ -132,7 +135,8 @@ fn fill(
         _ => {
             response.rows = select(table, &rights, read, meter);
             meter.charge(Meter::VISIT * response.rows.len() as u64);
-            // Its policies must not decide how many rows a caller can list.
+            // Do not count ACL checks against the allowance, so that a caller's policies do not
+            // affect how many rows it can list.
             let allowance = meter.allowance();
             meter.charge(rights.work() * response.rows.len() as u64);
             meter.restore(allowance);
@@ -142,7 +146,8 @@ fn fill(
             if matches!(read, Read::Keys(_)) {
                 response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
             }
-            // A caller without a token is a user, whose roles may allow only reading.
+            // A caller without a token is a Trimaran user, whose roles may only allow reads. Never
+            // show it secrets.
             let may_see_secrets = permit.token().is_some() && rights.writes(Resource::Acl, "");
             if matches!(read, Read::Tokens(_)) && !may_see_secrets {
                 response.rows.iter_mut().for_each(|row| *row = Row::without_secret(row));
@@ -156,7 +161,8 @@ fn fill(
     Ok(())
 }
 
-/// The rows share their memory with the state. There are at most a few more than the meter lets the caller visit.
+/// Selects the rows for a query, sharing their memory with the state. Stops shortly after reaching
+/// the number of rows that the meter allows.
 fn select(table: &Table, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec<Arc<Row>> {
     let rows_max = meter.visits_left();
     let all = |prefix: &[u8]| table.scan(prefix).take(rows_max + 1).cloned().collect::<Vec<_>>();
@@ -229,7 +235,7 @@ fn instances(
     let mut rows = Vec::new();
     let mut node: Option<&Arc<Row>> = None;
     let mut node_checks = Vec::new();
-    // The instances of a node follow each other.
+    // Instances on the same node are adjacent.
     for row in table.follow(key::instances(name)) {
         let Some(service) = row.service() else { continue };
         if node.and_then(|it| it.node()).is_none_or(|it| it.name != service.node) {
@@ -245,7 +251,7 @@ fn instances(
     rows
 }
 
-/// Checks of a service, or with an empty id of the node itself.
+/// Returns a service's checks, or the node-level checks if `service_id` is empty.
 fn checks(
     table: &Table,
     node: &str,
@@ -265,7 +271,7 @@ fn checks(
     }
 }
 
-/// Whether the caller may see no row of a list, whatever the table has.
+/// Returns true if the caller cannot see any row of a list, regardless of the table's contents.
 fn hides_all(rights: &Rights, read: &Read) -> bool {
     let needed = match read {
         Read::Session(_) | Read::Sessions(_) => Resource::Session,
@@ -277,7 +283,7 @@ fn hides_all(rights: &Rights, read: &Read) -> bool {
         | Read::InstancesWithOwnChecks(_)
         | Read::InstancesUnless(..) => Resource::Service,
         Read::Events => Resource::Event,
-        // These are refused, or limited to what their caller may read.
+        // These reads are either rejected outright or restricted to what the caller may read.
         Read::Pair(_)
         | Read::Pairs(_)
         | Read::Keys(_)
@@ -298,7 +304,8 @@ fn hides_all(rights: &Rights, read: &Read) -> bool {
     !rights.reads_any(needed)
 }
 
-/// Refuses a read, or removes the rows that the caller may not see. Returns whether some may be missing.
+/// Applies ACLs to a read, by either rejecting it or removing the rows that the caller may not see.
+/// Returns true if rows may have been omitted.
 fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bool, Refusal> {
     let writes = |row: &Arc<Row>| rights.writes(guard(&row.value).0, guard(&row.value).1);
     let count = rows.len();
@@ -306,21 +313,22 @@ fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bo
         _ if matches!(rights, Rights::All) => {}
         Read::Pair(name) => allow(rights.reads(Resource::Key, name))?,
         Read::Permission(resource, name) => allow(rights.reads(*resource, name))?,
-        // By the rules alone: a flag that depended on the keys would let the caller spell their names.
+        // Derive the flag from the rules alone. If it depended on which keys exist, the caller
+        // could use it to discover their names.
         Read::Pairs(prefix) | Read::Keys(prefix) => {
             rows.retain(|row| may_read(rights, row));
             return Ok(!rights.reads_keys_below(prefix));
         }
         _ if read.lists_acls() => {}
         Read::SessionToRenew(_) => allow(rows.iter().all(writes))?,
-        // The name may be stored in another case.
+        // Also check the stored node name, which may differ in case.
         Read::Agent(node) | Read::Presence(node) | Read::PresenceAndBoot(node) => {
             allow(
                 rights.writes(Resource::Node, node)
                     && rows.iter().filter(|row| row.node().is_some()).all(writes),
             )?;
         }
-        // An instance is shown with all its rows or not at all.
+        // An instance is only returned if the caller can read all of its rows.
         Read::Instances(_)
         | Read::InstancesWithoutChecks(_)
         | Read::InstancesWithOwnChecks(_)

@@ -1,4 +1,4 @@
-//! Begins and ends sessions. The end of a session releases its locks.
+//! Creates and ends sessions. Ending a session releases its locks.
 
 use super::acl::{Permit, allow};
 use super::lookup;
@@ -53,7 +53,7 @@ pub(super) fn destroy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<()
     Ok(())
 }
 
-/// Ends the sessions that depend on a check, or with an empty id on the node.
+/// Ends the sessions that depend on a check, or on the node itself if `check_id` is empty.
 pub(super) fn end_all_of(table: &mut Table, node: &str, check_id: &str) {
     let rows = table.linked(key::sessions_of(node, check_id));
     table.delete_each(&rows, |table, row| row.session().into_iter().for_each(|it| end(table, it)));
@@ -84,13 +84,15 @@ pub(super) fn end(table: &mut Table, session: &Session) {
     table.touch(Topic::Sessions);
 }
 
-/// The keys of one session share a timer, which is started with the first of them.
+/// Starts the lock delay for a key. All keys of a session share one timer, which is started for the
+/// first key.
 fn delay_lock(table: &mut Table, name: &str, ms: u64, timer: &mut i64) {
     if ms == 0 {
         return;
     }
     let key = key::of(key::DELAYS, name);
-    // An earlier delay is over, or the key could not have been acquired. Only its expiry may be missing.
+    // Any earlier delay must have elapsed, or the key could not have been acquired. Its expiry may
+    // not have been applied yet, though.
     if let Some(&Value::Delay { timer: earlier }) = table.get(&key).map(|row| &row.value) {
         table.stop_timer(earlier).iter().for_each(|row| table.remove(&row.key));
     }

@@ -1,5 +1,5 @@
-//! Writes the state as chunks and reads it back: first the timers by id, then the rows by key. A rebuild copies them in the
-//! same order.
+//! Serializes the state into chunks and restores it from them. Timers come first, ordered by ID,
+//! followed by rows ordered by key. Rebuilds copy them in the same order.
 
 use super::Data;
 use super::sessions;
@@ -20,7 +20,7 @@ use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, Transf
 const TIMERS: u8 = FIRST_KIND;
 const ROWS: u8 = FIRST_KIND + 1;
 
-/// Where the next chunk starts.
+/// The position at which the next chunk starts.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     timer: Option<i64>,
@@ -87,12 +87,12 @@ impl Checkpoint for Data {
 
                     refuse_if(
                         !is_valid_timer(table, time) || !table.timers_mut().restore(time),
-                        "a timer is invalid or repeated",
+                        "a timer is invalid or duplicated",
                     )?;
                 }
                 ROWS => {
                     let row = detach(Row::take(&mut items)?);
-                    refuse_if(table.store(row).is_some(), "a row is repeated")?;
+                    refuse_if(table.store(row).is_some(), "a row is duplicated")?;
                 }
                 got => return Err(SnapshotError::Kind { got }),
             }
@@ -105,7 +105,7 @@ impl Checkpoint for Data {
     }
 }
 
-/// The id under which the counter of the timers is copied. No timer has it.
+/// The reserved ID under which the timer counter is exported. It is never assigned to a timer.
 const LAST_TIMER: i64 = 0;
 
 impl Transfer for Data {
@@ -117,7 +117,7 @@ impl Transfer for Data {
             && self.table.timers().times_from(from).all(|it| it.export(page))
     }
 
-    /// There is one shard, so the key need not be the home of its item.
+    /// A Consul keyspace has only one shard, so items do not need a routing key.
     fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
         self.table.rows_from(from).all(|row| {
             let cursor = || TransferCursor::Key(row.key.clone());
@@ -150,7 +150,7 @@ impl Transfer for Data {
         self.table.fingerprint().and(self.table.timers().fingerprint())
     }
 
-    /// A token that expires is never renewed, and keeps its deadline.
+    /// Token expiry timers are never renewed, so they keep their deadlines.
     fn restart_sessions(&mut self, log_time: u64) {
         let is_of_token = |id: &i64| {
             self.table.follow(key::timed_by(*id)).any(|row| matches!(row.value, Value::Token(_)))
@@ -162,7 +162,8 @@ impl Transfer for Data {
 
     fn end_sessions(&mut self, log_time: u64) {
         self.table.begin(log_time, &self.meter());
-        // Clients may still renew timers that this state has forgotten, so their ids must not be used again.
+        // Clients may still try to renew timers that this state has lost, so skip ahead to avoid
+        // reusing their IDs.
         self.table.skip_timers_to(
             self.table.counters().last_timer.saturating_add_unsigned(self.revision().0),
         );
@@ -187,7 +188,7 @@ fn is_valid_timer(table: &Table, time: SessionTime) -> bool {
     time.ttl_ms > 0 && (1..=table.counters().last_timer).contains(&time.id)
 }
 
-/// Copies what a row shares with its chunk, so that the chunk can be freed.
+/// Copies any bytes that a row shares with its chunk, so that the chunk can be freed.
 fn detach(mut row: Row) -> Row {
     row.key = Bytes::copy_from_slice(&row.key);
     match &mut row.value {

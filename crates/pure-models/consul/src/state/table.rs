@@ -1,6 +1,8 @@
-//! The ordered table: rows with their revisions, links between them, tombstones, topics and timers.
+//! The ordered table, which stores versioned rows, links between rows, tombstones, topics and
+//! timers.
 //!
-//! It keeps the totals and charges the meter for every write. It does not know what sessions, services or tokens are.
+//! The table maintains running totals and charges the meter for every write. It has no knowledge of
+//! sessions, services or tokens.
 
 use crate::key::{self, Topic};
 use crate::row::{Row, Value};
@@ -17,19 +19,22 @@ use model::transfer::Fingerprint;
 use model::tree::{Edit, Item, KeyBytes, Tree};
 use model::{KeyRange, Meter, Summary};
 
-/// The accounted memory of a row, beside its key and the footprint of its value.
+/// The accounted memory of a row in bytes, excluding its key and value.
 pub(crate) const ROW_COST: usize = 192;
 
-/// When there are more tombstones, the older half is dropped. Dropping them together raises the floor rarely.
+/// The maximum number of tombstones. When it is exceeded, the older half is dropped all at once, so
+/// that the floor is rarely raised.
 const TOMBSTONES_MAX: u64 = 16_384;
 
-/// The same for their bytes. No client can free them, so they do not count towards the quota.
+/// The maximum total size of tombstones in bytes. Clients cannot free them, so they do not count
+/// towards the quota.
 const TOMBSTONE_BYTES_MAX: usize = 16 << 20;
 
-/// The accounted bytes of the rows in [`Undo::writes`], beyond which a command clones the tree.
+/// The maximum accounted size of the rows in [`Undo::writes`]. Beyond this, a command clones the
+/// tree instead.
 const UNDO_BYTES_MAX: usize = 1 << 20;
 
-/// A row in the tree, with the hash of its encoding and its accounted memory.
+/// A row in the tree, along with the hash of its encoding and its accounted memory.
 #[derive(Clone, Debug)]
 struct Slot {
     row: Arc<Row>,
@@ -37,61 +42,63 @@ struct Slot {
     bytes: usize,
 }
 
-/// The part of the state that is neither a row nor a timer.
+/// The part of the state that is not stored in rows or timers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counters {
-    /// The revision before the running command, which writes the next one.
+    /// The current revision. A running command writes at the next one.
     pub(super) revision: Revision,
-    /// The index of a missing row: no dropped tombstone is newer.
+    /// The index reported for missing rows. It is at least the revision of every dropped tombstone.
     pub(super) floor: Revision,
-    /// The revision at which writes were last lost. No index is lower.
+    /// The revision at which writes were last lost. It is a lower bound for all indexes.
     pub(super) restored: Revision,
     pub(super) last_timer: i64,
 }
 
-/// The sums over all slots.
+/// Running totals over all slots.
 #[derive(Clone, Copy, Default, Debug)]
 struct Totals {
     hash: u64,
     bytes: usize,
-    /// The part of `bytes` that tombstones and their links take.
+    /// The portion of `bytes` taken up by tombstones and their links.
     tombstone_bytes: usize,
 }
 
-/// What a key had before a write.
+/// The previous contents of a key that was written.
 #[derive(Clone, Debug)]
 struct Replaced {
     key: Bytes,
     old: Option<Slot>,
 }
 
-/// What takes back the running command.
+/// The information needed to roll back the current command.
 #[derive(Clone, Debug)]
 struct Undo {
-    /// Its first writes. A clone would make each of them copy the nodes on its path.
+    /// An undo log of the command's first writes. This is cheaper than cloning the tree, which
+    /// would force each write to copy the nodes on its path.
     writes: Vec<Replaced>,
     bytes: usize,
-    /// The tree after `writes`, if they reached their bound. A small request can rewrite many rows many times.
+    /// A clone of the tree, taken once `writes` reaches its size limit. The limit is needed because
+    /// a small request can rewrite many rows many times.
     rows: Option<(Tree<Slot>, Totals)>,
     counters: Counters,
     timers: Sessions,
 }
 
-/// The rows and timers. A clone is cheap.
+/// The rows and timers of a keyspace. Cloning is cheap.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Table {
     rows: Tree<Slot>,
     counters: Counters,
     timers: Sessions,
-    /// That of the running command. It is not part of the state.
+    /// The log time of the current command. This is not part of the replicated state.
     log_time: u64,
-    /// The same.
+    /// The meter of the current command. This is not part of the replicated state.
     meter: Meter,
-    /// Whether the running command may still fail, so that what it does now is undone.
+    /// Whether the current command can still fail and be rolled back.
     may_be_undone: bool,
-    /// The pairs and topics that the running command has written.
+    /// The keys of the pairs and topics written by the current command.
     changed: Vec<Bytes>,
-    /// Whether it may have deleted one of them.
+    /// Whether the current command may have deleted a pair or topic.
     has_deleted: bool,
     undo: Option<Undo>,
     totals: Totals,
@@ -161,14 +168,14 @@ impl Totals {
 
 impl Default for Counters {
     fn default() -> Self {
-        // Clients take the index 0 for "do not block".
+        // Start at 1, because clients treat index 0 as "do not block".
         let first = Revision(1);
         Self { revision: first, floor: first, restored: first, last_timer: 0 }
     }
 }
 
 impl Table {
-    /// A table without rows and timers.
+    /// Creates an empty table with the given counters.
     pub(super) fn new(counters: Counters) -> Self {
         Self { counters, ..Self::default() }
     }
@@ -189,12 +196,12 @@ impl Table {
         &mut self.timers
     }
 
-    /// The meter of the running command.
+    /// Returns the meter of the current command.
     pub(super) const fn meter_mut(&mut self) -> &mut Meter {
         &mut self.meter
     }
 
-    /// Begins a command, which [`Table::commit`] ends.
+    /// Begins a command. It must be ended with [`Table::commit`].
     pub(super) fn begin(&mut self, log_time: u64, meter: &Meter) {
         self.log_time = log_time;
         self.meter.clone_from(meter);
@@ -204,7 +211,7 @@ impl Table {
         self.undo = Some(Undo { writes: Vec::new(), bytes: 0, rows: None, counters, timers });
     }
 
-    /// Takes back all that the running command has done. The meter keeps its charges.
+    /// Rolls back all changes made by the current command. Charges to the meter are kept.
     pub(super) fn roll_back(&mut self) {
         let Some(undo) = self.undo.take() else { return };
         if let Some((rows, totals)) = undo.rows {
@@ -222,24 +229,25 @@ impl Table {
         self.changed.clear();
     }
 
-    /// Skips revisions. Every index rises, since any result may differ from what a client has.
+    /// Skips ahead by `by` revisions. This raises every index, since any result may now differ from
+    /// what clients have seen.
     pub(super) fn skip(&mut self, by: u64) {
         let old = self.revision().0;
         let revision = Revision(old.saturating_add(by).min(i64::MAX as u64 / 2).max(old));
         self.counters = Counters { revision, floor: revision, restored: revision, ..self.counters };
     }
 
-    /// Gives later timers higher ids than `last`.
+    /// Ensures that future timer IDs are greater than `last`.
     pub(super) fn skip_timers_to(&mut self, last: i64) {
         self.counters.last_timer = self.counters.last_timer.max(last.min(i64::MAX / 2));
     }
 
-    /// That of the rows.
+    /// Returns the fingerprint of the rows.
     pub(super) fn fingerprint(&self) -> Fingerprint {
         Fingerprint { items: self.rows.weight(), sum: self.totals.hash }
     }
 
-    /// All rows from this key on, with the tombstones.
+    /// Iterates over all rows starting at `key`, including tombstones.
     pub(super) fn rows_from(&self, key: &[u8]) -> impl Iterator<Item = &Arc<Row>> + use<'_> {
         self.rows.iter_from(key).map(|slot| &slot.row)
     }
@@ -248,35 +256,35 @@ impl Table {
         self.rows.get(key).map(|slot| &slot.row).filter(|row| row.value != Value::Deleted)
     }
 
-    /// The row with this key, as the rows of a response.
+    /// Returns the row with the given key as a list of zero or one rows, for use in a response.
     pub(super) fn cloned(&self, key: &[u8]) -> Vec<Arc<Row>> {
         self.get(key).into_iter().cloned().collect()
     }
 
-    /// The rows whose keys have this prefix.
+    /// Iterates over the rows whose keys start with `prefix`.
     pub(super) fn scan(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
         let rows = self.rows.iter_from(prefix.as_ref()).skip_weightless(true).map(|slot| &slot.row);
         rows.take_while(move |row| row.key.starts_with(prefix.as_ref()))
             .filter(|row| row.value != Value::Deleted)
     }
 
-    /// How many rows [`Table::scan`] gives, in logarithmic time.
+    /// Returns the number of rows that [`Table::scan`] would yield, in logarithmic time.
     pub(super) fn count(&self, prefix: impl AsRef<[u8]>) -> u64 {
         self.rows.weight_of((Included(prefix.as_ref()), Excluded(&key::end_of(prefix.as_ref()))))
     }
 
-    /// The rows that the links with this prefix lead to.
+    /// Follows the links that start with `prefix`, and yields the rows they point to.
     pub(super) fn follow(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
         self.scan(prefix)
             .filter_map(|row| if let Value::Link(key) = &row.value { self.get(key) } else { None })
     }
 
-    /// The same, for a caller that goes on to change the table.
+    /// Like [`Table::follow`], but collects the rows so that the caller can modify the table.
     pub(super) fn linked(&self, prefix: impl AsRef<[u8]>) -> Vec<Arc<Row>> {
         self.follow(prefix).cloned().collect()
     }
 
-    /// The index of a result that depends on these rows.
+    /// Returns the index of a result that depends on the given rows.
     pub(super) fn index(&self, keys: &KeyRange, meter: &mut Meter) -> Revision {
         let mut newest = None;
         for row in self.rows_from(keys.start()).take_while(|row| keys.contains(&row.key)) {
@@ -286,7 +294,8 @@ impl Table {
                 break;
             }
         }
-        // A tombstone is dropped only when the floor is at least its revision, so this never falls.
+        // The index never decreases, because dropping a tombstone raises the floor to at least its
+        // revision.
         newest
             .filter(|_| keys.is_one())
             .unwrap_or(self.counters.floor)
@@ -294,12 +303,13 @@ impl Table {
             .max(self.counters.restored)
     }
 
-    /// Stores a row as it is, and returns the one before.
+    /// Stores a row without changing its revisions, and returns the previous row.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
         self.alter(&row.key.clone(), |old| (Edit::Set(row.into()), old.cloned()))
     }
 
-    /// Searches for `key` once, and lets `change` keep, set or remove its row, which may be a tombstone.
+    /// Looks up `key` and calls `change` to keep, set or remove its row, using a single traversal.
+    /// The existing row may be a tombstone.
     fn alter<R>(
         &mut self,
         key: &[u8],
@@ -329,12 +339,13 @@ impl Table {
         })
     }
 
-    /// Writes a row in the running command, unless it has this value. Returns whether it did.
+    /// Writes a row as part of the current command, unless it already has this value. Returns true
+    /// if the row was written.
     pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
         self.update(&key, |_| value).is_written
     }
 
-    /// The same for a value that depends on the row before.
+    /// Like [`Table::set`], but computes the new value from the previous row.
     pub(super) fn update(
         &mut self,
         key: &Bytes,
@@ -368,7 +379,8 @@ impl Table {
         updated
     }
 
-    /// Changes the value of a row and keeps its revisions, for what no blocking query waits for.
+    /// Changes a row's value without updating its revisions, for changes that should not wake
+    /// blocking queries.
     pub(super) fn amend(&mut self, row: &Row, value: Value) {
         self.store(Row {
             key: row.key.clone(),
@@ -382,7 +394,7 @@ impl Table {
         self.alter(key, |_| (Edit::Remove, ()));
     }
 
-    /// Deletes a pair or a topic, and leaves a tombstone.
+    /// Deletes a pair or topic, leaving a tombstone.
     pub(super) fn bury(&mut self, key: &Bytes) {
         if self.get(key).is_some() {
             self.set(key.clone(), Value::Deleted);
@@ -402,35 +414,37 @@ impl Table {
         self.remove(&[prefix, key].concat());
     }
 
-    /// Starts a timer for the row with this key and returns its id. Without a time there is none, and the id is 0.
+    /// Starts a timer for the row with the given key, and returns the timer's ID. If `ms` is 0, no
+    /// timer is started and 0 is returned.
     pub(super) fn start_timer(&mut self, ms: u64, key: &Bytes) -> i64 {
         if ms == 0 {
             return 0;
         }
         self.counters.last_timer += 1;
         let is_new = self.timers.grant(self.counters.last_timer, ms, self.log_time);
-        invariant!(I192, is_new, "the timer {} exists", self.counters.last_timer);
+        invariant!(I192, is_new, "timer {} already exists", self.counters.last_timer);
         self.link(&key::timed_by(self.counters.last_timer), key);
         self.counters.last_timer
     }
 
-    /// Starts the time of a timer again, unless it is 0 or has ended.
+    /// Restarts a timer. Does nothing if the ID is 0 or the timer has ended.
     pub(super) fn renew_timer(&mut self, timer: i64) {
         self.timers.renew(timer, self.log_time);
     }
 
-    /// Sets the ends of all timers for a new leader: see [`Sessions::fix`].
+    /// Fixes the deadlines of all timers after a leader change. See [`Sessions::fix`].
     pub(super) fn fix_timers(&mut self) {
         self.meter.charge(self.timers.work_of_scan());
         self.timers.fix(self.log_time);
     }
 
-    /// Whether the time of a timer has passed, at the running command.
+    /// Returns true if a timer has elapsed as of the current command's log time.
     pub(super) fn is_over(&self, timer: i64) -> bool {
         self.timers.is_over(timer, self.log_time)
     }
 
-    /// Ends a timer, which may be 0 or have ended, and returns its rows.
+    /// Stops a timer and returns the rows that used it. Does nothing if the ID is 0 or the timer
+    /// has already ended.
     pub(super) fn stop_timer(&mut self, timer: i64) -> Vec<Arc<Row>> {
         if self.timers.end(timer).is_none() {
             return Vec::new();
@@ -446,8 +460,9 @@ impl Table {
         self.may_be_undone = may_be_undone;
     }
 
-    /// Deletes each of the rows with `delete`. If that is final, its work causes no refusal: see [`Meter::allowance`].
-    /// Otherwise it could be repeated for ever, so it stops once the command [`Table::is_over_limit`].
+    /// Calls `delete` on each row. If the deletions are final, their cost cannot cause a rejection
+    /// (see [`Meter::allowance`]). Deletions that may be rolled back could be repeated
+    /// indefinitely, so they stop once [`Table::is_over_limit`] returns true.
     pub(super) fn delete_each(
         &mut self,
         rows: &[Arc<Row>],
@@ -465,12 +480,14 @@ impl Table {
         }
     }
 
-    /// Whether the running command must be refused and undone, because of its work.
+    /// Returns true if the current command has exceeded its work limit, and must be rejected and
+    /// rolled back.
     pub(super) const fn is_over_limit(&self) -> bool {
         self.may_be_undone && self.meter.check().is_err()
     }
 
-    /// Ends a command, and returns the keys that blocking queries may wait for. If there are any, it has a revision.
+    /// Ends a command, and returns the changed keys that blocking queries may be waiting on. The
+    /// revision only advances if there are any.
     pub(super) fn commit(&mut self) -> Vec<Bytes> {
         self.undo = None;
         let has_deleted = core::mem::take(&mut self.has_deleted);
@@ -500,7 +517,7 @@ impl Table {
         }
     }
 
-    /// The accounted bytes without the tombstones.
+    /// Returns the accounted size in bytes, excluding tombstones.
     pub(crate) const fn stored_bytes(&self) -> u64 {
         (self.totals.bytes - self.totals.tombstone_bytes) as u64 + self.timers.bytes_held()
     }
@@ -523,7 +540,7 @@ impl Table {
         ])
     }
 
-    /// Stops the process unless the tree and the timers are intact, and the totals match the rows.
+    /// Asserts that the tree and timers are consistent, and that the totals match the rows.
     pub(super) fn validate(&self) {
         self.rows.validate();
         self.timers.validate(core::iter::empty());

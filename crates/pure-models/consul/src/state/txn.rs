@@ -1,4 +1,5 @@
-//! Runs the operations of a transaction. Its caller undoes it if one fails.
+//! Executes the operations of a transaction. If any of them fails, the caller rolls back the
+//! transaction.
 
 use super::acl::Permit;
 use super::catalog::{Catalog, ChangedNodes};
@@ -12,7 +13,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use model::Meter;
 
-/// As in Consul, the operations after a failed one are tried too, so that all failures are reported.
+/// Executes the operations in order. As in Consul, execution continues after a failure so that all
+/// failures can be reported.
 pub(super) fn run(
     table: &mut Table,
     changed_nodes: &mut ChangedNodes,
@@ -31,7 +33,7 @@ pub(super) fn run(
             table.meter_mut().charge(work);
             table.meter_mut().check().map_err(|limit| [failure(limit.into())])?;
         } else if !failures.is_empty() {
-            // The rest would add no failure, and would be undone.
+            // The remaining operations cannot fail and would only be rolled back, so skip them.
             break;
         }
         let is_final = failures.is_empty() && position + 1 >= infallible && op.verb.writes();
@@ -49,7 +51,7 @@ pub(super) fn run(
                     rows.iter_mut().for_each(|row| *row = Row::without_value(row));
                 }
                 let charged = charge_rows(&rows, table.meter_mut());
-                // A write returns at most one row, so it exceeds the limit by little.
+                // A write returns at most one row, so it can only exceed the limit slightly.
                 if !is_final {
                     charged.map_err(|why| [failure(why)])?;
                 }
@@ -62,8 +64,8 @@ pub(super) fn run(
     if failures.is_empty() { Ok(all) } else { Err(failures) }
 }
 
-/// Charges [`work_before`] for the last operations that cannot fail, and returns where they begin. The first operation is
-/// never among them.
+/// Finds the trailing operations that cannot fail, charges their [`work_before`], and returns the
+/// index at which they start. The first operation is never included.
 fn charge_infallible_tail(table: &mut Table, rights: &Rights, ops: &[Op]) -> usize {
     let is_infallible = |op: &&Op| {
         let Target::Pair { key, .. } = &op.target else { return false };
@@ -77,7 +79,7 @@ fn charge_infallible_tail(table: &mut Table, rights: &Rights, ops: &[Op]) -> usi
     ops.len() - ops.iter().skip(1).rev().take_while(is_infallible).count()
 }
 
-/// The work of what an operation reads. The table counts what it writes.
+/// Returns the cost of an operation's reads. Its writes are charged by the table.
 fn work_before(table: &Table, rights: &Rights, op: &Op) -> u64 {
     let row = Meter::VISIT + rights.work();
     match (op.verb, &op.target) {

@@ -1,5 +1,5 @@
-//! Checks the invariants of the whole table: it derives the links and timers from the rows, and compares them with those
-//! that are stored.
+//! Checks the invariants of the entire table, by deriving the expected links and timers from the
+//! rows and comparing them with the stored ones.
 
 use super::catalog::presences;
 use super::table::{Counters, Table};
@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use base::invariant;
 use bytes::Bytes;
 
-/// Stops the process on a violation.
+/// Stops the process if an invariant is violated.
 pub(crate) fn validate(table: &Table) {
     table.validate();
     let Counters { revision, floor, restored, last_timer } = table.counters();
@@ -44,7 +44,7 @@ pub(crate) fn validate(table: &Table) {
     invariant!(I193, restored <= floor && floor <= revision);
 }
 
-/// Whether all that a row cannot outlive exists.
+/// Returns true if everything that a row depends on exists.
 fn has_dependencies(table: &Table, row: &Row) -> bool {
     let has = |key: Bytes| table.get(&key).is_some();
     match &row.value {
@@ -75,7 +75,7 @@ fn matches_service(table: &Table, check: &Check) -> bool {
     check.service_id.is_empty() || matches
 }
 
-/// The timer that a value names; 0 is none.
+/// Returns the ID of the timer that a value refers to, or 0 for none.
 fn timer_of(value: &Value) -> i64 {
     match value {
         Value::Session(session) => session.timer,
@@ -86,7 +86,7 @@ fn timer_of(value: &Value) -> i64 {
     }
 }
 
-/// The prefixes of the links to a row, beside those of its timers.
+/// Returns the prefixes of the links to a row, excluding timer links.
 fn indexes_of(row: &Row) -> Vec<Bytes> {
     match &row.value {
         Value::Pair(pair) => pair.session.map(key::held_by).into_iter().collect(),

@@ -1,6 +1,6 @@
-//! Member alarms (`NOSPACE`, `CORRUPT`) and the commands that they block.
+//! Member alarms (`NOSPACE` and `CORRUPT`) and the commands that they block.
 //!
-//! Log entries raise and clear alarms, so every replica rejects the same commands.
+//! Alarms are raised and cleared through the log, so every replica rejects the same commands.
 
 use crate::error::KvError;
 use crate::request::quota::cost;
@@ -21,8 +21,8 @@ impl Alarms {
         let of_kind = self.0.iter().filter(|alarm| alarm.kind == change.alarm.kind).count();
         let done = if change.raise {
             base::sometimes!(AlarmRaised);
-            // Bounded, because a caller may name members that do not exist and all alarms must fit in one snapshot
-            // chunk.
+            // Limit the number of alarms, since callers can use arbitrary member IDs and all alarms
+            // must fit in one snapshot chunk.
             if of_kind < ALARMS_MAX {
                 self.0.insert(change.alarm);
             }
@@ -37,13 +37,13 @@ impl Alarms {
         self.0.iter().copied().collect()
     }
 
-    /// Whether any member has an alarm of this kind.
+    /// Returns true if any member has an alarm of this kind.
     pub(crate) fn is_active(&self, kind: AlarmKind) -> bool {
         self.0.iter().any(|alarm| alarm.kind == kind)
     }
 
-    /// Rejects commands that need space under `NoSpace`, and writes under `Corrupt`. Clearing an alarm is always
-    /// allowed.
+    /// Rejects commands that need space while `NoSpace` is active, and all writes while `Corrupt`
+    /// is active. Clearing an alarm is always allowed.
     pub(crate) fn admit(&self, command: &Command) -> Result<(), KvError> {
         if self.0.is_empty() {
             Ok(())
@@ -64,7 +64,7 @@ impl Alarms {
 
 fn writes(command: &Command) -> bool {
     match command {
-        // A lock holder must be able to keep its lock.
+        // Allow lease renewals, so that lock holders can keep their locks.
         Command::Alarm(_) | Command::LeaseRenew { .. } => false,
         Command::Txn(txn) => !txn.is_read(),
         _ => true,

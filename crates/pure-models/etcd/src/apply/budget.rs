@@ -1,10 +1,13 @@
-//! Bounds what one transaction reads and copies, and how much of a response a replica builds when nobody waits for it.
+//! Limits how much a transaction can read and copy, and how much of a response a replica builds
+//! when no client is waiting for it.
 //!
-//! Nested transactions let a request of a few kilobytes name thousands of ranges, and every replica executes them, also
-//! when it replays its log. The cost is therefore counted before anything changes. It depends only on the replicated
-//! state, never on a node's flags or on how far it has swept, so all replicas reach the same result.
+//! With nested transactions, a request of a few kilobytes can contain thousands of ranges. Every
+//! replica has to execute them, and does so again when it replays its log. The cost is therefore
+//! computed before any changes are made. It depends only on the replicated state, never on a node's
+//! flags or sweep progress, so all replicas reach the same result.
 //!
-//! Deletions are not limited: they skip keys that are already deleted, so all of them together visit each key once.
+//! Deletions are not limited. They skip keys that are already deleted, so all deletions in a
+//! transaction together visit each key at most once.
 
 use crate::error::KvError;
 use crate::read::range;
@@ -21,29 +24,33 @@ use bytes::Bytes;
 use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
-/// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
+/// The maximum number of pairs in a response that can be cached for idempotent writes. The cache
+/// counts at least 128 bytes per pair.
 const PAIRS_CACHED_MAX: usize = SEQUENCE_REPLY_BYTES_MAX as usize / 128;
 
-/// A response with at most this many pairs is kept without asking whether somebody waits for it.
+/// Responses with at most this many pairs are kept without checking whether a client is waiting.
 const PAIRS_SMALL: usize = 16;
 
 /// See [`TxnBudget::look_ahead`].
 const LOOK_AHEAD_BYTES: u64 = 256 << 10;
 
-/// What a transaction may still do.
+/// The remaining resource budget of a transaction.
 pub(crate) struct TxnBudget<'a> {
-    /// It counts the pairs that its comparisons and ranges visit.
+    /// Counts the pairs visited by comparisons and ranges.
     meter: &'a mut Meter,
-    /// Bytes of the values that its puts keep.
+    /// The bytes that may still be copied by puts that keep the existing value.
     copy: u64,
-    /// Bytes of the large values that it compares, sorts by or keeps.
+    /// The bytes of large values that may still be compared, sorted by or copied.
     values: u64,
-    /// Bytes of missing values that it may still pass. They grow with those that it finds, so that it reads few in vain, and
-    /// needs few attempts.
+    /// The bytes of missing values that planning may still skip over. The allowance grows with
+    /// every value found in memory, which keeps both the number of unnecessary reads and the number
+    /// of attempts low.
     look_ahead: u64,
-    /// Ranges at a named revision. Each may pass over deleted keys that are not swept yet, which cannot be counted.
+    /// The remaining number of ranges at an explicit revision. These are limited separately because
+    /// they may scan deleted keys that have not been swept yet, and that cost differs between
+    /// replicas.
     old_ranges: u64,
-    /// The bytes that it has put so far, by key: later ranges read them too.
+    /// The size of each put so far, by key. Later ranges in the transaction read these too.
     puts: BTreeMap<&'a [u8], u64>,
 }
 
@@ -59,12 +66,13 @@ impl<'a> TxnBudget<'a> {
         }
     }
 
-    /// Counts the visit of one key, and `bytes` of it that are compared or returned.
+    /// Charges for visiting one key and comparing or returning `bytes` of it.
     pub(crate) fn visit(&mut self, bytes: usize) -> Result<(), KvError> {
         visit(self.meter, bytes)
     }
 
-    /// The value of a pair, for a comparison. Empty if it is missing: the plan, or the error, is then void.
+    /// Returns a pair's value for a comparison. If the value is not in memory, returns empty bytes,
+    /// and the resulting plan or error must be discarded.
     pub(crate) fn value(&mut self, kv: &Pair) -> Result<Bytes, KvError> {
         let bytes = kv.large_bytes();
         spend(&mut self.values, bytes)?;
@@ -77,12 +85,12 @@ impl<'a> TxnBudget<'a> {
         Ok(value)
     }
 
-    /// Whether a large value was missing.
+    /// Returns true if a large value was not in memory.
     pub(crate) const fn lacks_values(&self) -> bool {
         !self.meter.needs.is_met()
     }
 
-    /// Counts a put.
+    /// Charges for a put.
     pub(crate) fn put(&mut self, store: &Store, put: &'a Put) -> Result<(), KvError> {
         let bytes = match &put.value {
             Some(value) => (put.key.len() + value.len()) as u64,
@@ -97,7 +105,7 @@ impl<'a> TxnBudget<'a> {
         Ok(())
     }
 
-    /// Counts a range, as if earlier operations of the transaction had deleted nothing.
+    /// Charges for a range, ignoring any deletions earlier in the transaction.
     pub(crate) fn range(&mut self, store: &Store, query: &RangeQuery) -> Result<(), KvError> {
         let RangeQuery { range, revision, .. } = query;
         let at = revision.unwrap_or(store.revision());
@@ -105,13 +113,15 @@ impl<'a> TxnBudget<'a> {
         let reads_values = range::reads_values(query);
         let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
         if revision.is_some() && self.meter.interrupt_after.is_some() {
-            // The passes below skip some keys without a charge. A read may count them: it is only interrupted, not refused.
+            // The loops below skip some keys without charging for them. A read can safely charge
+            // for those keys, since this only interrupts it and never causes a rejection.
             let page = store.range_within(range, at, 0, self.meter.visits_to_interrupt());
             self.meter.charge(Meter::VISIT * page.visited);
             refuse_if(self.meter.is_interrupted())?;
         }
         if range::sorts_by_value(query) && store.large_values().bytes > 0 {
-            // All of them, because a deletion may bring any one within the limit.
+            // Load all values, because an earlier deletion could bring any of them within the
+            // limit.
             store
                 .pairs(range, at)
                 .try_for_each(|kv| self.visit(0).and(self.value(kv).map(drop)))?;
@@ -121,7 +131,7 @@ impl<'a> TxnBudget<'a> {
             _ if revision.is_none() => {
                 store.pairs(range, at).take(fetched).try_for_each(|kv| self.visit(bytes(kv)))?;
             }
-            // The count at a named revision visits every key, whatever the limit.
+            // Counting at an explicit revision visits every key, regardless of the limit.
             _ => {
                 spend(&mut self.old_ranges, 1)?;
                 let mut left = fetched;
@@ -153,20 +163,21 @@ fn refuse_if(is_over: bool) -> Result<(), KvError> {
     if base::mutant!(TxnUnbounded, is_over, false) { Err(KvError::TxnTooCostly) } else { Ok(()) }
 }
 
-/// Counts the pairs of a response, and cuts it short if it is large and nobody on this node waits for it.
+/// Counts the pairs in a response, and truncates the response if it is large and no client of this
+/// node is waiting for it.
 ///
-/// A response that was cut is still too large for the cache of numbered writes, so the replicated state does not depend
-/// on who waits.
+/// A truncated response is still too large to be cached for idempotent writes, so the replicated
+/// state does not depend on whether a client is waiting.
 pub(crate) struct ResponseBudget<'a> {
     pairs: usize,
     is_awaited: &'a dyn Fn() -> bool,
-    /// The result of `is_awaited`, which may be slow and is called at most once.
+    /// The cached result of `is_awaited`, which may be slow and is called at most once.
     awaited: Option<bool>,
     /// The large values in the response.
     pub(crate) needs: ValueNeeds,
-    /// Up to so many bytes of them are read even if nobody waits.
+    /// The bytes of large values to read even if no client is waiting.
     cached_bytes: u64,
-    /// Some were left out.
+    /// Whether any large values were omitted.
     lacks_values: bool,
 }
 
@@ -184,7 +195,7 @@ impl<'a> ResponseBudget<'a> {
         }
     }
 
-    /// Converts pairs for the response, and leaves out those that it does not need.
+    /// Converts pairs for the response, omitting those that are not needed.
     pub(crate) fn admit(&mut self, mut pairs: Vec<Pair>, keys_only: bool) -> Vec<KeyValue> {
         let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
         self.pairs += pairs.len();
@@ -194,7 +205,8 @@ impl<'a> ResponseBudget<'a> {
         pairs.into_iter().map(|kv| self.answer(kv, keys_only)).collect()
     }
 
-    /// Converts one pair. Large values are read until the response is too large to be cached, and further ones only for a client.
+    /// Converts a single pair. Large values are read until the response is too large to be cached.
+    /// After that, they are only read if a client is waiting.
     pub(crate) fn answer(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
         let is_large = !keys_only && kv.large().is_some();
         let is_skipped = is_large && self.needs.bytes() >= self.cached_bytes && !self.is_awaited();
@@ -207,12 +219,12 @@ impl<'a> ResponseBudget<'a> {
         *self.awaited.get_or_insert_with(self.is_awaited)
     }
 
-    /// Whether further reads can be skipped.
+    /// Returns true if the response is being truncated, so further reads can be skipped.
     pub(crate) fn is_cut(&mut self) -> bool {
         self.pairs > PAIRS_CACHED_MAX && !self.is_awaited()
     }
 
-    /// Whether the response is thrown away.
+    /// Returns true if the response will be discarded.
     pub(crate) fn is_dropped(&mut self) -> bool {
         self.lacks_values || self.pairs > PAIRS_SMALL && !self.is_awaited()
     }

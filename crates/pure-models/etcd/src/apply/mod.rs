@@ -16,7 +16,7 @@ use model::{AlarmKind, Meter};
 use revision::RevisionDraft;
 use state::Data;
 
-/// Runs a command that was checked. One that is refused changes nothing.
+/// Executes a command that has passed validation. A rejected command has no effect.
 pub(crate) fn run(
     state: &mut Data,
     command: &Command,
@@ -58,7 +58,8 @@ pub(crate) fn run(
     }
 }
 
-/// Asks for the large values that decide what a command does. Returns whether its response may have values too.
+/// Registers the large values that determine what a command does. Returns true if its response may
+/// contain values as well.
 pub(crate) fn plan_values(state: &Data, command: &Command, meter: &mut Meter) -> bool {
     match command {
         Command::Put(put) if put.value.is_none() => {
@@ -78,7 +79,7 @@ pub(crate) fn plan_values(state: &Data, command: &Command, meter: &mut Meter) ->
     }
 }
 
-/// Deletes a key in a revision of its own, whatever the alarms.
+/// Deletes a key in a separate revision, ignoring any alarms.
 pub(crate) fn delete_key(state: &mut Data, key: &[u8]) {
     let mut draft = RevisionDraft::begin(state);
     draft.delete_key(key);
@@ -97,7 +98,8 @@ fn run_put(
     Ok(result)
 }
 
-/// Also for a transaction that only reads: then the state stays as it is.
+/// Executes a transaction. This is also used for read-only transactions, which leave the state
+/// unchanged.
 pub(crate) fn run_txn(
     state: &mut Data,
     txn: &Txn,
@@ -107,7 +109,7 @@ pub(crate) fn run_txn(
     let mut budget = TxnBudget::new(meter);
     let plan = txn::plan(state, txn, &mut budget)?;
     if budget.lacks_values() {
-        // The plan is void, and so is this response.
+        // The plan is invalid without the missing values. The caller discards this response.
         return Err(KvError::TxnTooCostly);
     }
     let mut draft = RevisionDraft::begin(state);
@@ -116,11 +118,11 @@ pub(crate) fn run_txn(
     Ok(OpResult::Txn(result))
 }
 
-/// As in etcd, revision zero is accepted before the first compaction. Clients use it to learn whether there has been
-/// one.
+/// Compacts the history. As in etcd, revision zero is accepted until the first compaction, and
+/// clients use this to find out whether the store has ever been compacted.
 ///
-/// etcd's recovery procedure for `NOSPACE` starts with a compaction at the newest revision. That step must succeed
-/// even if automatic compaction got there first.
+/// The etcd recovery procedure for `NOSPACE` starts with a compaction at the current revision. That
+/// step must succeed even if auto-compaction has already compacted that revision.
 fn run_compact(state: &mut Data, compact: &Compact) -> Result<OpResult, KvError> {
     let Data { store, alarms, .. } = state;
     let newest =
@@ -139,9 +141,9 @@ fn run_compact(state: &mut Data, compact: &Compact) -> Result<OpResult, KvError>
     Ok(OpResult::Compact)
 }
 
-/// Expires each listed lease that still exists and whose TTL has elapsed, each in its own revision. An id may have
-/// been revoked and granted again since the proposal. The new lease survives, because its TTL cannot have elapsed in
-/// log time.
+/// Expires each listed lease that still exists and whose TTL has elapsed, using a separate revision
+/// for each. If a lease was revoked and its ID granted again after the expiry was proposed, the new
+/// lease survives, because its TTL cannot have elapsed in log time.
 fn run_expire(state: &mut Data, ids: &[i64], log_time: u64) -> Vec<i64> {
     let mut ended = Vec::new();
     for id in ids.iter().copied() {
@@ -157,8 +159,8 @@ fn run_expire(state: &mut Data, ids: &[i64], log_time: u64) -> Vec<i64> {
     ended
 }
 
-/// Removes a lease and deletes its keys in order, in one revision (none if it has no keys). Returns whether the lease
-/// existed.
+/// Removes a lease and deletes its keys, in key order and in a single revision. No revision is
+/// created if the lease has no keys. Returns true if the lease existed.
 pub(crate) fn end_lease(state: &mut Data, id: i64) -> bool {
     let Some(keys) = state.leases.end(id) else { return false };
     let before = state.store.revision();

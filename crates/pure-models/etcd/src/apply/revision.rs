@@ -1,4 +1,5 @@
-//! Assigns revisions. All changes of a command share the next revision; a command without changes gets none.
+//! Assigns revisions to changes. All changes made by a command share the next revision, and a
+//! command that changes nothing does not create a revision.
 
 use super::state::Data;
 use crate::request::Put;
@@ -8,7 +9,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::KeyRange;
 
-/// The revision that a command is building.
+/// A revision that is being built by a command.
 pub(crate) struct RevisionDraft<'a> {
     state: &'a mut Data,
     changes: Vec<Change>,
@@ -23,8 +24,8 @@ impl<'a> RevisionDraft<'a> {
         &self.state.store
     }
 
-    /// The revision of the changes. A read at it sees those that are made
-    /// already; a read at the one before sees the state before the command.
+    /// Returns the revision being built. A read at this revision sees the changes made so far,
+    /// while a read at the previous revision sees the state before the command.
     pub(crate) const fn revision(&self) -> Revision {
         self.state.store.revision().next()
     }
@@ -71,7 +72,7 @@ impl<'a> RevisionDraft<'a> {
     }
 }
 
-/// The pair that results from applying `put` to `old`.
+/// Returns the pair that results from applying `put` to `old`.
 fn pair(
     put: &Put,
     old: Option<&Pair>,

@@ -4,10 +4,10 @@ use super::alarm::Alarms;
 use crate::store::Store;
 use model::session::Sessions;
 
-/// The state of one shard, which its log entries determine. Cloning is cheap.
+/// The state of one shard, as determined by its log entries. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Data {
-    /// Pairs and their history.
+    /// The key-value pairs and their history.
     pub store: Store,
     /// Leases and their attached keys (I63).
     pub leases: Sessions,
@@ -16,7 +16,8 @@ pub struct Data {
 }
 
 impl Data {
-    /// The accounted bytes of data, history and leases. Compacted versions do not count, even before they are swept.
+    /// Returns the accounted size of the data, history and leases in bytes. Compacted versions are
+    /// excluded, even if they have not been swept yet.
     pub const fn bytes_held(&self) -> u64 {
         self.store.bytes_held() + self.leases.bytes_held()
     }

@@ -1,7 +1,8 @@
-//! Executes transactions in two phases: it evaluates all comparisons and checks against the initial state, then runs
-//! the operations of the selected branches in order.
+//! Executes transactions in two phases. The first phase evaluates all comparisons and checks
+//! against the initial state. The second phase runs the operations of the selected branches in
+//! order.
 //!
-//! So nothing can fail half way, and there is nothing to undo.
+//! The second phase cannot fail, so a transaction never has to be rolled back.
 
 use super::budget::{ResponseBudget, TxnBudget};
 use super::revision::RevisionDraft;
@@ -18,7 +19,8 @@ use model::KeyRange;
 use model::value::ValueNeeds;
 
 impl Txn {
-    /// Whether both branches are read-only, in which case the transaction needs no log entry.
+    /// Returns true if both branches are read-only, in which case the transaction does not need a
+    /// log entry.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {
@@ -29,7 +31,7 @@ impl Txn {
     }
 }
 
-/// A transaction whose branches are chosen and whose operations cannot fail.
+/// A transaction whose branches have been selected and whose operations can no longer fail.
 pub(crate) struct TxnPlan<'a> {
     succeeded: bool,
     steps: Vec<TxnStep<'a>>,
@@ -43,7 +45,7 @@ enum TxnStep<'a> {
 }
 
 impl TxnPlan<'_> {
-    /// Whether its response may have values.
+    /// Returns true if the response may contain values.
     pub(crate) fn returns_values(&self) -> bool {
         self.steps.iter().any(|step| match step {
             TxnStep::Range(query) => !query.count_only && !query.keys_only,
@@ -54,8 +56,8 @@ impl TxnPlan<'_> {
     }
 }
 
-/// Selects the branches, including nested ones, and checks their operations and their cost, all against the initial
-/// state.
+/// Selects the branches to run, including nested ones, and checks their operations and cost.
+/// Everything is evaluated against the initial state.
 pub(crate) fn plan<'a>(
     state: &Data,
     txn: &'a Txn,
@@ -103,7 +105,7 @@ pub(crate) fn check_put(state: &Data, put: &Put) -> Result<(), KvError> {
     }
 }
 
-/// Runs a plan. Operations see what earlier ones did.
+/// Executes a plan. Each operation sees the effects of earlier operations.
 pub(crate) fn run(
     draft: &mut RevisionDraft<'_>,
     plan: &TxnPlan<'_>,
@@ -125,7 +127,7 @@ fn run_step(
             let newest = base::mutant!(TxnIgnoresOwnWrites, draft.revision(), before);
             let at = query.revision.unwrap_or(newest);
             let page = draft.store().range(&query.range, at, range::fetched(query));
-            // The plan holds the values that it is sorted by.
+            // The values to sort by were already loaded during planning.
             let sorted = &mut ValueNeeds::default();
             let result = range::reply_with(page, query, sorted, |pairs| {
                 response.admit(pairs, query.keys_only)
@@ -139,7 +141,7 @@ fn run_step(
     }
 }
 
-/// A put whose checks were made.
+/// Executes a put that has passed `check_put`.
 pub(crate) fn run_put(
     draft: &mut RevisionDraft<'_>,
     put: &Put,
@@ -149,7 +151,7 @@ pub(crate) fn run_put(
     OpResult::Put { previous: previous.map(|kv| response.answer(kv, false)) }
 }
 
-/// A deletion; it has nothing to check.
+/// Executes a deletion, which cannot fail.
 pub(crate) fn run_delete(
     draft: &mut RevisionDraft<'_>,
     delete: &DeleteRange,
@@ -161,13 +163,15 @@ pub(crate) fn run_delete(
     OpResult::DeleteRange { deleted, previous }
 }
 
-/// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
-/// that every value comparison fails, even `NotEqual`.
+/// Returns true if a comparison holds for every key in its range. An empty range is treated as a
+/// single pair with all fields set to zero, except that value comparisons always fail, even
+/// `NotEqual`.
 fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result<bool, KvError> {
     let operand = if let CompareWith::Value(value) = &compare.with { Some(value) } else { None };
     let mut test = |kv: &Pair| {
         let large = kv.large().and(operand).map(|_| budget.value(kv)).transpose()?;
-        // Go on past a missing value, so that one attempt finds all that must be read.
+        // Continue past a missing value, so that a single attempt finds all values that have to be
+        // loaded.
         if large.as_ref().is_some_and(|it| it.is_empty()) {
             return Ok(true);
         }
@@ -186,7 +190,7 @@ fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result
             }
         }
     }
-    // The numbers of a missing key compare as zero.
+    // The numeric fields of a missing key compare as zero.
     Ok(found.unwrap_or_else(|| operand.is_none() && holds_for(compare, &Fields::default())))
 }
 
@@ -206,7 +210,7 @@ fn holds_for(compare: &Compare, kv: &Fields<'_>) -> bool {
     }
 }
 
-/// The client's operand may be negative; stored numbers never are.
+/// Compares a stored number, which is never negative, with a client's operand, which may be.
 fn signed(stored: u64, given: i64) -> Ordering {
     i128::from(stored).cmp(&i128::from(given))
 }

@@ -1,5 +1,5 @@
-//! Implements [`model::contract`]: this is all that a node sees of etcd's data model.
-//! It uses all other folders.
+//! Implements the [`model::contract`] traits, which are a node's only interface to the etcd data
+//! model. It uses all other folders.
 
 mod requests;
 
@@ -23,7 +23,8 @@ use model::session::{ALL_SESSIONS, SessionChange, Sessions};
 use model::value::{ValueHandle, ValueNeeds};
 use model::{AclCoverage, Alarm, KeyRange, LargeValues, Meter, Summary};
 
-/// With this factor, a small version costs about [`Meter::WRITE`].
+/// The work charged per stored byte, chosen so that writing a small version costs roughly
+/// [`Meter::WRITE`].
 const WORK_PER_STORED_BYTE: u64 = 4;
 
 impl DataModel for Data {
@@ -31,7 +32,8 @@ impl DataModel for Data {
     const HAS_ACLS: bool = false;
     const HAS_LARGE_VALUES: bool = true;
     const SHARDED: bool = true;
-    /// The allowance of work bounds a response, because all that is returned was visited.
+    /// No separate limit is needed. Everything in a response has been visited, so the work
+    /// allowance already bounds its size.
     const RESPONSE_BYTES_MAX: u64 = u64::MAX;
     type Command = Command;
     type Query = Query;
@@ -55,7 +57,8 @@ impl DataModel for Data {
         Executed { response: self.respond(result), is_dropped }
     }
 
-    /// What a response holds depends on the writes before it in its transaction, so the command runs on a copy.
+    /// Runs the command on a copy of the state, since the values in a response depend on earlier
+    /// writes in the same transaction.
     fn rehearse(&self, command: &Command, is_awaited: &dyn Fn() -> bool, meter: &mut Meter) {
         if plan_values(self, command, meter) && meter.needs.is_met() {
             let mut of_copy = self.meter();
@@ -93,7 +96,8 @@ impl DataModel for Data {
         delete_key(self, Pair::named(name).key());
     }
 
-    /// The hash of an old revision needs the history, which a frozen state lacks.
+    /// Makes a full clone. Hashing an old revision requires the history, which a frozen state does
+    /// not have.
     fn clone_for_reads(&self) -> Self {
         self.clone()
     }
@@ -133,10 +137,10 @@ impl DataModel for Data {
                 };
                 range::check_revision(store, at).map(hash)
             }
-            // The leader's timers answer this.
+            // This query is served by the leader's timers.
             Query::Lease(_) => Err(KvError::LeaseNotFound),
         });
-        // It shares its keys and values with the state, and is never refused.
+        // Never reject a response for its size, since it shares its keys and values with the state.
         let _ = meter.respond(response.bytes());
         response
     }
@@ -149,7 +153,8 @@ impl DataModel for Data {
         self.bytes_held()
     }
 
-    /// Every put adds a version, however small its value. One that keeps its value stores that value again.
+    /// Every put adds a version, no matter how small its value. A put that keeps the existing value
+    /// stores another copy of it.
     fn growth(&self, command: &Command) -> u64 {
         let mut growth = cost(command);
         let kept = |key| self.store.get(key, self.store.revision()).map_or(0, Pair::bytes);
@@ -203,7 +208,7 @@ impl DataModel for Data {
     }
 
     fn raise(&mut self, by: u64) {
-        // A checkpoint holds a signed number, and later writes need room below its limit.
+        // Checkpoints limit the revision to `i64::MAX`, so leave headroom for later writes.
         let raised = Revision(self.revision().0.saturating_add(by).min(i64::MAX as u64 / 4 * 3));
         let revision = raised.max(self.revision());
         if revision > self.revision() {
@@ -268,7 +273,8 @@ impl Data {
         Ok(result.map_or_else(OpResult::Scan, OpResult::Range))
     }
 
-    /// Runs a transaction that only reads. The copy costs nothing, and lets reads and writes share their code.
+    /// Executes a read-only transaction. It runs on a cheap copy of the state, so that reads and
+    /// writes can share the same code.
     fn read_txn(&self, txn: &Txn, meter: &mut Meter) -> Result<OpResult, KvError> {
         let mut budget = ResponseBudget::new(&|| true, meter);
         let result = run_txn(&mut self.clone(), txn, &mut budget, meter);

@@ -1,4 +1,5 @@
-//! What a node must know of etcd's commands and queries before it executes them: rights, shards and size.
+//! Describes etcd commands and queries to the node: the permissions they require, the shards they
+//! route to, and their size.
 
 use crate::request::keys::{is_range_unbounded, is_txn_unbounded, of_txn};
 use crate::request::quota::cost;
@@ -24,7 +25,8 @@ impl Operation for Command {
             Self::LeaseExpire { .. } | Self::LeaseRenew { .. } => need(Need::Node),
             Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_) => {
                 self.each_range(|range, access| need(Need::Keys(range, access)));
-                // A key attached to a lease is deleted together with the lease's other keys.
+                // Attaching a key requires access to the whole lease, since the key is deleted
+                // together with the lease's other keys.
                 self.leases().into_iter().for_each(|id| need(Need::Session(id, Access::WRITE)));
             }
         }
@@ -43,7 +45,8 @@ impl Operation for Command {
             Self::LeaseGrant(LeaseGrant { id, .. }) | Self::LeaseRevoke { id } => {
                 Ok(Route::One(shards.of_session(*id)))
             }
-            // The alarms of shards clear by themselves. Any shard can say that there is none to disarm.
+            // In a sharded keyspace, alarms clear automatically. Any shard can respond that there
+            // is no alarm to disarm.
             Self::Alarm(change) if !change.raise => Ok(Route::One(0)),
             _ => shards.one(&self.ranges()).map(Route::One),
         }
@@ -112,13 +115,14 @@ impl contract::Command for Command {
         }
     }
 
-    /// Every recipe for locks and elections attaches a key to a lease.
+    /// Every lock and election recipe works by attaching a key to a lease.
     fn may_take_lock(&self) -> bool {
         !self.leases().is_empty()
     }
 
-    /// A put that keeps a value stores that value again, and the value may grow before the command is applied. Each
-    /// counts as the largest value that the default configuration allows.
+    /// A put that keeps the existing value stores another copy of it, and that value may grow
+    /// before the command is applied. Each such put is therefore counted at the largest value size
+    /// allowed by the default configuration.
     fn copied_bytes(&self) -> usize {
         let mut kept = 0usize;
         self.each_put(&mut |put| kept += usize::from(put.value.is_none()));
@@ -130,7 +134,7 @@ impl contract::Command for Command {
             if *id == 0 {
                 *id = new_lease(prng);
             }
-            // A TTL of 0 marks a reference to a lease that another shard times.
+            // A TTL of 0 marks a reference to a lease owned by another shard.
             if *ttl_s > 0 {
                 let least =
                     session_ttl_min.as_secs() + u64::from(session_ttl_min.subsec_nanos() > 0);
@@ -139,7 +143,7 @@ impl contract::Command for Command {
         }
     }
 
-    /// The id of a lease determines its shard, so clients may not choose it.
+    /// A lease's ID determines its shard, so clients are not allowed to choose it.
     fn complete_for_shards(
         &mut self,
         prng: &mut Prng,
@@ -164,7 +168,7 @@ impl contract::Command for Command {
     }
 }
 
-/// A fresh random lease id.
+/// Generates a random lease ID.
 fn new_lease(prng: &mut Prng) -> i64 {
     (prng.next() >> 1).max(1).cast_signed()
 }

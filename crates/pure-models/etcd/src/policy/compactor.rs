@@ -1,21 +1,23 @@
-//! The auto-compaction policy: a keyspace retains history for a fixed period, or less if it takes too much space.
-//! It may retain a number of revisions instead.
+//! The auto-compaction policy. A keyspace retains either a fixed number of revisions, or a fixed
+//! period of history. The period is cut short if the history takes up too much space.
 //!
-//! When history exceeds half of the quota that live data leaves free, its older half is compacted. At any write rate,
-//! a quarter of that free space is thus written between two such compactions, and half of it remains as headroom
-//! while the compaction goes through the log.
+//! When history exceeds half of the quota that live data leaves free, the older half of the history
+//! is compacted. Regardless of the write rate, this means that a quarter of the free space is
+//! written between two such compactions, and half of it remains as headroom while the compaction is
+//! being replicated.
 
 use alloc::collections::VecDeque;
 use base::{Revision, Time};
 use core::time::Duration;
 
-/// Samples per period: history is kept for the period and at most a tenth more.
+/// The number of samples per retention period. History is kept for at most a tenth longer than the
+/// period.
 const SAMPLES: u32 = 10;
 
-/// The time between compactions by the number of revisions, as in etcd.
+/// The interval between compactions in revision mode, which is the same as in etcd.
 const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Samples the current revision over time to find the history that has expired.
+/// Samples the current revision over time to determine which history has expired.
 #[derive(Debug)]
 pub(crate) struct Compactor {
     /// The retention period; `None` disables auto-compaction.
@@ -30,12 +32,12 @@ impl Compactor {
         Self { period, revisions: None, samples: VecDeque::new(), next: Time::ZERO }
     }
 
-    /// Retains this many revisions if there is no period.
+    /// Sets the number of revisions to retain if there is no retention period.
     pub(crate) fn or_revisions(self, revisions: Option<u64>) -> Self {
         Self { revisions, ..self }
     }
 
-    /// The longest allowed time between ticks.
+    /// Returns the maximum time allowed between ticks.
     pub(crate) fn tick_interval(&self) -> Duration {
         let by_revisions = self.revisions.map_or(Duration::MAX, |_| REVISIONS_INTERVAL);
         self.period.map_or(by_revisions, |period| period / SAMPLES)
@@ -63,7 +65,8 @@ impl Compactor {
         revision
     }
 
-    /// Whether history is kept for a period, which ends early if space is short.
+    /// Returns true if history is retained for a period. The period may be cut short when space is
+    /// low.
     pub(crate) const fn has_period(&self) -> bool {
         self.period.is_some()
     }

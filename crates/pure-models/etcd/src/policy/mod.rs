@@ -1,5 +1,5 @@
-//! What a node does for an etcd keyspace by itself: it compacts old history.
-//! It uses `apply` and `request`.
+//! Background maintenance for an etcd keyspace, which consists of compacting old history. It uses
+//! `apply` and `request`.
 
 mod compactor;
 
@@ -13,7 +13,7 @@ use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freei
 
 type Machine = model::machine::Machine<Data>;
 
-/// The unreplicated state of an etcd keyspace on one node.
+/// The node-local maintenance state of an etcd keyspace. It is not replicated.
 #[derive(Debug)]
 pub struct Policy {
     compactor: Compactor,
@@ -24,7 +24,7 @@ impl model::machine::Policy<Data> for Policy {
         Self { compactor: Compactor::new(limits.keep_history).or_revisions(limits.keep_revisions) }
     }
 
-    /// On the leader, a compaction if history is old or takes too much space.
+    /// On the leader, returns a compaction if the history is too old or takes up too much space.
     fn housekeeping(
         &mut self,
         machine: &Machine,
@@ -32,8 +32,9 @@ impl model::machine::Policy<Data> for Policy {
         leads: bool,
         now: Time,
     ) -> Option<Command> {
-        // `recover keys` reads a restored copy as it was at the restore. The copy's leases soon expire, and that alone must not
-        // cause the restored state to be compacted away.
+        // `recover keys` reads a restored copy at the revision of the restore. The copy's leases
+        // expire soon afterwards, and those deletions alone must not cause that revision to be
+        // compacted.
         let old = self.compactor.tick(now, machine.store.revision());
         let old = old.filter(|_| leads && !machine.store.is_unwritten_since_restore());
         let revision = old.max(leads.then(|| self.history_over_quota(machine, space)).flatten());
@@ -48,10 +49,10 @@ impl model::machine::Policy<Data> for Policy {
 }
 
 impl Policy {
-    /// The revision to compact because history is too large. Waits until the previous compaction is swept, because
-    /// garbage would otherwise fill memory.
+    /// Returns the revision to compact at if the history is too large. Waits until the previous
+    /// compaction has been swept, to keep garbage from filling up memory.
     fn history_over_quota(&self, machine: &Machine, space: &Space) -> Option<Revision> {
-        // No client can compact a keyspace with several shards.
+        // Clients cannot compact a sharded keyspace, so it is always compacted automatically.
         let is_automatic = self.compactor.has_period() || space.is_sharded;
         if !is_automatic || !machine.store.is_swept() {
             return None;

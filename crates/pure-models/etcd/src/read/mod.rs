@@ -1,5 +1,5 @@
-//! Reads the store: ranges, large ranges in parts, and history for watches.
-//! It uses `store` and `request`.
+//! The read path: range queries, streaming scans of large ranges, and history for watches. It uses
+//! `store` and `request`.
 
 pub(crate) mod range;
 pub(crate) mod scan;

@@ -1,4 +1,4 @@
-//! Evaluates range queries: collects, filters, sorts and truncates, in that order.
+//! Evaluates range queries by collecting, filtering, sorting and truncating pairs, in that order.
 
 use crate::error::KvError;
 use crate::request::{RangeQuery, Sort, SortTarget};
@@ -15,9 +15,9 @@ use model::{KeyRange, Meter};
 /// The result of a range query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangeResult {
-    /// The pairs.
+    /// The matching key-value pairs.
     pub kvs: Vec<KeyValue>,
-    /// Whether `limit` cut something off.
+    /// Whether any pairs were omitted because of `limit`.
     pub more: bool,
     /// The number of keys in the range, ignoring the limit and filters.
     pub count: u64,
@@ -39,7 +39,7 @@ pub(crate) fn check_revision(store: &Store, at: Revision) -> Result<(), KvError>
     }
 }
 
-/// Answers `query`; where it names no revision, as of `newest`.
+/// Evaluates `query`, reading at `newest` unless the query specifies a revision.
 pub(crate) fn evaluate(
     store: &Store,
     query: &RangeQuery,
@@ -51,7 +51,7 @@ pub(crate) fn evaluate(
         && !query.count_only
         && !filters(query)
     {
-        // Nothing to sort and to cut.
+        // Fast path: a single key needs no sorting or truncation.
         let kv = store.get(key, at).map(|kv| answer(kv.clone(), query.keys_only, &mut meter.needs));
         let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
         return RangeResult { more: false, count: kvs.len() as u64, kvs };
@@ -73,7 +73,8 @@ pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut ValueNee
     result
 }
 
-/// Like [`response`]. `sorted` gets the values that are sorted by, and `answer` converts the selected pairs.
+/// Like [`response`], but registers the values used for sorting in `sorted`, and calls `answer` to
+/// convert the selected pairs.
 pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,
@@ -91,7 +92,7 @@ pub(crate) fn reply_with(
     RangeResult { kvs: answer(pairs), more, count }
 }
 
-/// Whether the query returns values or sorts by them.
+/// Returns true if the query returns values or sorts by them.
 pub(crate) fn reads_values(query: &RangeQuery) -> bool {
     !query.count_only && !query.keys_only || sorts_by_value(query)
 }
@@ -101,8 +102,9 @@ pub(crate) fn sorts_by_value(query: &RangeQuery) -> bool {
     !query.count_only && target == Some(SortTarget::Value)
 }
 
-/// The number of pairs to fetch. Filtering and sorting need all of them, except for order NONE with a non-key target,
-/// where etcd truncates before it sorts. Fetching one past the limit determines `more`.
+/// Returns the number of pairs to fetch. This is one more than the limit, which is enough to
+/// determine `more`. Filtering and sorting need all pairs, except for sort order NONE with a
+/// non-key target, where etcd truncates before it sorts.
 pub(crate) fn fetched(query: &RangeQuery) -> usize {
     if query.count_only {
         return 0;
@@ -132,7 +134,8 @@ fn passes(query: &RangeQuery, kv: &Fields<'_>) -> bool {
     within(query.modified, kv.modified) && within(query.create, kv.create)
 }
 
-/// Ties stay in key order, in either direction.
+/// Sorts the pairs as the query requests. Ties remain in ascending key order, even in a descending
+/// sort.
 fn sort(pairs: &mut [Pair], query: &RangeQuery, needs: &mut ValueNeeds) {
     let Some((target, order)) = query.sort else { return };
     let Sort { target, descending } = order.unwrap_or(Sort { target, descending: false });
@@ -153,7 +156,7 @@ fn sort(pairs: &mut [Pair], query: &RangeQuery, needs: &mut ValueNeeds) {
     }
 }
 
-/// Truncates to `limit` and returns whether any pair was dropped.
+/// Truncates the pairs to `limit`. Returns true if any were dropped.
 fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let more = limit != 0 && pairs.len() > limit;
@@ -163,7 +166,8 @@ fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
     more
 }
 
-/// The pair for a response. A large value is empty if `needs` records it as missing.
+/// Converts a pair for a response. A large value that is not in memory is left empty and recorded
+/// in `needs`.
 pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut ValueNeeds) -> KeyValue {
     let mut kv =
         kv.into_key_value(|value| if keys_only { Bytes::new() } else { needs.bytes_of(value) });

@@ -1,5 +1,5 @@
-//! Streams a large range in parts from a snapshot, so that a slow client costs little memory regardless of the size
-//! of the range.
+//! Streams a large range in parts from a snapshot, so that a slow client uses little memory
+//! regardless of the size of the range.
 
 use super::range::{self, RangeResult};
 use crate::request::RangeQuery;
@@ -13,10 +13,10 @@ use bytes::Bytes;
 use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
 
-/// About the size of the numbers of a pair in a response.
+/// The approximate size of a pair's numeric fields in a response.
 const PAIR_HEAD_BYTES: u64 = 16;
 
-/// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
+/// A cursor over the unread part of a range. Clones advance independently over the same snapshot.
 #[derive(Clone, Debug)]
 pub struct Scan {
     store: Store,
@@ -31,7 +31,8 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Starts a scan at revision `at` of a range with `count` pairs. `query` must satisfy [`RangeQuery::is_plain`].
+    /// Starts scanning a range that has `count` pairs at revision `at`. `query` must satisfy
+    /// [`RangeQuery::is_plain`].
     fn new(store: &Store, query: &RangeQuery, at: Revision, count: u64) -> Self {
         let left = if query.limit == 0 { count } else { count.min(query.limit) };
         Self {
@@ -46,28 +47,29 @@ impl Scan {
         }
     }
 
-    /// The keyspace's revision when the range was asked for.
+    /// Returns the keyspace's revision at the time of the request.
     #[must_use]
     pub const fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// How many pairs the whole range has, whatever the limit.
+    /// Returns the number of pairs in the entire range, ignoring the limit.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether the limit cut something off.
+    /// Returns true if any pairs are omitted because of the limit.
     #[must_use]
     pub const fn more(&self) -> bool {
         self.more
     }
 
-    /// Returns the next pairs, stopping once their size reaches `bytes`. Empty at the end.
+    /// Returns the next batch of pairs, stopping once their size reaches `bytes`. The batch is
+    /// empty at the end of the scan.
     ///
     /// # Errors
-    /// Large values must be read first. The scan has not moved.
+    /// Returns the large values that have to be loaded first. The scan does not advance.
     pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, ValueNeeds> {
         let part = self.peek(bytes);
         let mut needs = ValueNeeds::default();
@@ -80,10 +82,11 @@ impl Scan {
         Ok(kvs)
     }
 
-    /// Lends the same pairs to `read`, which costs no allocation for each. `read` also learns whether they are the last.
+    /// Like [`Self::next_part`], but passes borrowed pairs to `read` to avoid an allocation per
+    /// pair. The second argument to `read` is true for the last batch.
     ///
     /// # Errors
-    /// Large values must be read first. The scan has not moved.
+    /// Returns the large values that have to be loaded first. The scan does not advance.
     pub fn lend_part<T>(
         &mut self,
         bytes: u64,
@@ -111,8 +114,8 @@ impl Scan {
         Ok(result)
     }
 
-    /// Passes over up to `count` pairs without reading large values. `measure` gets each with the length that its value
-    /// has in a response. Returns whether more may follow.
+    /// Skips up to `count` pairs without loading large values, calling `measure` with each pair and
+    /// the length of its value in a response. Returns true if more pairs may follow.
     pub fn measure(&mut self, count: u64, mut measure: impl FnMut(&Fields<'_>, usize)) -> bool {
         let mut passed = 0;
         let mut last = None;
@@ -144,7 +147,7 @@ impl Scan {
     fn pass(&mut self, count: usize, last: Option<Pair>) {
         self.left -= count as u64;
         if let Some(last) = last.filter(|_| self.left > 0) {
-            // The immediate successor of the last key.
+            // Resume at the immediate successor of the last key.
             let start = Bytes::from([last.key(), &[0]].concat());
             self.store.forget_below(&start);
             self.range = match &self.range {
@@ -165,7 +168,7 @@ impl PartialEq for Scan {
 
 impl Eq for Scan {}
 
-/// Answers `query`, or returns a scan if the result is large and the caller can read it in parts.
+/// Evaluates `query`, or returns a scan if the result is large and the caller can read it in parts.
 pub(crate) fn answer_or_scan(
     store: &Store,
     query: &RangeQuery,
@@ -185,7 +188,7 @@ pub(crate) fn answer_or_scan(
     Ok(range::response(page, query, &mut meter.needs))
 }
 
-/// Whether there is too much for one answer.
+/// Returns true if the result is too large to return in one piece.
 fn is_large(query: &RangeQuery, first: &[Pair]) -> bool {
     let bytes: u64 = first.iter().map(Pair::bytes).sum();
     first.len() > RANGE_PAIRS_AT_ONCE || (!query.keys_only && bytes > RANGE_BYTES_AT_ONCE)

@@ -12,7 +12,8 @@ use model::contract::{Change as _, Filter, NotRetained, Page};
 use model::value::ValueNeeds;
 use model::{Access, KeyRange, Need};
 
-/// A batch of watch events: revisions with at least one wanted change, whole and in order.
+/// A batch of watch events. It contains complete revisions in order, each with at least one
+/// matching change.
 pub type Events = Arc<[Changes]>;
 
 /// Selects the changes that a watch receives. The `Ord` implementation is arbitrary.
@@ -29,15 +30,15 @@ pub struct WatchFilter {
 }
 
 impl WatchFilter {
-    /// Whether the watch wants this change.
+    /// Returns true if the change matches this filter.
     #[must_use]
     pub fn wants(&self, change: &Change) -> bool {
         let unwanted = if change.deleted { self.no_delete } else { self.no_put };
         !unwanted && self.range.contains(change.kv.key())
     }
 
-    /// The matching changes of a revision, or `None`. If the filter removes nothing, returns the revision's own list,
-    /// so that all such watches share it.
+    /// Returns the matching changes in a revision, or `None` if there are none. If nothing is
+    /// filtered out, the original list is returned so that it can be shared between watches.
     #[must_use]
     pub fn of_revision(&self, changes: &Changes) -> Option<Changes> {
         let as_is = |change: &Change| {
@@ -55,7 +56,8 @@ impl WatchFilter {
         (!selected.is_empty()).then_some(Changes { revision: changes.revision, changes: selected })
     }
 
-    /// The same for a revision in the history. A change that does not match is not cloned.
+    /// Like [`Self::of_revision`], but for a history record. Changes that do not match are not
+    /// cloned.
     fn of_record(&self, record: &RevisionRecord) -> Option<Changes> {
         let RecordedChanges::One(change) = &record.changes else {
             return self.of_revision(&record.changes());
@@ -64,7 +66,8 @@ impl WatchFilter {
         self.wants(change).then(|| Changes { revision, changes: Arc::from([self.trim(change)]) })
     }
 
-    /// The change as the watch receives it.
+    /// Returns the change as it is sent to the watch, without the previous pair unless that was
+    /// requested.
     #[must_use]
     pub fn trim(&self, change: &Change) -> Change {
         Change {
@@ -119,7 +122,8 @@ impl Filter for WatchFilter {
     }
 }
 
-/// The range, and a byte of flags: 1 no puts, 2 no deletions, 4 previous pairs.
+/// Encoded as the range followed by a flags byte: 1 excludes puts, 2 excludes deletions, and 4
+/// includes previous pairs.
 impl Codec for WatchFilter {
     fn put(&self, out: &mut Vec<u8>) {
         EtcdRange::put(&self.range, out);
@@ -135,17 +139,18 @@ impl Codec for WatchFilter {
     }
 }
 
-/// Rejects a watch from a compacted revision.
+/// Rejects a watch that starts at a compacted revision.
 pub(crate) fn check_retained(store: &Store, from: Revision) -> Result<(), NotRetained> {
     let oldest = store.compacted().filter(|oldest| from < *oldest);
     oldest.map_or(Ok(()), |oldest| Err(NotRetained { oldest }))
 }
 
-/// The matching changes of at most `revisions_max` (at least one) revisions from `from` on. A page also ends at
-/// `WATCH_BATCH_BYTES_MAX`.
+/// Returns the matching changes starting at revision `from`. The page covers between one and
+/// `revisions_max` revisions, and is also limited by `WATCH_BATCH_BYTES_MAX`.
 ///
-/// A range of few keys is read through their versions, so that changes of other keys cost nothing. Otherwise the
-/// history is scanned, and the limit counts all revisions, matching or not: a page may be empty although more follow.
+/// If the range contains only a few keys, their versions are read directly, so that changes to
+/// other keys cost nothing. Otherwise the history is scanned and every revision counts towards the
+/// limit, whether or not it matches. A page can therefore be empty even though more changes follow.
 pub(crate) fn changes(
     store: &Store,
     filter: &WatchFilter,
@@ -159,7 +164,7 @@ pub(crate) fn changes(
     let limit = revisions_max.max(1);
     let end = store.revision().next();
     let keys_max = usize::try_from(end.0 - from.0).map_or(limit, |behind| behind.min(limit));
-    // The revision after the last one that fits says where the next page begins.
+    // Fetch one extra revision to find out where the next page begins.
     let page = match store.changes_by_key(&filter.range, from, limit.saturating_add(1), keys_max) {
         Some((changes, keys)) => {
             let filtered = |it: &Changes| (it.revision, it.changes.len(), filter.of_revision(it));
@@ -175,8 +180,9 @@ pub(crate) fn changes(
     Ok(page)
 }
 
-/// Collects the first revisions of `history`, which ends before `end`. Each comes with its number of changes and
-/// those that match. Finding them has already cost `visited`.
+/// Builds a page from the first revisions in `history`, which ends before `end`. Each item consists
+/// of a revision, its total number of changes, and the matching changes. `visited` is the cost
+/// already spent on finding them.
 fn page(
     history: impl Iterator<Item = (Revision, usize, Option<Changes>)>,
     limit: usize,

@@ -1,10 +1,11 @@
-//! The binary encoding of commands, for the log, and of queries, for other nodes.
+//! The binary encoding of commands, which are written to the log, and of queries, which are sent to
+//! other nodes.
 //!
 //! ```text
 //! command   kind u8, then one of:
 //! put       (kind 1)  key b | flags u8: 1 value follows, 2 lease follows,
-//!           4 previous wanted | value b? | lease i64?
-//! delete    (kind 2)  range | previous wanted u8
+//!           4 return previous | value b? | lease i64?
+//! delete    (kind 2)  range | return previous u8
 //! txn       (kind 3)  n v, n compares | n v, n ops | n v, n ops
 //! compact   (kind 5)  revision v | physical u8
 //! grant     (kind 6)  lease i64 | seconds v
@@ -15,15 +16,15 @@
 //!
 //! op        kind u8: 1 and a put, 2 and a delete, 3 and a txn, or 4 and a query
 //! compare   range | how u8 | target u8 | i64, or b for the value
-//! range     0 key b | 1 start b, end b | 2 start b        (first a u8)
+//! range     0 key b | 1 start b, end b | 2 start b        (the tag is a u8)
 //! query     range | flags u8: 1 revision follows, 2 keys only, 4 count only
 //!           | revision v? | limit v | sort
 //!           | modified low v, high v | create low v, high v
 //! sort      0 | 1 + target u8, then 0 | 1 + 2 * target + descending   (each a u8)
 //! ```
 //!
-//! `v` is a LEB128 number and `b` a byte string with a LEB128 length prefix. Other numbers are little-endian.
-//! Transactions nest up to `TXN_DEPTH_MAX`.
+//! `v` is a LEB128 varint and `b` is a byte string with a LEB128 length prefix. All other numbers
+//! are little-endian. Transactions can be nested up to `TXN_DEPTH_MAX` levels deep.
 
 use super::{
     AlarmChange, Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, LeaseGrant,
@@ -75,7 +76,8 @@ variants! {
     CompareWith { 0 => Version(it), 1 => Create(it), 2 => Modified(it), 3 => Value(it), 4 => Lease(it) }
 }
 
-/// Kinds of operations. They have no table, because their decoder counts the depth.
+/// The tags of transaction operations. Their codec is written by hand because the decoder has to
+/// track the nesting depth.
 mod kind {
     pub(super) const PUT: u8 = 1;
     pub(super) const DELETE_RANGE: u8 = 2;
@@ -83,14 +85,14 @@ mod kind {
     pub(super) const RANGE: u8 = 4;
 }
 
-/// Flags of a put.
+/// Flag bits for puts.
 mod put {
     pub(super) const VALUE: u8 = 1;
     pub(super) const LEASE: u8 = 2;
     pub(super) const PREVIOUS: u8 = 4;
 }
 
-/// Flags of a query.
+/// Flag bits for range queries.
 mod query {
     pub(super) const REVISION: u8 = 1;
     pub(super) const KEYS_ONLY: u8 = 2;
@@ -146,7 +148,7 @@ fn write_op(out: &mut Vec<u8>, op: &TxnOp) {
     }
 }
 
-/// Writes a variant of an enum that has no table: its tag, and its first field.
+/// Writes the tag and first field of an enum variant, for hand-written codecs.
 pub(crate) fn write_tagged(out: &mut Vec<u8>, tag: u8, field: &impl Codec) {
     out.put_u8(tag);
     field.put(out);
@@ -154,7 +156,7 @@ pub(crate) fn write_tagged(out: &mut Vec<u8>, tag: u8, field: &impl Codec) {
 
 fn read_txn(reader: &mut Reader, depth: usize) -> Read<Txn> {
     let Some(deeper) = depth.checked_sub(1) else {
-        return invalid("depth of transactions", TXN_DEPTH_MAX as u64 + 1);
+        return invalid("transaction depth", TXN_DEPTH_MAX as u64 + 1);
     };
     Ok(Txn {
         compare: Vec::take(reader)?,
@@ -169,7 +171,7 @@ fn read_op(reader: &mut Reader, depth: usize) -> Read<TxnOp> {
         kind::DELETE_RANGE => TxnOp::DeleteRange(DeleteRange::take(reader)?),
         kind::TXN => TxnOp::Txn(read_txn(reader, depth)?),
         kind::RANGE => TxnOp::Range(RangeQuery::take(reader)?),
-        other => return invalid("kind of operation", other),
+        other => return invalid("operation kind", other),
     })
 }
 
@@ -230,11 +232,12 @@ fn sort_target(number: u8) -> Read<SortTarget> {
         2 => SortTarget::Create,
         3 => SortTarget::Modified,
         4 => SortTarget::Value,
-        other => return invalid("target of a sort", other),
+        other => return invalid("sort target", other),
     })
 }
 
-/// A range of keys. Its tags are one lower than in the usual encoding, which the other data models have.
+/// The encoding of a key range in the etcd data model. Its tags are one lower than in the standard
+/// encoding used by the other data models.
 pub(crate) struct EtcdRange;
 
 impl Format<KeyRange> for EtcdRange {
@@ -254,12 +257,12 @@ impl Format<KeyRange> for EtcdRange {
             0 => KeyRange::One(reader.bytes()?),
             1 => KeyRange::Span { start: reader.bytes()?, end: reader.bytes()? },
             2 => KeyRange::From(reader.bytes()?),
-            other => return invalid("kind of range", other),
+            other => return invalid("range kind", other),
         })
     }
 }
 
-/// The leases that one entry renews or ends.
+/// The encoding of the list of leases that a single entry renews or expires.
 struct LeasesOfEntry;
 
 impl Format<Vec<i64>> for LeasesOfEntry {
@@ -271,13 +274,13 @@ impl Format<Vec<i64>> for LeasesOfEntry {
     fn take(reader: &mut Reader) -> Read<Vec<i64>> {
         let ids = Vec::take(reader)?;
         if ids.len() > SESSIONS_PER_ENTRY_MAX {
-            return invalid("leases of one entry", ids.len() as u64);
+            return invalid("lease count", ids.len() as u64);
         }
         Ok(ids)
     }
 }
 
-/// A transaction in a query, which must not write.
+/// The encoding of a transaction in a query. Decoding fails if the transaction writes.
 struct ReadOnly;
 
 impl Format<Txn> for ReadOnly {
@@ -291,7 +294,7 @@ impl Format<Txn> for ReadOnly {
     }
 }
 
-/// A revision plus one, or zero for none.
+/// Encodes an optional revision as the revision plus one, or zero for `None`.
 pub(crate) struct PlusOne;
 
 impl Format<Option<Revision>> for PlusOne {

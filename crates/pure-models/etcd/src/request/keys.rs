@@ -7,7 +7,7 @@ use base::limits::RANGE_PAIRS_AT_ONCE;
 use model::{Access, KeyRange};
 
 impl Command {
-    /// Visits every range of keys that it reads or changes.
+    /// Visits every key range that this command reads or writes.
     pub(crate) fn each_range<'a>(&'a self, mut visit: impl FnMut(Cow<'a, KeyRange>, Access)) {
         match self {
             Self::Put(put) => of_put(put, &mut visit),
@@ -17,7 +17,8 @@ impl Command {
         }
     }
 
-    /// Every range of keys that it reads or changes; none if it is about no keys.
+    /// Returns every key range that this command reads or writes. The result is empty for commands
+    /// that do not access keys.
     #[must_use]
     pub fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges = Vec::new();
@@ -25,7 +26,8 @@ impl Command {
         ranges
     }
 
-    /// The leases to which the command attaches keys, each once: authorization visits all keys of each.
+    /// Returns the leases that this command attaches keys to. Duplicates are removed, because
+    /// authorizing a lease visits all of its keys.
     #[must_use]
     pub fn leases(&self) -> Vec<i64> {
         let mut leases = Vec::new();
@@ -35,7 +37,7 @@ impl Command {
         leases
     }
 
-    /// Visits every put, in both branches of a transaction.
+    /// Visits every put, including those in both branches of a transaction.
     pub(crate) fn each_put<'a>(&'a self, visit: &mut impl FnMut(&'a Put)) {
         match self {
             Self::Put(put) => visit(put),
@@ -50,12 +52,12 @@ pub(crate) fn is_range_unbounded(query: &RangeQuery) -> bool {
     !(query.range.is_one() || query.count_only || few.contains(&query.limit))
 }
 
-/// Many small ranges add up to a large response.
+/// Returns true if the response may be large. Many small ranges can add up to a large response.
 pub(crate) fn is_txn_unbounded(txn: &Txn) -> bool {
     txn_pairs(txn) > 2 * RANGE_PAIRS_AT_ONCE as u64
 }
 
-/// The most pairs that the ranges and deletions of a transaction can return.
+/// Returns the maximum number of pairs that a transaction's ranges and deletions can return.
 fn txn_pairs(txn: &Txn) -> u64 {
     let pairs = |op: &TxnOp| match op {
         TxnOp::Range(query) if is_range_unbounded(query) => u64::MAX,
@@ -77,7 +79,8 @@ fn of_delete<'a>(delete: &'a DeleteRange, visit: &mut impl FnMut(Cow<'a, KeyRang
     visit(Cow::Borrowed(&delete.range), Access::change(delete.want_previous));
 }
 
-/// Both branches, whichever will be taken, and what is nested in them.
+/// Visits the ranges in a transaction. This covers both branches, regardless of which one will be
+/// taken, and all nested transactions.
 pub(crate) fn of_txn<'a>(txn: &'a Txn, visit: &mut impl FnMut(Cow<'a, KeyRange>, Access)) {
     txn.compare.iter().for_each(|it| visit(Cow::Borrowed(&it.range), Access::READ));
     let failure = base::mutant!(FailureBranchNotAuthorized, &txn.failure[..], &[]);

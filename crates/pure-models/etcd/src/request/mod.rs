@@ -1,5 +1,5 @@
-//! Commands and queries, independent of the client API: their types, validation, encoding and cost.
-//! It uses no other folder.
+//! Commands and queries, independent of the wire protocol: their types, validation, encoding and
+//! cost. It uses no other folder.
 
 pub(crate) mod check;
 pub(crate) mod encode;
@@ -18,7 +18,7 @@ use model::{Alarm, KeyRange};
 pub struct Sort {
     /// The field to sort by.
     pub target: SortTarget,
-    /// Largest first.
+    /// Whether to sort in descending order.
     pub descending: bool,
 }
 
@@ -34,34 +34,36 @@ pub enum SortTarget {
     Value = 4,
 }
 
-/// A read of a range at one revision.
+/// A query that reads a key range at a single revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RangeQuery {
     /// The keys to read.
     pub range: KeyRange,
-    /// At which revision; `None` is the newest. (The API maps etcd's rules for
-    /// zero and negative numbers; inside a transaction a negative one arrives
-    /// as `Some(Revision::ZERO)`, which is always compacted.)
+    /// The revision to read at, or `None` for the current revision. The API layer translates etcd's
+    /// handling of zero and negative revisions. Inside a transaction, a negative revision becomes
+    /// `Some(Revision::ZERO)`, which is always treated as compacted.
     pub revision: Option<Revision>,
-    /// The maximum number of pairs; 0 is no limit.
+    /// The maximum number of pairs to return, or 0 for no limit.
     pub limit: u64,
-    /// `None` is key order. `Some((target, None))`: etcd's order NONE with a
-    /// target other than KEY: cut to `limit + 1` in key order first, then sorted ascending.
+    /// The sort order, or `None` for key order. `Some((target, None))` represents etcd's order NONE
+    /// with a target other than KEY, which takes the first `limit + 1` pairs in key order and then
+    /// sorts them in ascending order.
     pub sort: Option<(SortTarget, Option<Sort>)>,
-    /// Leave the values out.
+    /// Return only the keys, without values.
     pub keys_only: bool,
-    /// Only count.
+    /// Return only the number of keys.
     pub count_only: bool,
-    /// Bounds of the modification revision, inclusive; 0 is off.
+    /// The inclusive minimum and maximum modification revision. 0 means no bound.
     pub modified: (u64, u64),
-    /// Bounds of the creation revision, inclusive; 0 is off.
+    /// The inclusive minimum and maximum creation revision. 0 means no bound.
     pub create: (u64, u64),
-    /// Whether the caller can stream a large range in parts ([`crate::Scan`]). Not sent to other nodes.
+    /// Whether the caller can stream a large range in parts (see [`crate::Scan`]). This field is
+    /// not sent to other nodes.
     pub in_parts: bool,
 }
 
 impl RangeQuery {
-    /// A query for the whole range at the current revision, in key order.
+    /// Creates a query that returns the entire range at the current revision, in key order.
     #[must_use]
     pub const fn of(range: KeyRange) -> Self {
         Self {
@@ -77,13 +79,15 @@ impl RangeQuery {
         }
     }
 
-    /// Whether it returns pairs unfiltered and in key order, which streaming requires.
+    /// Returns true if the query returns unfiltered pairs in key order, which is required for
+    /// streaming.
     pub(crate) fn is_plain(&self) -> bool {
         let unbounded = (self.modified, self.create) == ((0, 0), (0, 0));
         self.sort.is_none() && unbounded && !self.count_only && !self.range.is_one()
     }
 
-    /// Whether the results of several shards can be merged. Their revisions are not comparable.
+    /// Returns true if results from several shards can be merged. This rules out anything that
+    /// depends on revisions, since they are not comparable across shards.
     pub(crate) fn can_be_merged(&self) -> bool {
         let by_revision = |target| matches!(target, SortTarget::Create | SortTarget::Modified);
         let sorted = match self.sort {
@@ -95,20 +99,20 @@ impl RangeQuery {
     }
 }
 
-/// A write of one key.
+/// A write to a single key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Put {
-    /// The key, not empty.
+    /// The key, which must not be empty.
     pub key: Bytes,
-    /// The value; `None` keeps the one that is there.
+    /// The new value, or `None` to keep the current value.
     pub value: Option<Bytes>,
-    /// The lease, 0 for none; `None` keeps the one that is there.
+    /// The lease to attach, 0 for no lease, or `None` to keep the current lease.
     pub lease: Option<i64>,
     /// Return the previous pair.
     pub want_previous: bool,
 }
 
-/// A deletion of a range.
+/// A deletion of a key range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeleteRange {
     /// The keys to delete.
@@ -128,7 +132,7 @@ pub enum CompareWith {
     Lease(i64),
 }
 
-/// How the stored field must relate to the given one.
+/// The operator that compares the stored field with the operand.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
@@ -139,8 +143,8 @@ pub enum CompareHow {
     NotEqual = 3,
 }
 
-/// A condition: it must hold for every key of the range. A single key that
-/// does not exist counts as all zeros; its value compares false always.
+/// A transaction condition, which must hold for every key in its range. A missing key is treated as
+/// having all numeric fields set to zero, and always fails value comparisons.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Compare {
     /// The keys to test.
@@ -158,43 +162,45 @@ pub enum TxnOp {
     Range(RangeQuery),
     Put(Put),
     DeleteRange(DeleteRange),
-    /// A transaction inside the transaction.
+    /// A nested transaction.
     Txn(Txn),
 }
 
-/// An atomic transaction: runs `success` if all comparisons hold, else `failure`. All its writes share one revision.
+/// An atomic transaction, which runs `success` if all comparisons hold and `failure` otherwise. All
+/// of its writes share one revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Txn {
-    /// The conditions.
+    /// The conditions to test.
     pub compare: Vec<Compare>,
-    /// Done if all hold.
+    /// The operations to run if all conditions hold.
     pub success: Vec<TxnOp>,
-    /// Done otherwise.
+    /// The operations to run otherwise.
     pub failure: Vec<TxnOp>,
 }
 
 /// A read request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
-    /// A range.
+    /// Reads a key range.
     Range(RangeQuery),
-    /// A transaction that only reads.
+    /// Runs a read-only transaction.
     Txn(Txn),
-    /// Renews a lease or reads its remaining TTL. Only the leader can answer.
+    /// Renews a lease or reads its remaining TTL. Only the leader can serve this query.
     Lease(LeaseQuery),
-    /// The keys attached to a lease, returned together with the status that the leader reported.
+    /// Lists the keys attached to a lease, and returns them along with the status reported by the
+    /// leader.
     LeaseKeys(i64, LeaseStatus),
-    /// The ids of all leases.
+    /// Lists the IDs of all leases.
     Leases,
-    /// Which of these leases have ended or never existed. Sent between shards.
+    /// Returns those of the given leases that have ended or never existed. Sent between shards.
     EndedLeases(Vec<i64>),
-    /// The active alarms.
+    /// Lists the active alarms.
     Alarms,
-    /// A hash of this node's pairs as of a revision; `None` is the newest.
+    /// Hashes this node's pairs at the given revision, or at the current revision if `None`.
     HashKv(Option<Revision>),
 }
 
-/// A change to a keyspace: the content of a log entry.
+/// A write request for a keyspace, which is replicated as a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Command {
@@ -212,9 +218,11 @@ pub enum Command {
     },
     /// Records renewals for the next leader. Only the leader proposes this. Leases that no longer exist are skipped.
     LeaseRenew {
-        /// Set in a leader's first such entry: restarts the TTL of every lease that earlier leaders may have renewed.
+        /// Set in a leader's first renewal entry. Restarts the TTL of every lease that an earlier
+        /// leader may have renewed.
         new_leader: bool,
-        /// Leases whose TTL restarts at this entry. This leader may then renew them without another entry.
+        /// The leases whose TTL restarts at this entry. The current leader can then renew them
+        /// without further entries.
         ids: Vec<i64>,
     },
     Alarm(AlarmChange),
@@ -223,25 +231,28 @@ pub enum Command {
 /// Discards the history before a revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compact {
-    /// The oldest revision that stays readable. Zero is valid only in the first compaction.
+    /// The oldest revision that remains readable. Zero is only valid for the first compaction.
     pub revision: Revision,
-    /// Delay the response until the space is freed. The node does the waiting; the state does not depend on this flag.
+    /// Delay the response until the space has been freed. This is handled by the node and does not
+    /// affect the replicated state.
     pub physical: bool,
 }
 
-/// Creates a lease. The proposer has already picked a free id and raised the TTL to the allowed minimum.
+/// Creates a lease. The proposer has already picked an ID and raised the TTL to the configured
+/// minimum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseGrant {
-    /// The lease id. 0 means "no lease" and cannot be granted.
+    /// The lease ID. 0 means "no lease" and cannot be granted.
     pub id: i64,
-    /// The TTL in seconds. 0 creates a reference to a lease that another shard owns and expires.
+    /// The TTL in seconds, or 0 to create a reference to a lease that is owned and expired by
+    /// another shard.
     pub ttl_s: u64,
 }
 
 /// The status of a lease according to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct LeaseStatus {
-    /// The granted TTL in seconds; 0 if the lease does not exist.
+    /// The granted TTL in seconds, or 0 if the lease does not exist.
     pub ttl_s: u64,
     /// The remaining TTL in milliseconds.
     pub remaining_ms: u64,

@@ -1,18 +1,18 @@
-//! Estimates how many bytes a command adds to a keyspace, using etcd's heuristic.
+//! Estimates how many bytes a command adds to a keyspace, using the same heuristic as etcd.
 //!
-//! The proposer checks the estimate against the quota. A command with zero cost runs even when the quota is
-//! exhausted.
+//! The proposer checks the estimate against the quota. Commands with zero cost are allowed even
+//! when the quota is exhausted.
 
 use super::{Command, Put, Txn, TxnOp};
 use base::mutant;
 
-/// The overhead of a put on top of its key and value.
+/// The overhead of a put in bytes, in addition to its key and value.
 const PUT: u64 = 256;
 
-/// A lease.
+/// The size of a lease in bytes.
 const LEASE: u64 = 64;
 
-/// The bytes that the command may add at most, estimated.
+/// Estimates the maximum number of bytes that a command can add.
 #[must_use]
 pub fn cost(command: &Command) -> u64 {
     match command {
@@ -32,7 +32,7 @@ fn of_put(put: &Put) -> u64 {
     PUT + (put.key.len() + put.value.as_ref().map_or(0, |value| value.len())) as u64
 }
 
-/// The larger branch.
+/// Returns the cost of the more expensive branch.
 fn of_txn(txn: &Txn) -> u64 {
     let branch = |ops: &[TxnOp]| ops.iter().map(of_op).sum::<u64>();
     let failure = mutant!(QuotaIgnoresFailureBranch, branch(&txn.failure), 0);

@@ -1,9 +1,10 @@
-//! The encoding of responses that are cached for retries or sent to another node, and of changes for relayed watches.
+//! The binary encoding of responses, which are cached for retries or sent to other nodes, and of
+//! changes, which are sent to relayed watches.
 //!
 //! ```text
-//! response  revision v | 0 and why u8, number v? | 1 and a result
+//! response  revision v | 0 and error u8, number v? | 1 and a result
 //! result    1 range: n v, n pairs, more u8, count v
-//!           2 put: 0 or 1 u8 and the pair before
+//!           2 put: 0 or 1 u8 and the previous pair
 //!           3 delete: deleted v, n v, n pairs
 //!           4 transaction: succeeded u8, n v, n results
 //!           5 compaction | 6 grant: lease i64, seconds v | 7 revoke
@@ -12,7 +13,7 @@
 //!           13 alarms: n v, n alarms | 14 hash: u64, revision v, compacted + 1 v
 //! pair      key b | create v | modified v | version v | lease i64 | value b | extension b
 //! alarm     member v | kind u8
-//! change    flags u8: 1 deleted, 2 the pair before follows | pair | pair?
+//! change    flags u8: 1 deleted, 2 previous pair follows | pair | pair?
 //! ```
 
 use super::{OpResult, Response, TxnResult};
@@ -42,9 +43,9 @@ impl Codec for Response {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let revision = Revision(reader.varint()?);
-        let result = match read_flags(reader, 1, "result of a command")? {
+        let result = match read_flags(reader, 1, "command result")? {
             0 => Err(KvError::take(reader)?),
-            // The operations of the innermost transaction are one level deeper.
+            // Allow one extra level for the operations of the innermost transaction.
             _ => Ok(read_result(reader, TXN_DEPTH_MAX + 1)?),
         };
         Ok(Self { revision, result })
@@ -60,7 +61,7 @@ impl Codec for Change {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let flags = read_flags(reader, 0b11, "flags of a change")?;
+        let flags = read_flags(reader, 0b11, "change flags")?;
         let kv = KeyValue::take(reader)?;
         let deleted = flags & 1 != 0;
         let kv = if deleted { Pair::deletion(&kv.key, kv.modified, 0) } else { kv.into() };
@@ -90,10 +91,11 @@ fn write_result(out: &mut Vec<u8>, result: &OpResult) {
         OpResult::LeaseExpire { ended } => write_tagged(out, 8, ended),
         OpResult::Alarm(alarms) => write_tagged(out, 9, alarms),
         OpResult::LeaseRenew => out.put_u8(10),
-        // Other nodes never ask for parts, so this does not occur between them.
+        // Requests from other nodes are never streamed, so this case does not occur in the peer
+        // protocol.
         OpResult::Scan(scan) => {
             let kvs = scan.clone().next_part(u64::MAX);
-            base::invariant!(I197, kvs.is_ok(), "a scan is encoded");
+            base::invariant!(I197, kvs.is_ok(), "a scan's values must be in memory to be encoded");
             let kvs = kvs.unwrap_or_default();
             write_tagged(out, 1, &RangeResult { kvs, more: scan.more(), count: scan.count() });
         }
@@ -112,17 +114,17 @@ fn write_result(out: &mut Vec<u8>, result: &OpResult) {
     }
 }
 
-/// Results have no table, because this function counts their depth.
+/// Decodes a result. This is written by hand because it has to track the nesting depth.
 fn read_result(reader: &mut Reader, depth: usize) -> Read<OpResult> {
     let Some(deeper) = depth.checked_sub(1) else {
-        return invalid("depth of results", TXN_DEPTH_MAX as u64 + 2);
+        return invalid("result depth", TXN_DEPTH_MAX as u64 + 2);
     };
     Ok(match reader.u8()? {
         1 => OpResult::Range(RangeResult::take(reader)?),
         2 => OpResult::Put { previous: Codec::take(reader)? },
         3 => OpResult::DeleteRange { deleted: reader.varint()?, previous: Vec::take(reader)? },
         4 => OpResult::Txn(TxnResult {
-            succeeded: read_flags(reader, 1, "mark of success")? != 0,
+            succeeded: read_flags(reader, 1, "transaction success flag")? != 0,
             results: read_list(reader, |reader| read_result(reader, deeper))?,
         }),
         5 => OpResult::Compact,
@@ -139,7 +141,7 @@ fn read_result(reader: &mut Reader, depth: usize) -> Read<OpResult> {
             at: Revision(reader.varint()?),
             compacted: PlusOne::take(reader)?,
         },
-        other => return invalid("kind of result", other),
+        other => return invalid("result kind", other),
     })
 }
 
@@ -166,7 +168,7 @@ record! {
     KeyValue { key: Copied, create: Varint, modified: Varint, version, lease, value: Copied, extension: Copied }
 }
 
-/// Bytes that the decoder copies, because a slice would keep the whole chunk alive.
+/// A byte string that is copied when decoded, because a slice would keep the entire chunk alive.
 struct Copied;
 
 impl Format<Bytes> for Copied {
@@ -183,7 +185,8 @@ impl Format<Bytes> for Copied {
 mod tests {
     use super::*;
 
-    /// A checkpoint that had cached the response to a numbered transaction of the greatest depth could not be restored.
+    /// Regression test: a checkpoint could not be restored if it contained the cached response to
+    /// an idempotent transaction of maximum depth.
     #[test]
     fn response_to_the_deepest_valid_txn_round_trips() {
         for (depth, valid) in [(TXN_DEPTH_MAX, true), (TXN_DEPTH_MAX + 1, false)] {

@@ -1,5 +1,4 @@
-//! The response to a command or a query, and its encoding.
-//! It uses `read`, `store` and `request`.
+//! Responses to commands and queries, and their encoding. It uses `read`, `store` and `request`.
 
 mod encode;
 
@@ -41,14 +40,14 @@ pub enum OpResult {
     Alarm(Vec<Alarm>),
     /// A large range, which the caller reads in parts.
     Scan(Box<Scan>),
-    /// A lease, renewed or not, and its keys in order. A renewal returns no keys.
+    /// A lease's status and its keys, in order. Renewals do not return any keys.
     Lease {
         status: LeaseStatus,
         keys: Vec<Bytes>,
     },
-    /// The ids of leases.
+    /// A list of lease IDs.
     Leases(Vec<i64>),
-    /// The alarms that are active.
+    /// The active alarms.
     Alarms(Vec<Alarm>),
     /// A hash of the pairs at revision `at`, and the revision of the last compaction.
     HashKv {
@@ -61,22 +60,22 @@ pub enum OpResult {
 /// The result of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnResult {
-    /// Whether the comparisons held.
+    /// Whether all comparisons held.
     pub succeeded: bool,
     /// One result for each operation of the branch that was taken.
     pub results: Vec<OpResult>,
 }
 
-/// The placeholder revision of responses merged from several shards, which share no revision. Requests that use it are
-/// rejected.
+/// The placeholder revision for responses merged from several shards, which have no common
+/// revision. Requests that specify this revision are rejected.
 pub const REVISION_OF_SEVERAL: Revision = Revision(1 << 62);
 
 /// The response to a command or a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response {
-    /// The keyspace's revision when the response was made, or [`REVISION_OF_SEVERAL`].
+    /// The keyspace's revision at the time of the response, or [`REVISION_OF_SEVERAL`].
     pub revision: Revision,
-    /// The outcome. After an error the state is unchanged.
+    /// The result. If it is an error, the state was not changed.
     pub result: Result<OpResult, KvError>,
 }
 
@@ -99,7 +98,7 @@ impl model::contract::Response for Response {
 }
 
 impl OpResult {
-    /// The approximate size in memory.
+    /// Returns the approximate in-memory size in bytes.
     fn bytes(&self) -> u64 {
         let pair =
             |kv: &KeyValue| 128 + (kv.key.len() + kv.value.len() + kv.extension.len()) as u64;

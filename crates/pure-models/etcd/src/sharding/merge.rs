@@ -1,4 +1,4 @@
-//! Merges the responses of several shards to a scatter-gather query.
+//! Merges the responses from several shards to a scatter-gather query.
 
 use crate::read::range::RangeResult;
 use crate::request::{LeaseStatus, Query, RangeQuery, Sort, SortTarget};
@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::cmp::Ordering;
 
-/// The responses to a scatter-gather query, merged so far.
+/// Accumulates the responses to a scatter-gather query.
 #[derive(Debug)]
 pub struct Merge {
     query: Query,
@@ -17,28 +17,30 @@ pub struct Merge {
 }
 
 impl Merge {
-    /// Starts to merge the responses to a query that was routed to several shards.
+    /// Starts merging the responses to a query that was routed to several shards.
     #[must_use]
     pub const fn new(query: Query) -> Self {
         Self { query, sum: None, bytes: 0 }
     }
 
-    /// The bytes of the keys and values that it holds.
+    /// Returns the size of the keys and values accumulated so far, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The query for one of the shards. `first` marks the first shard of [`model::Route::Many`].
+    /// Returns the query to send to a shard. `first` is true for the first shard in
+    /// [`model::Route::Many`].
     #[must_use]
     pub fn part(&self, first: bool) -> Query {
         match self.query.clone() {
-            // The owning shard reports a lease's TTL. Any shard may have keys attached to it.
+            // Only the owning shard knows a lease's TTL, but any shard may have keys attached to
+            // it.
             Query::Lease(lease) if !first => Query::LeaseKeys(lease.id, LeaseStatus::default()),
             Query::Range(mut range) => {
                 // Merging needs the complete result, not a scan.
                 range.in_parts = false;
-                // It also needs the values if it sorts by them.
+                // Sorting by value needs the values, even for a keys-only query.
                 range.keys_only &= !matches!(range.sort, Some((SortTarget::Value, _)));
                 Query::Range(range)
             }
@@ -46,7 +48,8 @@ impl Merge {
         }
     }
 
-    /// Adds one shard's response. Returns it if it ends the merge, as an error does.
+    /// Adds one shard's response. If it ends the merge early, as an error does, it is returned as
+    /// the final response.
     pub fn add(&mut self, response: Response) -> Option<Response> {
         if let Ok(OpResult::Range(part)) = &response.result {
             self.bytes += bytes_of(&part.kvs);
@@ -57,7 +60,7 @@ impl Merge {
                 sum.count += part.count;
                 sum.more |= part.more;
                 sum.kvs.extend(part.kvs);
-                // Each shard returns as many pairs as the limit allows, and only so many are needed.
+                // Every shard returns up to `limit` pairs, but only `limit` are needed in total.
                 if let Query::Range(query) = &self.query
                     && query.limit > 0
                     && sum.kvs.len() as u64 / 2 >= query.limit
@@ -82,7 +85,7 @@ impl Merge {
         None
     }
 
-    /// The merged response, once every shard's has been added.
+    /// Returns the merged response. Call this after adding the responses of all shards.
     #[must_use]
     pub fn finish(self) -> Response {
         let mut sum = self.sum.unwrap_or(OpResult::Leases(Vec::new()));
@@ -94,7 +97,7 @@ impl Merge {
                 }
             }
             (OpResult::Lease { status, keys }, _) => {
-                // Keys still attached to an ended lease are about to be deleted.
+                // If the lease has ended, any keys still attached to it are about to be deleted.
                 keys.retain(|_| status.ttl_s > 0);
                 keys.sort_unstable();
             }
@@ -132,7 +135,7 @@ fn order(sort: Sort, one: &KeyValue, other: &KeyValue) -> Ordering {
         SortTarget::Value => one.value.cmp(&other.value),
         SortTarget::Key | SortTarget::Create | SortTarget::Modified => by_key,
     };
-    // Ties stay in key order in either direction, as within one shard.
+    // Ties remain in ascending key order, as they do within a single shard.
     (if sort.descending { order.reverse() } else { order }).then(by_key)
 }
 
@@ -171,7 +174,10 @@ mod tests {
             assert_eq!(merge.add(Response { revision: Revision(7), result: Ok(part) }), None);
         }
         let Response { revision, result } = merge.finish();
-        assert_eq!(revision, REVISION_OF_SEVERAL, "no shard's revision is true of all");
+        assert_eq!(
+            revision, REVISION_OF_SEVERAL,
+            "a merged response must not have the revision of a single shard"
+        );
         result.unwrap()
     }
 

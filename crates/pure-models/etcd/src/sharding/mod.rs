@@ -1,5 +1,5 @@
-//! What a keyspace with several shards needs: merged responses, and leases that are used in other shards.
-//! It uses `apply` and the folders below it.
+//! Support for sharded keyspaces: merging responses, and using leases across shards. It uses
+//! `apply` and the folders below it.
 
 mod merge;
 mod references;

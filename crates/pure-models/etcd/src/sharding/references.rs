@@ -1,16 +1,18 @@
-//! Maintains references to leases that one shard owns and another shard's keys use.
+//! Maintains lease references, which let keys in one shard be attached to a lease owned by another
+//! shard.
 //!
 //! ```text
-//!   put k with lease L       -- has L ended? -->          the shard of L
-//!                            -- L lives elsewhere -->     the shard of k      once, then the put follows
+//!   put k with lease L       -- has L ended? -->          L's shard
+//!                            -- add reference to L -->    k's shard      only once, followed by the put
 //!
-//!   every second, the shard of k     -- which of these have ended? -->   the shard of L
-//!                                    <- L --  and the keys of L are deleted
+//!   every second, k's shard          -- which of these have ended? -->   L's shard
+//!                                    <- L --  and the keys attached to L are deleted
 //! ```
 //!
-//! The shard that a lease's id hashes to owns the lease, renews it and expires it. Any other shard with an attached
-//! key holds a *reference*. The cluster assigns lease ids and never reuses one, so an ended lease stays ended and a
-//! delayed message about that is still correct.
+//! A lease is owned by the shard that its ID hashes to, and only that shard renews and expires it.
+//! Every other shard with an attached key holds a *reference* to the lease. Lease IDs are assigned
+//! by the cluster and never reused, so a message reporting that a lease has ended remains correct
+//! no matter how long it is delayed.
 
 use crate::apply::state::Data;
 use crate::error::KvError;
@@ -22,26 +24,27 @@ use base::GroupId;
 use base::limits::SESSIONS_PER_ENTRY_MAX;
 use model::Shards;
 
-/// The number of a shard's references that one round verifies.
+/// The maximum number of references to verify per shard in one round.
 const VERIFIED_AT_ONCE: usize = 4096;
 
 /// The capacity of the cache of known references. A miss costs one message.
 const KNOWN_MAX: usize = 1 << 16;
 
-/// A node's cache of the references that shards hold, and its progress in verifying them.
+/// A node's cache of the lease references held by each shard, along with its progress in verifying
+/// them.
 #[derive(Debug, Default)]
 pub struct References {
     /// The (shard, lease) references known to exist, or to have existed until the lease ended.
     known: BTreeSet<(GroupId, i64)>,
-    /// The last verified lease id of each shard.
+    /// The last verified lease ID of each shard.
     verified: BTreeMap<GroupId, i64>,
 }
 
-/// The references that a shard lacks before it can do a write.
+/// The lease references that a shard has to create before it can apply a write.
 #[derive(Debug)]
 pub struct MissingReferences {
     group: GroupId,
-    /// The leases, each with the number of its shard.
+    /// The remaining leases, each with the number of the shard that owns it.
     left: Vec<(i64, usize)>,
 }
 
@@ -57,7 +60,8 @@ pub enum ReferenceStep<C, R> {
 }
 
 impl References {
-    /// The references that shard `own` of a keyspace, which `group` replicates, may lack for this command.
+    /// Returns the references that this command needs and that may not exist yet. `own` is the
+    /// number of the command's shard, and `group` is the group that replicates it.
     #[must_use]
     pub fn missing(
         &self,
@@ -72,8 +76,8 @@ impl References {
         (!left.is_empty()).then_some(MissingReferences { group, left })
     }
 
-    /// The queries, by shard number, with which a shard's leader checks whether its referenced leases have ended.
-    /// Each call resumes where the last one stopped.
+    /// Returns the queries that a shard's leader sends to check whether its referenced leases have
+    /// ended, each with its target shard. Each call resumes where the previous one stopped.
     pub fn verify(&mut self, shards: &Shards, group: GroupId, state: &Data) -> Vec<(usize, Query)> {
         let from = self.verified.get(&group).map_or(i64::MIN, |last| last.saturating_add(1));
         let ids: Vec<i64> = state.leases.references(from).take(VERIFIED_AT_ONCE).collect();
@@ -95,7 +99,7 @@ impl References {
 }
 
 impl MissingReferences {
-    /// The next shard to query and the query; `None` when all references exist.
+    /// Returns the next shard to query along with the query, or `None` once all references exist.
     #[must_use]
     pub fn next(&self) -> Option<(usize, Query)> {
         let (lease, home) = self.left.last()?;
@@ -130,7 +134,7 @@ impl MissingReferences {
     }
 }
 
-/// The commands that expire the leases which a [`References::verify`] query reported as ended.
+/// Returns the commands that expire the leases reported as ended by a [`References::verify`] query.
 #[must_use]
 pub fn after_verifying(response: &Response) -> Vec<Command> {
     let Ok(OpResult::Leases(ended)) = &response.result else { return Vec::new() };

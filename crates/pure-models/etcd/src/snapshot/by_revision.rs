@@ -1,4 +1,5 @@
-//! Converts the state from and to a list of versions in the order of their revisions, which is how etcd stores them.
+//! Converts the state to and from a list of versions in revision order, which is how etcd stores
+//! them.
 
 use crate::apply::state::Data;
 use crate::store::pair::{Fields, KeyValue, Pair};
@@ -13,46 +14,49 @@ use model::chunk::SnapshotError;
 use model::session::Sessions;
 use model::value::ValueNeeds;
 
-/// The versions that [`ByRevision`] sorts at one time. It holds up to twice as many, at 32 bytes each.
+/// The number of versions that [`ByRevision`] sorts at a time. It buffers up to twice this many, at
+/// 32 bytes each.
 const BATCH: usize = if cfg!(test) { 3 } else { 1 << 20 };
 
-/// The bytes of versions whose large values are asked for together.
+/// The total size in bytes of the versions whose large values are loaded together.
 const READY_BYTES: u64 = 1 << 20;
 
 /// One version of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredVersion {
-    /// The pair. For a deletion only the key and `modified` are meaningful.
+    /// The key-value pair. For a deletion, only the key and `modified` are meaningful.
     pub kv: KeyValue,
     /// Whether the key was deleted.
     pub deleted: bool,
 }
 
-/// The revision of a version, its place in that revision, and its place in the order of keys.
+/// A sort key for versions: the revision, the sub-revision, and the index in key order.
 type Position = (Revision, u32, u32);
 
-/// Yields the versions that can still be read or watched, in the order in which they were written. The store is ordered
-/// by key, so each batch takes one pass over it.
+/// An iterator over the versions that can still be read or watched, in the order they were written.
+/// The store is ordered by key, so each batch requires a full pass over it.
 #[derive(Clone, Debug, Default)]
 pub struct ByRevision {
     store: Store,
-    /// In descending order.
+    /// The current batch, in descending order.
     batch: Vec<(Position, Pair)>,
     last: Option<Position>,
     is_last_batch: bool,
-    /// The next versions, with their values.
+    /// The next versions to yield, with their values loaded.
     ready: VecDeque<StoredVersion>,
     is_blank: bool,
 }
 
 impl ByRevision {
-    /// Yields zeros in place of large values, so that their sizes can be measured without reading them.
+    /// Makes the iterator yield zeros in place of large values, so that their sizes can be measured
+    /// without reading them.
     #[must_use]
     pub fn blank(self) -> Self {
         Self { is_blank: true, ..self }
     }
 
-    /// Takes the next versions from the batch, unless a value is missing.
+    /// Moves the next versions from `batch` to `ready`. Fails if any of their values are not in
+    /// memory.
     fn fill_ready(&mut self) -> Result<(), ValueNeeds> {
         let mut needs = ValueNeeds::default();
         let mut bytes = 0;
@@ -96,7 +100,7 @@ impl ByRevision {
     }
 }
 
-/// After an error it goes on where it was, once the missing values are in memory.
+/// After an error, the caller can load the missing values and resume iterating.
 impl Iterator for ByRevision {
     type Item = Result<StoredVersion, ValueNeeds>;
 
@@ -114,18 +118,20 @@ impl Iterator for ByRevision {
 }
 
 impl Data {
-    /// The retained versions, in the order in which they were written.
+    /// Returns the retained versions, in the order they were written.
     #[must_use]
     pub fn by_revision(&self) -> ByRevision {
         ByRevision { store: self.store.without_history(), ..ByRevision::default() }
     }
 
-    /// Builds a state from untrusted versions in the order in which they were written, and leases without keys. The
-    /// versions may include some that the compaction has made obsolete. A key whose lease does not exist becomes
-    /// permanent, as it does in etcd; the second result counts these.
+    /// Builds a state from untrusted versions in the order they were written, and from leases that
+    /// have no keys attached yet. The input may include versions made obsolete by the compaction.
+    ///
+    /// As in etcd, a key whose lease does not exist becomes permanent. The number of such keys is
+    /// returned along with the state.
     ///
     /// # Errors
-    /// The versions are no history that commands could have made.
+    /// Fails if the versions do not form a valid history.
     pub fn from_versions(
         versions: &[StoredVersion],
         revision: Revision,
@@ -161,8 +167,9 @@ impl Data {
     }
 }
 
-/// The versions with their places, by key and then by place. It sorts copies of the keys: each original lies beside its
-/// value, so nearly every comparison would miss the cache.
+/// Returns the versions with their original indexes, sorted by key and then by index. The keys are
+/// first copied into a contiguous buffer. Each original key is stored next to its value, so nearly
+/// every comparison would otherwise be a cache miss.
 fn sorted_by_key(versions: &[StoredVersion]) -> Vec<(&StoredVersion, usize)> {
     let mut copies = Vec::new();
     versions.iter().for_each(|it| copies.extend_from_slice(&it.kv.key));
@@ -173,7 +180,8 @@ fn sorted_by_key(versions: &[StoredVersion]) -> Vec<(&StoredVersion, usize)> {
     keys.into_iter().filter_map(|(_, at)| Some((versions.get(at)?, at))).collect()
 }
 
-/// For each version, its place in its revision; `None` if it can no longer be read or watched.
+/// Returns the sub-revision of each version, or `None` for versions that can no longer be read or
+/// watched.
 fn sub_revisions(
     versions: &[StoredVersion],
     by_key: &[(&StoredVersion, usize)],

@@ -1,16 +1,18 @@
-//! Writes the state as chunks, and restores it from them.
-//! It uses `apply`, `store` and `request`.
+//! Serializes the state into chunks, and restores it from them. It uses `apply`, `store` and
+//! `request`.
 //!
 //! ```text
 //! head      revision u64 | compacted revision + 1 u64 | n v, n alarms
-//! leases    for each: id i64 | ttl ms v | log time from which it counts v | fixed u8
+//! leases    for each: id i64 | ttl ms v | log time at which the TTL started v | fixed u8
 //! keys      the versions that can still be read or watched (`version`)
 //! ```
 //!
-//! Of a large value they have the length and the checksum. [`model::chunk::layout`] stores its bytes.
+//! For large values, these chunks only contain the length and checksum. The bytes are stored by
+//! [`model::chunk::layout`].
 //!
-//! The chunks do not depend on tree shape, sweep progress, or whether the state was itself restored. Derived data is
-//! not stored: the keys attached to each lease, the changes of each revision, digests and byte counts.
+//! The chunks do not depend on the tree shape, the sweep progress, or whether the state was itself
+//! restored. Derived data is not stored. This includes the keys attached to each lease, the changes
+//! in each revision, digests and byte counts.
 
 mod by_revision;
 mod prefetch;
@@ -32,24 +34,24 @@ use model::value::ValueHandle;
 use prefetch::Prefetch;
 use restore::PartialData;
 
-/// Leases, by id.
+/// The chunk kind for leases, ordered by ID.
 const LEASES: u8 = FIRST_KIND;
-/// Versions, by key and revision.
+/// The chunk kind for versions, ordered by key and revision.
 const KEYS: u8 = FIRST_KIND + 1;
 
-/// The start of the next chunk.
+/// The position at which the next chunk starts.
 #[derive(Clone, Debug, Default)]
 pub struct Cursor {
     next: Option<Next>,
-    /// The large values so far.
+    /// The large values encountered so far.
     values: Vec<ValueHandle>,
 }
 
 #[derive(Clone, Debug)]
 enum Next {
-    /// Leases, from this id on.
+    /// Leases, starting at the given ID.
     Leases(i64),
-    /// Versions, from this one on.
+    /// Versions, starting at the given position.
     Keys(VersionCursor),
     End,
 }
@@ -76,7 +78,8 @@ impl Checkpoint for Data {
         core::mem::take(&mut partial.values)
     }
 
-    /// Releases keys as it encodes them, so overwritten data is held twice only until then.
+    /// Releases keys as soon as they are encoded, so that overwritten data is not kept in memory
+    /// longer than necessary.
     fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
         let (chunk, next) = match cursor.next.as_ref().unwrap_or(&Next::Leases(i64::MIN)) {
             Next::Leases(from) => self.leases_chunk(*from),
@@ -127,7 +130,8 @@ impl Data {
         (chunk, next.map_or(Next::Keys(VersionCursor::default()), |lease| Next::Leases(lease.id)))
     }
 
-    /// The digest of a version serves as its hash: nothing is hashed here.
+    /// Encodes a chunk of versions. Each version's stored digest is reused as its hash, so nothing
+    /// has to be hashed here.
     fn versions_chunk(
         &self,
         from: &VersionCursor,
@@ -136,7 +140,8 @@ impl Data {
         let (chunk, next) =
             fill(KEYS, Prefetch::new(self.store.kept_from(from)), |out, kept, first| {
                 version::write(out, kept, first);
-                // The version that ends a chunk also begins the next one.
+                // The version that did not fit in a chunk is encoded again in the next one, so
+                // avoid adding its value twice.
                 let is_new =
                     |value: &&ValueHandle| values.last().is_none_or(|last| !last.is_shared(value));
                 values.extend(kept.version.large().filter(is_new).cloned());

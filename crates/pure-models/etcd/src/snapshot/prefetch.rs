@@ -1,7 +1,7 @@
-//! Prefetches versions to hide memory latency while a snapshot is written.
+//! Prefetches versions to hide memory latency while writing a snapshot.
 //!
-//! Pairs are scattered over the heap, so iterating in key order takes two cache misses per pair, which dominates the
-//! cost. Many overlapping misses take hardly longer than one.
+//! Pairs are scattered across the heap, so iterating in key order causes two cache misses per pair,
+//! which dominates the cost. Many concurrent misses take hardly any longer than a single one.
 
 use crate::store::KeptVersion;
 use alloc::vec::{IntoIter, Vec};
@@ -10,7 +10,7 @@ use core::hint::black_box;
 /// The number of versions prefetched together.
 const BATCH: usize = 32;
 
-/// An iterator adapter that touches each batch of versions before it yields them.
+/// An iterator adapter that touches a batch of versions before yielding them.
 pub(super) struct Prefetch<'a, I> {
     versions: I,
     batch: IntoIter<KeptVersion<'a>>,

@@ -16,15 +16,15 @@ use model::value::ValueHandle;
 
 type Checked = Result<(), SnapshotError>;
 
-/// The state restored so far.
+/// A partially restored state.
 #[derive(Debug, Default)]
 pub struct PartialData {
-    /// Everything but the store.
+    /// The state, without its store.
     data: Data,
     store: StoreRestore,
     /// The key of the last version that was read.
     key: Vec<u8>,
-    /// The large values so far.
+    /// The large values encountered so far.
     pub(super) values: Vec<ValueHandle>,
     log_time: u64,
     /// The lease of the current key's newest version, or 0.
@@ -36,10 +36,13 @@ impl PartialData {
     pub(super) fn new(head: &mut Reader, log_time: u64) -> Result<Self, SnapshotError> {
         let revision = Revision(read_number(head, "revision")?);
         let compacted = read_number(head, "compacted revision")?.checked_sub(1).map(Revision);
-        refuse_if(compacted > Some(revision), "a compaction is in the future")?;
+        refuse_if(
+            compacted > Some(revision),
+            "the compacted revision is greater than the current revision",
+        )?;
         let mut data = Data::default();
         let alarms = Vec::<Alarm>::take(head)?;
-        refuse_if(!alarms.is_sorted_by(|one, other| one < other), "alarms are not in order")?;
+        refuse_if(!alarms.is_sorted_by(|one, other| one < other), "alarms are out of order")?;
         for alarm in alarms {
             data.alarms.change(&AlarmChange { alarm, raise: true });
         }
@@ -49,11 +52,11 @@ impl PartialData {
 
     pub(super) fn add_lease(&mut self, reader: &mut Reader) -> Checked {
         let lease = SessionTime::take(reader)?;
-        refuse_if(lease.since > self.log_time, "a lease is from the future")?;
-        refuse_if(lease.ttl_ms > LEASE_TTL_S_MAX * 1_000, "a lease lasts too long")?;
-        refuse_if(self.last_lease >= Some(lease.id), "leases are not in order")?;
+        refuse_if(lease.since > self.log_time, "a lease starts after the snapshot's log time")?;
+        refuse_if(lease.ttl_ms > LEASE_TTL_S_MAX * 1_000, "a lease TTL exceeds the maximum")?;
+        refuse_if(self.last_lease >= Some(lease.id), "leases are out of order")?;
         self.last_lease = Some(lease.id);
-        refuse_if(!self.data.leases.restore(lease), "a lease has no id")
+        refuse_if(!self.data.leases.restore(lease), "a lease has ID 0")
     }
 
     pub(super) fn add_version(&mut self, reader: &mut Reader, opening: bool) -> Checked {
@@ -61,9 +64,12 @@ impl PartialData {
         let is_first = matches!(version_key, VersionKey::New(_));
         match version_key {
             VersionKey::New(key) => key[..].clone_into(&mut self.key),
-            VersionKey::Same => refuse_if(opening, "a chunk begins without a key")?,
+            VersionKey::Same => refuse_if(opening, "a chunk starts without a key")?,
             VersionKey::Continued(key) => {
-                refuse_if(!opening || self.key != key, "a key continues that did not begin")?;
+                refuse_if(
+                    !opening || self.key != key,
+                    "a continued key does not match the previous chunk",
+                )?;
             }
         }
         let version = version::read(reader, flags, &self.key)?;
@@ -80,7 +86,10 @@ impl PartialData {
     fn attach_to_lease(&mut self) -> Checked {
         let lease = core::mem::take(&mut self.lease);
         let leases = &mut self.data.leases;
-        refuse_if(lease != 0 && !leases.holds(lease), "a pair names a lease that does not exist")?;
+        refuse_if(
+            lease != 0 && !leases.holds(lease),
+            "a key is attached to a lease that does not exist",
+        )?;
         let lease = base::mutant!(LeaseKeysNotRestored, lease, 0);
         leases.move_key(self.store.key(), 0, lease);
         Ok(())

@@ -1,6 +1,7 @@
 //! Copies leases and the newest version of each key into the shards of a rebuilt keyspace.
 //!
-//! A key whose lease is in another shard, or has not come yet, gets a reference to it ([`crate::sharding`]).
+//! If a key's lease belongs to another shard or has not been imported yet, a reference to the lease
+//! is created (see [`crate::sharding`]).
 
 use crate::apply::end_lease;
 use crate::apply::state::Data;
@@ -85,7 +86,8 @@ impl Transfer for Data {
         self.leases.renew_all(log_time);
     }
 
-    /// All at once, references too: a waiter takes a lock by reading that the key before its own is gone.
+    /// Ends all leases at once, including references. References cannot be left to expire later,
+    /// because a waiter acquires a lock simply by seeing that the preceding key is gone.
     fn end_sessions(&mut self, _: u64) {
         let ids: Vec<i64> = self.leases.times_from(i64::MIN).map(|it| it.id).collect();
         ids.into_iter().for_each(|id| _ = end_lease(self, id));
@@ -106,11 +108,12 @@ impl Data {
         Ok(())
     }
 
-    /// The keys as they were at `revision`, without history, and the leases as they are now. A key whose lease has ended since is
-    /// left out. The revision of the result is above the present one.
+    /// Returns a state with the keys as of `revision` and the current leases, without any history.
+    /// Keys whose lease has since ended are omitted. The new state's revision is greater than the
+    /// current revision.
     ///
     /// # Errors
-    /// The revision is compacted or in the future.
+    /// Fails if the revision has been compacted or is in the future.
     pub fn as_of(&self, revision: Revision) -> Result<Self, KvError> {
         check_revision(&self.store, revision)?;
         let mut past = Self::default();

@@ -6,8 +6,8 @@
 //!           | nothing if DELETED; value length v, hash u64 if LARGE; else value b
 //! ```
 //!
-//! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
-//! no extension.
+//! Optional fields are omitted if they have their default values: the first change in the revision,
+//! the first version of the key, no lease, and no extension.
 
 use crate::store::KeptVersion;
 use crate::store::pair::{Fields, Pair};
@@ -18,16 +18,16 @@ use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
 use model::value::{Checksum, ValueHandle};
 
-/// It is of the same key as the version before it in the chunk.
+/// The version has the same key as the previous version in this chunk.
 const SAME: u8 = 1;
-/// It is of the same key as the last version of the chunk before.
+/// The version has the same key as the last version in the previous chunk.
 const CONTINUED: u8 = 2;
 const DELETED: u8 = 4;
 const SUB_REVISION: u8 = 8;
 const CREATED: u8 = 16;
 const LEASE: u8 = 32;
 const EXTENSION: u8 = 64;
-/// The value is in a chunk of values.
+/// The value is stored in a separate value chunk.
 const LARGE: u8 = 128;
 
 /// The key that a version belongs to.
@@ -91,15 +91,15 @@ pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
         0 => VersionKey::New(reader.bytes()?),
         SAME => VersionKey::Same,
         CONTINUED => VersionKey::Continued(reader.bytes()?),
-        both => return invalid("flags of a version", both),
+        both => return invalid("key version flags", both),
     };
     if flags & DELETED != 0 && flags & (CREATED | LEASE | EXTENSION | LARGE) != 0 {
-        return invalid("flags of a deletion", flags);
+        return invalid("tombstone flags", flags);
     }
     Ok((flags, version_key))
 }
 
-/// The rest of a version.
+/// Reads the remainder of a version, after its flags and key.
 pub(super) fn read(reader: &mut Reader, flags: u8, key: &[u8]) -> Read<Pair> {
     let modified = Revision(reader.varint()?);
     let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
@@ -112,7 +112,7 @@ pub(super) fn read(reader: &mut Reader, flags: u8, key: &[u8]) -> Read<Pair> {
     };
     let create = match modified.0.checked_sub(age) {
         Some(create) => Revision(create),
-        None => return invalid("age of a pair", age),
+        None => return invalid("key age", age),
     };
     let lease = if flags & LEASE == 0 { 0 } else { read_lease(reader)? };
     let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
@@ -127,9 +127,7 @@ pub(super) fn read(reader: &mut Reader, flags: u8, key: &[u8]) -> Read<Pair> {
 
 fn read_checksum(reader: &mut Reader) -> Read<Checksum> {
     match reader.varint()? {
-        bytes if bytes == 0 || bytes > ENTRY_BYTES_MAX as u64 => {
-            invalid("length of a value", bytes)
-        }
+        bytes if bytes == 0 || bytes > ENTRY_BYTES_MAX as u64 => invalid("value length", bytes),
         bytes => Ok(Checksum { bytes: bytes as u32, hash: reader.u64()? }),
     }
 }
@@ -138,30 +136,30 @@ fn read_checksum(reader: &mut Reader) -> Read<Checksum> {
 
 fn read_sub_revision(reader: &mut Reader) -> Read<u32> {
     match reader.varint()? {
-        0 => invalid("place of a change", 0u8),
+        0 => invalid("sub-revision", 0u8),
         sub_revision => {
-            u32::try_from(sub_revision).or_else(|_| invalid("place of a change", sub_revision))
+            u32::try_from(sub_revision).or_else(|_| invalid("sub-revision", sub_revision))
         }
     }
 }
 
 fn read_created(reader: &mut Reader) -> Read<(u64, u64)> {
     match (reader.varint()?, reader.varint()?) {
-        (0, 1) => invalid("age of a pair", 0u8),
+        (0, 1) => invalid("key age", 0u8),
         both => Ok(both),
     }
 }
 
 fn read_lease(reader: &mut Reader) -> Read<i64> {
     match reader.u64()? {
-        0 => invalid("lease of a pair", 0u8),
+        0 => invalid("lease ID", 0u8),
         lease => Ok(lease.cast_signed()),
     }
 }
 
 fn read_extension(reader: &mut Reader) -> Read<Bytes> {
     match reader.bytes()? {
-        empty if empty.is_empty() => invalid("extension of a pair", 0u8),
+        empty if empty.is_empty() => invalid("key extension length", 0u8),
         bytes => Ok(bytes),
     }
 }

@@ -29,8 +29,9 @@ impl super::Store {
         base::invariant!(I58, large.sum::<u64>() == self.large_values().bytes);
     }
 
-    /// Asserts that the history has no gaps, reaches back to the compacted revision, and has a stored version for
-    /// each change. Returns the digest from the compacted revision on and the bytes after it.
+    /// Asserts that the history has no gaps, reaches back to the compacted revision, and has a
+    /// stored version for each change. Returns the digest of the changes at or after the compacted
+    /// revision, and the size of the changes after it.
     fn validate_history(&self) -> Sums {
         let mut sums = Sums::default();
         let compacted = self.compacted.unwrap_or(Revision::ZERO);
@@ -65,7 +66,8 @@ impl super::Store {
         base::invariant!(I57, change.deleted == change.kv.is_deleted(), "{change:?}");
     }
 
-    /// Asserts that a key's versions are ordered and that a finished sweep left no compacted ones.
+    /// Asserts that a key's versions are in order, and that no compacted versions remain after a
+    /// completed sweep.
     fn validate_versions(&self, entry: &KeyVersions) {
         let mut last = None;
         let mut old = 0;
@@ -77,7 +79,11 @@ impl super::Store {
             last = Some(revision);
             old += u32::from(revision <= compacted);
             let needed = !version.is_deleted() || revision >= compacted;
-            base::invariant!(I62, needed || !self.is_swept(), "a deletion is kept: {version:?}");
+            base::invariant!(
+                I62,
+                needed || !self.is_swept(),
+                "a compacted tombstone was not swept: {version:?}"
+            );
         }
         base::invariant!(I62, old <= 1 || !self.is_swept(), "{old} old versions");
         base::invariant!(I57, entry.weight() == u64::from(!entry.last.is_deleted()));

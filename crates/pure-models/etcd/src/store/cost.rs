@@ -1,5 +1,5 @@
-//! Memory accounting. The costs are constants because all replicas must compute the same total on every platform and
-//! build. They are upper bounds, about twice the usual overhead.
+//! Memory accounting. The costs are constants, because all replicas must compute the same total on
+//! every platform and build. They are upper bounds, at roughly twice the typical overhead.
 
 use super::pair::Pair;
 
@@ -9,7 +9,7 @@ pub(crate) const VERSION: u64 = 320;
 /// The overhead of a change in the history, including its revision's record.
 pub(super) const CHANGE: u64 = 128;
 
-/// The cost of a version. A tombstone is a version without a value.
+/// Returns the accounted size of a version. A tombstone counts as a version without a value.
 pub(super) fn of_version(kv: &Pair) -> u64 {
     VERSION + kv.bytes()
 }

@@ -1,4 +1,4 @@
-//! The types in which a store exports versions to a snapshot.
+//! Types used to export a store's versions to a snapshot.
 
 use super::pair::Pair;
 use alloc::vec::Vec;
@@ -7,9 +7,10 @@ use base::Revision;
 /// A version that can still be read or watched.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeptVersion<'a> {
-    /// Whether it is the first of its key that is kept.
+    /// Whether this is the oldest retained version of its key.
     pub(crate) first: bool,
-    /// The position of the change in its revision; 0 if that revision can no longer be watched.
+    /// The position of the change within its revision, or 0 if that revision can no longer be
+    /// watched.
     pub(crate) sub_revision: u32,
     /// The version itself.
     pub(crate) version: &'a Pair,

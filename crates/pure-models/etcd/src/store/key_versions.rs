@@ -1,4 +1,4 @@
-//! An entry of the key index: one key and its retained versions.
+//! An entry in the key index, which holds one key and its retained versions.
 
 use super::pair::Pair;
 use alloc::sync::Arc;
@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::tree::{Item, KeyBytes, Tree};
 
-/// The most older versions in an array. A write under a snapshot copies the arrays of a whole leaf, but shares its trees.
+/// The maximum number of older versions to store in an array before switching to a tree. A write to
+/// a leaf that is shared with a snapshot copies all of its arrays, whereas trees remain shared.
 const FEW_MAX: usize = 8;
 
-/// A version that is not the newest any more.
+/// A version that has been superseded.
 #[derive(Clone, Debug)]
 struct Older {
     revision: Revision,
@@ -35,7 +36,7 @@ impl Item for Older {
     }
 }
 
-/// The versions of a key before its newest, the oldest first.
+/// All versions of a key except the newest, ordered from oldest to newest.
 #[derive(Clone, Debug)]
 enum OlderVersions {
     Few(Vec<Pair>),
@@ -48,7 +49,7 @@ impl OlderVersions {
     fn push(&mut self, pair: Pair) {
         match self {
             Self::Few(few) if few.len() < FEW_MAX => {
-                // A vector would begin with room for four.
+                // Reserve explicitly, since a vector would otherwise start with a capacity of four.
                 few.reserve_exact(if few.len().is_multiple_of(2) { 2 } else { 1 });
                 few.push(pair);
             }
@@ -67,13 +68,14 @@ impl OlderVersions {
 /// The versions of one key.
 #[derive(Clone, Debug)]
 pub(super) struct KeyVersions {
-    /// Whether the key exists: the newest version is no deletion.
+    /// Whether the key currently exists, meaning that its newest version is not a tombstone.
     live: bool,
     pub(super) last: Pair,
     older: OlderVersions,
 }
 
-/// It weighs 1 if the key exists, so that the weight of a range is its count.
+/// An entry has weight 1 if the key exists and 0 otherwise, so the weight of a range is its key
+/// count.
 impl Item for KeyVersions {
     type Key = [u8];
     type Fence = Arc<[u8]>;
@@ -102,12 +104,12 @@ impl KeyVersions {
         Self { live: !last.is_deleted(), last, older: OlderVersions::NONE }
     }
 
-    /// The pair as it is now.
+    /// Returns the current pair, unless the key has been deleted.
     pub(super) fn now(&self) -> Option<&Pair> {
         Some(&self.last).filter(|_| self.live)
     }
 
-    /// The pair as it was at `at`.
+    /// Returns the pair as of revision `at`.
     pub(super) fn at(&self, at: Revision) -> Option<&Pair> {
         self.version_at(at).filter(|version| !version.is_deleted())
     }
@@ -130,8 +132,9 @@ impl KeyVersions {
         self.older.push(core::mem::replace(&mut self.last, version));
     }
 
-    /// The revision from which the versions are retained: that of the version visible at the compacted revision, or
-    /// the next if that version is an older tombstone.
+    /// Returns the first revision whose versions must be retained. This is the revision of the
+    /// version visible at `compacted`, or the revision after `compacted` if that version is an
+    /// older tombstone.
     pub(super) fn retained_from(&self, compacted: Revision) -> Revision {
         match self.version_at(compacted) {
             Some(version) if !version.is_deleted() || version.modified() == compacted => {
@@ -141,10 +144,10 @@ impl KeyVersions {
         }
     }
 
-    /// Drops versions that are not retained, the oldest first, for one of `steps` each. Returns whether any version
-    /// remains.
+    /// Drops versions that are no longer retained, oldest first, consuming one of `steps` for each.
+    /// Returns true if any versions remain.
     pub(super) fn trim(&mut self, compacted: Revision, steps: &mut usize) -> bool {
-        // This spares the cache miss of reading the pair.
+        // This fast path avoids a cache miss from reading the pair.
         if self.live && matches!(&self.older, OlderVersions::Few(few) if few.is_empty()) {
             return true;
         }
@@ -170,7 +173,7 @@ impl KeyVersions {
         true
     }
 
-    /// The versions from revision `from` on, the oldest first.
+    /// Iterates over the versions starting at revision `from`, oldest first.
     pub(super) fn versions_from(&self, from: Revision) -> impl Iterator<Item = &Pair> {
         let (few, many) = match &self.older {
             OlderVersions::Few(few) => (few.get(count_below(few, from)..), None),
@@ -182,7 +185,8 @@ impl KeyVersions {
     }
 }
 
-/// The search is linear, because it usually ends at once and each other pair is a cache miss.
+/// Counts the versions before `revision`. A linear search is best here, because it usually stops at
+/// the first pair and every additional pair is a cache miss.
 fn count_below(few: &[Pair], revision: Revision) -> usize {
     few.iter().take_while(|pair| pair.modified() < revision).count()
 }

@@ -1,9 +1,10 @@
-//! The in-memory MVCC store: key versions and change history in persistent ordered trees.
-//! It uses no other folder.
+//! The in-memory MVCC store, which keeps key versions and the change history in persistent ordered
+//! trees. It uses no other folder.
 //!
-//! [`Store::put`] and [`Store::delete`] build a revision one change at a time, and [`Store::seal`] appends it to the
-//! history. Every read names a revision, so unsealed changes are visible to their own transaction, which reads at the
-//! next revision, and not to readers at the current one.
+//! [`Store::put`] and [`Store::delete`] build a revision one change at a time, and [`Store::seal`]
+//! appends it to the history. Every read specifies a revision. A transaction reads at the next
+//! revision and therefore sees its own unsealed changes, while readers at the current revision do
+//! not.
 //!
 //! Two trees index the same pairs:
 //!
@@ -12,7 +13,7 @@
 //! history   revision  -> its changes, in order              watches
 //! ```
 //!
-//! Both trees share each pair's allocation. Clones are copy-on-write.
+//! Each pair is allocated once and shared by both trees. Clones of the store are copy-on-write.
 
 mod audit;
 mod cost;
@@ -46,43 +47,46 @@ use sweep::Sweep;
 
 const _: () = assert!(
     2 * (size_of::<KeyVersions>() + size_of::<Pair>()) <= cost::VERSION as usize,
-    "the cost covers a version"
+    "the accounted cost of a version must cover its actual size"
 );
 const _: () = assert!(
     size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>()
         <= cost::CHANGE as usize,
-    "the cost covers a change"
+    "the accounted cost of a change must cover its actual size"
 );
 
-/// The versioned pairs of a keyspace. `create <= modified <= newest` for each pair (I51).
+/// The versioned key-value pairs of a keyspace. Every pair satisfies `create <= modified <= newest`
+/// (I51).
 ///
-/// A clone is a cheap snapshot, for readers that are slower than the writers.
+/// Cloning creates a cheap snapshot, which lets slow readers proceed without holding up writers.
 #[derive(Clone, Debug)]
 pub struct Store {
     index: Tree<KeyVersions>,
     history: Tree<RevisionRecord>,
     /// The newest sealed revision.
     revision: Revision,
-    /// The newest revision in the trees: `revision`, or the one being built.
+    /// The newest revision in the trees. This is the revision being built if there is one, and
+    /// `revision` otherwise.
     newest: Revision,
-    /// Changes in the revision that is being built.
+    /// The number of changes in the revision being built.
     drafted: u32,
     sums: Sums,
     sampled: SampledSums,
     compacted: Option<Revision>,
     floor: CompactedSums,
     sweep: Sweep,
-    /// From this size on, a new value stays on disk.
+    /// The size in bytes at which new values are kept on disk.
     pub(crate) large_value_bytes: usize,
 }
 
-/// The totals at the compacted revision, which give the digest and size of the retained data in constant time. They
-/// do not depend on sweep progress.
+/// The running totals at the compacted revision. They allow computing the digest and size of the
+/// retained data in constant time, independent of sweep progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct CompactedSums {
-    /// The sums up to and including it.
+    /// The sums up to and including the compacted revision.
     at: Sums,
-    /// The digest of all changes before it. Those at it are kept for watches.
+    /// The digest of all changes before the compacted revision. Changes at that revision are
+    /// retained for watches.
     written_before: u64,
 }
 
@@ -105,20 +109,21 @@ impl Default for Store {
 }
 
 impl Store {
-    /// The pair of `key` as it was at revision `at`.
+    /// Returns the pair for `key` as of revision `at`.
     #[must_use]
     pub fn get(&self, key: &[u8], at: Revision) -> Option<&Pair> {
         self.index.get(key)?.at(at)
     }
 
-    /// The first `limit` pairs of the range as it was at revision `at`, and
-    /// the count of all of them.
+    /// Returns the first `limit` pairs in the range as of revision `at`, along with the total
+    /// count.
     #[must_use]
     pub fn range(&self, range: &KeyRange, at: Revision, limit: usize) -> RangePage {
         self.range_within(range, at, limit, usize::MAX)
     }
 
-    /// The same, but the page is void if it has visited `visits_max` keys.
+    /// Like [`Self::range`], but stops after visiting `visits_max` keys. If that happens, the page
+    /// is incomplete and must be discarded.
     pub(crate) fn range_within(
         &self,
         range: &KeyRange,
@@ -146,18 +151,19 @@ impl Store {
         }
     }
 
-    /// The pairs of the range as it was at revision `at`, in the order of their keys.
+    /// Iterates over the pairs in the range as of revision `at`, in key order.
     pub(crate) fn pairs<'a>(
         &'a self,
         range: &'a KeyRange,
         at: Revision,
     ) -> impl Iterator<Item = &'a Pair> {
-        // Keys that are deleted now matter only to a read of the past.
+        // Deleted keys can be skipped unless this is a historical read.
         self.entries(range, at >= self.newest).filter_map(move |entry| entry.at(at))
     }
 
-    /// For each key of the range that the last compaction has left, its pair at revision `at`, if it had one. Sweep
-    /// progress does not affect the result.
+    /// Iterates over the keys in the range that survived the last compaction, yielding each key's
+    /// pair as of revision `at`, or `None` if it did not exist then. The result does not depend on
+    /// sweep progress.
     pub(crate) fn retained<'a>(
         &'a self,
         range: &'a KeyRange,
@@ -178,9 +184,12 @@ impl Store {
         entries.take_while(|entry| range.contains(tree::Item::key(*entry)))
     }
 
-    /// The changes of a range in the first `revisions_max` revisions from `from` on that have any, found through the
-    /// versions of its keys; also the number of keys. `None` if the range has more than `keys_max` keys, deleted ones
-    /// included. `from` must not be below the compacted revision.
+    /// Looks up the changes to a range through the key index rather than the history. Returns the
+    /// first `revisions_max` revisions that changed the range, starting at `from`, along with the
+    /// number of keys visited. Returns `None` if the range has more than `keys_max` keys, including
+    /// deleted ones.
+    ///
+    /// `from` must not be less than the compacted revision.
     pub(crate) fn changes_by_key(
         &self,
         range: &KeyRange,
@@ -218,8 +227,8 @@ impl Store {
         Some((positions.into_iter().map(changes).collect::<Option<_>>()?, entries.len()))
     }
 
-    /// Writes `key` in the revision that is being built. `make` gets the current pair and the sub-revision of the
-    /// change, and returns the new pair.
+    /// Writes `key` in the revision being built. `make` is called with the current pair and the
+    /// change's sub-revision, and returns the new pair.
     pub fn put(&mut self, key: &[u8], make: impl FnOnce(Option<&Pair>, u32) -> Pair) -> Change {
         self.newest = self.revision.next();
         let revision = self.newest;
@@ -242,7 +251,7 @@ impl Store {
         change
     }
 
-    /// Deletes `key` in the revision that is being built, if it exists.
+    /// Deletes `key` in the revision being built, if the key exists.
     pub fn delete(&mut self, key: &[u8]) -> Option<Change> {
         let revision = self.revision.next();
         let sub_revision = self.drafted;
@@ -261,7 +270,7 @@ impl Store {
         Some(change)
     }
 
-    /// Ends the revision that is being built: all its changes, in order.
+    /// Completes the revision being built. `changes` must contain all of its changes, in order.
     pub fn seal(&mut self, changes: Vec<Change>) {
         let revision = self.revision.next();
         base::invariant!(I53, !changes.is_empty());
@@ -274,8 +283,8 @@ impl Store {
         self.history.insert(RevisionRecord { revision, changes: changes.into() });
     }
 
-    /// Makes revisions below `revision` unavailable to reads and watches. `revision` must be above the last
-    /// compaction, and must exist or be zero.
+    /// Makes all revisions before `revision` unavailable to reads and watches. `revision` must be
+    /// greater than the last compacted revision, and must either exist or be zero.
     pub fn compact(&mut self, revision: Revision) {
         base::invariant!(I61, revision <= self.revision);
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
@@ -295,7 +304,8 @@ impl Store {
         });
     }
 
-    /// Jumps to a later `revision`, which has no changes, and compacts there. Only a compacted revision may be empty.
+    /// Jumps ahead to an empty `revision` and compacts at it. Only the compacted revision is
+    /// allowed to have no changes.
     pub fn jump_to(&mut self, revision: Revision) {
         base::invariant!(I61, revision > self.revision);
         let sums = self.sums;
@@ -308,11 +318,12 @@ impl Store {
         self.sweep.restart_revision();
     }
 
-    /// Adds a pair from before the compacted revision to a store that has no later changes. Returns whether its key is new.
+    /// Adds a pair that predates the compacted revision. The store must not have any changes after
+    /// that revision. Returns true if the key is new.
     pub(crate) fn adopt(&mut self, pair: Pair) -> Result<bool, SnapshotError> {
         let is_past = self.compacted == Some(self.revision) && pair.modified() < self.revision;
         if pair.key().is_empty() || !is_past || !restore::is_plausible(&pair.metadata()) {
-            return Err(SnapshotError::Contradiction { what: "a pair is invalid" });
+            return Err(SnapshotError::Contradiction { what: "a key-value pair is invalid" });
         }
         let is_new = self.index.alter(pair.key(), |entry| match entry {
             Some(_) => (tree::Edit::Keep, false),
@@ -326,77 +337,82 @@ impl Store {
         Ok(is_new)
     }
 
-    /// The wrapping sum of the hashes of the pairs that exist.
+    /// Returns the wrapping sum of the hashes of all live pairs.
     pub(crate) const fn digest_of_pairs(&self) -> u64 {
         self.sums.live
     }
 
-    /// The running totals up to and including `revision`, which must be retained or the initial one.
+    /// Returns the running totals up to and including `revision`, which must be either retained or
+    /// the initial revision.
     fn sums_at(&self, revision: Revision) -> Sums {
         base::invariant!(I61, revision >= self.compacted.unwrap_or_default());
         base::invariant!(I61, revision <= self.revision);
         if revision == self.newest { self.sums } else { self.sampled.at(revision, &self.history) }
     }
 
-    /// Frees compacted changes for as long as `budget` searches take, and returns whether more remain. Reads are unaffected.
+    /// Frees compacted changes, doing about as much work as `budget` key lookups. Returns true if
+    /// more remain. This has no effect on reads.
     pub fn sweep(&mut self, budget: usize) -> bool {
         let Some(to) = self.compacted else { return false };
         self.sweep.advance(to, &mut self.index, &mut self.history, budget)
     }
 
-    /// Whether all compacted versions have been freed.
+    /// Returns true if all compacted versions have been freed.
     #[must_use]
     pub fn is_swept(&self) -> bool {
         self.compacted.is_none_or(|to| self.sweep.reached(to, &self.history))
     }
 
-    /// The newest sealed revision.
+    /// Returns the newest sealed revision.
     #[must_use]
     pub const fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The oldest revision that can be read.
+    /// Returns the oldest revision that can be read.
     #[must_use]
     pub fn oldest(&self) -> Revision {
         self.compacted.map_or(REVISION_EMPTY, |revision| revision.max(REVISION_EMPTY))
     }
 
-    /// The revision of the last compaction, if there was one.
+    /// Returns the revision of the last compaction, if any.
     #[must_use]
     pub const fn compacted(&self) -> Option<Revision> {
         self.compacted
     }
 
-    /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
-    /// revision.
+    /// Iterates over the history in order, starting at revision `from`. `from` must not be less
+    /// than the compacted revision.
     pub(crate) fn since(&self, from: Revision) -> impl Iterator<Item = &RevisionRecord> {
         self.history.iter_from(&from).filter(|it| !it.as_slice().is_empty())
     }
 
-    /// Whether the history begins with a restore or a rebuild, and no key has been put since. Such a history can be no
-    /// larger than the keys that it began with. The scan ends at the first put.
+    /// Returns true if the history starts with a restore or rebuild and no key has been put since.
+    /// Such a history only contains deletions, so its size is bounded by the restored keys. The
+    /// scan stops at the first put.
     pub(crate) fn is_unwritten_since_restore(&self) -> bool {
         let Some(compacted) = self.compacted else { return false };
-        // Only `jump_to` makes a revision without changes, and `since` skips it.
+        // Only `jump_to` creates a revision without changes, and `since` skips it.
         self.since(compacted).all(|record| {
             record.revision > compacted && record.as_slice().iter().all(|change| change.deleted)
         })
     }
 
-    /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
+    /// Returns the accounted size of the data and history in bytes (see `cost`). It depends only on
+    /// the applied commands, so it is the same on all replicas.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {
         self.floor.at.live_bytes + self.sums.written_bytes - self.floor.at.written_bytes
     }
 
-    /// The part of [`Store::bytes_held`] that is uncompacted history rather than live pairs.
+    /// Returns the portion of [`Store::bytes_held`] that is uncompacted history rather than live
+    /// pairs.
     #[must_use]
     pub const fn bytes_of_history(&self) -> u64 {
         self.bytes_held() - self.sums.live_bytes
     }
 
-    /// The part of [`Store::bytes_held`] that stays on disk.
+    /// Returns the portion of [`Store::bytes_held`] that is kept on disk.
     #[must_use]
     pub const fn large_values(&self) -> LargeValues {
         let bytes =
@@ -404,7 +420,7 @@ impl Store {
         LargeValues { bytes, history: bytes - self.sums.live_large }
     }
 
-    /// The revision at which a compaction halves the bytes of the history.
+    /// Returns the revision at which a compaction would halve the size of the history.
     #[must_use]
     pub fn middle(&self) -> Revision {
         let oldest = self.compacted.unwrap_or_default().max(REVISION_EMPTY).min(self.revision);
@@ -422,19 +438,21 @@ impl Store {
         if high == self.revision && low > oldest { low } else { high }
     }
 
-    /// How many keys exist.
+    /// Returns the number of live keys.
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.index.weight()
     }
 
-    /// A hash of the live pairs at the readable revision `at`, independent of compaction.
+    /// Returns a hash of the live pairs at revision `at`, which must be readable. The hash is not
+    /// affected by compaction.
     #[must_use]
     pub fn hash_of_pairs(&self, at: Revision) -> u64 {
         digest(&[at.0, self.sums_at(at).live])
     }
 
-    /// A hash of the retained versions up to the readable revision `at`, independent of internal layout.
+    /// Returns a hash of the retained versions up to revision `at`, which must be readable. The
+    /// hash does not depend on the internal layout.
     #[must_use]
     pub fn hash(&self, at: Revision) -> u64 {
         let sums = self.sums_at(at);

@@ -7,13 +7,14 @@ use base::Revision;
 /// The revision of a keyspace before its first write.
 pub const REVISION_EMPTY: Revision = Revision(1);
 
-/// Some pairs of a range, and how many there are.
+/// The first pairs in a range, along with the total count.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangePage {
-    /// The first pairs in key order, as many as were asked for.
+    /// The first pairs in key order, up to the requested limit.
     pub pairs: Vec<Pair>,
-    /// How many pairs the whole range has.
+    /// The number of pairs in the entire range.
     pub count: u64,
-    /// How many keys were visited. Deleted ones count until they are swept, so this may differ between replicas.
+    /// The number of keys visited. This includes deleted keys that have not been swept, so it may
+    /// differ between replicas.
     pub visited: u64,
 }

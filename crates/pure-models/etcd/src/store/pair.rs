@@ -1,4 +1,4 @@
-//! The in-memory form of one version of a key: a single immutable, shared allocation.
+//! The in-memory representation of one version of a key, as a single immutable, shared allocation.
 //!
 //! ```text
 //! pair      flags u8 | modified u64 | digest u64 | key length v | sub-revision v?
@@ -6,10 +6,12 @@
 //!           | key | extension | value
 //! ```
 //!
-//! A large value is not in that allocation: the pair is then the handle of the value, whose name is all the rest.
+//! Large values are not stored in this allocation. Instead, the pair is a handle to the value, and
+//! the remaining fields are encoded in the handle's name.
 //!
-//! A store holds millions of small pairs and reads few of them. Optional fields therefore take no bytes at their
-//! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
+//! A store holds millions of small pairs and reads only a few of them. Optional fields are
+//! therefore omitted when they have their default value, and a [`KeyValue`] is only built on
+//! demand, from slices of the same allocation.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -25,17 +27,17 @@ use model::value::{Checksum, ValueHandle, ValueNeeds};
 /// The version is a tombstone.
 const DELETED: u8 = 1;
 const SUB_REVISION: u8 = 2;
-/// It is not the first version since its creation.
+/// The key has been modified since it was created.
 const WRITTEN: u8 = 4;
 const LEASE: u8 = 8;
 const EXTENSION: u8 = 16;
 
-/// Offsets of the fixed fields after the flags.
+/// The offsets of the fixed-size fields that follow the flags.
 const MODIFIED_AT: usize = 1;
 const DIGEST_AT: usize = 9;
-/// Flags, modified and digest.
+/// The combined size of the flags, modification revision and digest.
 const FIXED_BYTES: usize = 17;
-/// The maximum header size: the fixed fields, five varints of ten bytes and a lease.
+/// The maximum header size: the fixed-size fields, five ten-byte varints and a lease ID.
 const HEAD_BYTES_MAX: usize = FIXED_BYTES + 5 * 10 + 8;
 
 /// A key with its value and metadata.
@@ -43,21 +45,21 @@ const HEAD_BYTES_MAX: usize = FIXED_BYTES + 5 * 10 + 8;
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// The revision that created it (last, if it was deleted before).
+    /// The revision at which the key was most recently created.
     pub create: Revision,
-    /// The revision that wrote it last.
+    /// The revision at which the key was last modified.
     pub modified: Revision,
-    /// Writes since its creation, starting at 1.
+    /// The number of writes since the key was created, starting at 1.
     pub version: u64,
-    /// The attached lease; 0 is none.
+    /// The attached lease, or 0 for none.
     pub lease: i64,
     /// The value.
     pub value: Bytes,
-    /// Reserved for other APIs (flags, access lists), kept byte for byte.
+    /// Opaque data reserved for other APIs, such as flags or ACLs. It is preserved unchanged.
     pub extension: Bytes,
 }
 
-/// One version of a key. A clone shares its bytes.
+/// One version of a key. Clones share the same bytes.
 #[derive(Clone)]
 pub struct Pair(PairStorage);
 
@@ -72,21 +74,21 @@ enum PairStorage {
 pub struct Fields<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// The revision that created it (last, if it was deleted before).
+    /// The revision at which the key was most recently created.
     pub create: Revision,
-    /// The revision that wrote it last.
+    /// The revision at which the key was last modified.
     pub modified: Revision,
-    /// Writes since its creation, starting at 1.
+    /// The number of writes since the key was created, starting at 1.
     pub version: u64,
-    /// The attached lease; 0 is none.
+    /// The attached lease, or 0 for none.
     pub lease: i64,
     /// The value.
     pub value: &'a [u8],
-    /// Reserved for other APIs, kept byte for byte.
+    /// Opaque data reserved for other APIs. It is preserved unchanged.
     pub extension: &'a [u8],
 }
 
-/// One version's contribution to the store's digest.
+/// Computes a version's contribution to the store's digest.
 fn digest_of(kv: &Fields<'_>, value_hash: u64, deleted: bool) -> u64 {
     digest(&[
         u64::from(deleted),
@@ -101,12 +103,12 @@ fn digest_of(kv: &Fields<'_>, value_hash: u64, deleted: bool) -> u64 {
 }
 
 impl Pair {
-    /// Creates the pair for change number `sub_revision` of its revision.
+    /// Creates a pair for the change at position `sub_revision` in its revision.
     pub(crate) fn new(fields: &Fields<'_>, sub_revision: u32) -> Self {
         Self::of(fields, sub_revision, 0)
     }
 
-    /// The same, with a value that stays on disk if it has `large_bytes` or more.
+    /// Like [`Self::new`], but keeps the value on disk if it is at least `large_bytes` long.
     pub(crate) fn for_store(fields: &Fields<'_>, sub_revision: u32, large_bytes: usize) -> Self {
         if fields.value.len() < large_bytes.max(1) {
             return Self::new(fields, sub_revision);
@@ -119,7 +121,8 @@ impl Pair {
         )))
     }
 
-    /// The same, with a large value that a restore supplies later. That of `fields` is ignored.
+    /// Like [`Self::new`], but for a large value that a restore will supply later. The value in
+    /// `fields` is ignored.
     pub(crate) fn awaiting(fields: &Fields<'_>, checksum: Checksum, sub_revision: u32) -> Self {
         Self(PairStorage::Large(ValueHandle::awaited(
             name(fields, checksum, sub_revision),
@@ -127,18 +130,19 @@ impl Pair {
         )))
     }
 
-    /// A pair without a value, from the untrusted name of a large one.
+    /// Creates a pair without a value from the untrusted name of a large value.
     pub(crate) fn named(name: &[u8]) -> Self {
         Self(PairStorage::Inline(name.into()))
     }
 
-    /// Creates the tombstone for change number `sub_revision` of its revision.
+    /// Creates a tombstone for the change at position `sub_revision` in its revision.
     pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
         Self::of(&Fields { key, modified, ..Fields::default() }, sub_revision, DELETED)
     }
 
-    /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
-    /// of it alive after log truncation, unseen by memory accounting.
+    /// Creates a pair by copying the key and value. A slice would pin the entire entry body, so a
+    /// single byte from a large transaction could keep all of it alive after log truncation without
+    /// showing up in memory accounting.
     fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
         let head = encode_head(fields, hash64(fields.value), sub_revision, deleted);
         Self(PairStorage::Inline(concatenate([
@@ -149,38 +153,39 @@ impl Pair {
         ])))
     }
 
-    /// The key.
+    /// Returns the key.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         let head = self.head();
         head.rest.get(..head.key).unwrap_or_default()
     }
 
-    /// The revision that wrote it.
+    /// Returns the revision at which this version was written.
     #[must_use]
     pub fn modified(&self) -> Revision {
         Revision(self.number(MODIFIED_AT))
     }
 
-    /// The attached lease; 0 is none.
+    /// Returns the attached lease, or 0 for none.
     #[must_use]
     pub fn lease(&self) -> i64 {
         if self.flags() & LEASE == 0 { 0 } else { self.head().lease }
     }
 
-    /// Whether this is a tombstone, in which only the key and the revision are meaningful.
+    /// Returns true if this is a tombstone. Only the key and revision of a tombstone are
+    /// meaningful.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.flags() & DELETED != 0
     }
 
-    /// The zero-based position of this change in its revision (I91). Meaningless once the revision can no longer be
-    /// watched.
+    /// Returns the zero-based position of this change within its revision (I91). This is
+    /// meaningless once the revision can no longer be watched.
     pub(crate) fn sub_revision(&self) -> u32 {
         if self.flags() & SUB_REVISION == 0 { 0 } else { self.head().sub_revision }
     }
 
-    /// This pair's contribution to the store's digest.
+    /// Returns this pair's contribution to the store's digest.
     pub(crate) fn digest(&self) -> u64 {
         self.number(DIGEST_AT)
     }
@@ -194,40 +199,44 @@ impl Pair {
         self.large().map_or_else(|| Checksum::of(self.metadata().value), ValueHandle::checksum)
     }
 
-    /// Its value, if that is large.
+    /// Returns the value's handle if it is a large value.
     #[must_use]
     pub const fn large(&self) -> Option<&ValueHandle> {
         if let PairStorage::Large(value) = &self.0 { Some(value) } else { None }
     }
 
-    /// The size of its value, if that is large; otherwise 0.
+    /// Returns the size of the value if it is a large value, and 0 otherwise.
     pub(crate) fn large_bytes(&self) -> u64 {
         self.large().map_or(0, ValueHandle::bytes)
     }
 
-    /// Asks for its value, if that is large.
+    /// Registers the value in `needs` if it is a large value.
     pub(crate) fn need_value(&self, needs: &mut ValueNeeds) {
         self.large().into_iter().for_each(|value| _ = needs.get(value));
     }
 
-    /// Its value, wherever it is. Empty if `needs` records it as missing.
+    /// Returns the value, whether it is inline or large. A large value that is not in memory is
+    /// recorded in `needs` and returned as empty.
     pub(crate) fn value(&self, needs: &mut ValueNeeds) -> Bytes {
         self.clone().into_key_value(|value| needs.bytes_of(value)).value
     }
 
-    /// Makes the pair keep a large value, which must be in memory, there.
+    /// Pins a large value in memory for the lifetime of this pair. The value must already be
+    /// loaded.
     pub(crate) fn fill_value(&mut self) {
         if let Some(pinned) = self.large().and_then(ValueHandle::pin) {
             self.0 = PairStorage::Large(pinned);
         }
     }
 
-    /// The pair for a response. Key and value keep a small pair alive. `bytes_of` gives those of a large value.
+    /// Converts this pair for a response. For a small pair, the key and value share its allocation.
+    /// For a large value, `bytes_of` supplies the bytes.
     pub(crate) fn into_key_value(self, bytes_of: impl FnOnce(&ValueHandle) -> Bytes) -> KeyValue {
         let modified = self.modified();
         let PairHeader { key, age, version, lease, extension, rest, .. } = self.head();
         let create = Revision(modified.0.wrapping_sub(age));
-        // A response may be cached for long, and must not keep a chunk on disk. So it does not hold the handle.
+        // Do not hold on to the handle. A response may be cached for a long time, and must not
+        // prevent a chunk from being deleted.
         let (mut rest, large) = if let Some(value) = self.large() {
             (Bytes::copy_from_slice(rest), Some(bytes_of(value)))
         } else {
@@ -241,12 +250,14 @@ impl Pair {
         KeyValue { key, create, modified, version, lease, value: large.unwrap_or(rest), extension }
     }
 
-    /// The same with zeros in place of a large value, to measure a response.
+    /// Like [`Self::into_key_value`], but substitutes zeros for a large value. Used to measure the
+    /// size of a response.
     pub(crate) fn into_blank(self) -> KeyValue {
         self.into_key_value(|value| alloc::vec![0; value.bytes() as usize].into())
     }
 
-    /// Decodes all fields of a pair that has left its store, and so has its value.
+    /// Decodes all fields. A large value must already be pinned, as it is for pairs that have been
+    /// handed out by the store.
     #[must_use]
     pub fn fields(&self) -> Fields<'_> {
         let Some(large) = self.large() else { return self.metadata() };
@@ -254,7 +265,7 @@ impl Pair {
         Fields { value: large.pinned().unwrap_or_default(), ..self.metadata() }
     }
 
-    /// Decodes all fields, except that a large value is empty.
+    /// Decodes all fields, but leaves a large value empty.
     pub(crate) fn metadata(&self) -> Fields<'_> {
         let head = self.head();
         let modified = self.modified();
@@ -271,17 +282,17 @@ impl Pair {
         }
     }
 
-    /// How many bytes key, value and extension have.
+    /// Returns the combined size of the key, value and extension in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.head().rest.len() as u64 + self.large_bytes()
     }
 
-    /// Whether both share one allocation.
+    /// Returns true if `self` and `other` share the same allocation.
     pub(crate) fn is_shared(&self, other: &Self) -> bool {
         core::ptr::eq(self.as_ref(), other.as_ref())
     }
 
-    /// The memory that dropping this reference would free, in bytes.
+    /// Returns the number of bytes that dropping this reference would free.
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
         match &self.0 {
@@ -299,7 +310,8 @@ impl Pair {
         TrustedReader(self.as_ref().get(at..).unwrap_or_default()).u64()
     }
 
-    /// Most callers need one field. Inlining lets the compiler skip the values of the others.
+    /// Decodes the header. Most callers only need one field, and inlining lets the compiler skip
+    /// the others.
     #[inline(always)]
     fn head(&self) -> PairHeader<'_> {
         let flags = self.flags();
@@ -343,7 +355,7 @@ fn encode_head(fields: &Fields<'_>, value_hash: u64, sub_revision: u32, deleted:
     head
 }
 
-/// The name of a large value: its pair without it.
+/// Builds the name of a large value, which is the encoded pair without the value.
 fn name(fields: &Fields<'_>, checksum: Checksum, sub_revision: u32) -> Box<[u8]> {
     let head = encode_head(fields, checksum.hash, sub_revision, 0);
     [head.written(), fields.key, fields.extension].concat().into()
@@ -439,14 +451,14 @@ impl AsRef<[u8]> for Pair {
     }
 }
 
-/// The bytes of a value that somebody holds in memory.
+/// Returns the bytes of a value, which the caller must be keeping in memory.
 fn held(value: &ValueHandle) -> Bytes {
     let loaded = value.loaded();
-    base::invariant!(I197, loaded.is_some(), "{value:?} is not held");
+    base::invariant!(I197, loaded.is_some(), "{value:?} is not in memory");
     loaded.map(Bytes::from).unwrap_or_default()
 }
 
-/// A large value must be in memory.
+/// If the pair has a large value, it must be in memory.
 impl From<Pair> for KeyValue {
     fn from(pair: Pair) -> Self {
         pair.into_key_value(held)
@@ -479,7 +491,8 @@ impl KeyValue {
     }
 }
 
-/// Compares the fields and ignores the sub-revision. Large values are compared by their checksums, so this is only for tests.
+/// Compares all fields except the sub-revision. Large values are only compared by checksum, so this
+/// should only be used in tests.
 impl PartialEq for Pair {
     fn eq(&self, other: &Self) -> bool {
         let [one, two] = [self, other].map(Self::metadata);
@@ -544,7 +557,7 @@ mod tests {
         }
     }
 
-    /// Two versions that differ in one field differ in the digest.
+    /// Versions that differ in any one field must have different digests.
     #[test]
     fn digest_depends_on_every_field() {
         let kv = Fields {
@@ -583,8 +596,7 @@ mod tests {
         assert_eq!(pair.digest(), digest_of(&pair.fields(), hash64(b""), true));
     }
 
-    /// A usual pair: what stands beside key and value is less than half a line
-    /// of a processor's cache.
+    /// The overhead of a typical pair should be less than half a CPU cache line.
     #[test]
     fn typical_pair_has_at_most_22_bytes_of_overhead() {
         let fields = Fields {

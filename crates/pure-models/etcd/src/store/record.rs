@@ -1,4 +1,5 @@
-//! The history: the changes of each revision, and the running totals at some of them.
+//! The history, which holds the changes made in each revision and periodic samples of the running
+//! totals.
 
 use super::cost;
 use super::pair::Pair;
@@ -8,26 +9,27 @@ use base::Revision;
 use model::tree::{Item, Tree};
 use model::value::ValueNeeds;
 
-/// The running totals are stored after this many changes. Those in between are computed from the changes.
+/// The number of changes between samples of the running totals. Totals in between are computed from
+/// the changes.
 const CHANGES_PER_SAMPLE: usize = 32;
 
-/// One change, as watches see it.
+/// A single change, as delivered to watches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The pair after the change. For a deletion only the key and `modified` are meaningful.
+    /// The pair after the change. For a deletion, only the key and `modified` are meaningful.
     pub kv: Pair,
     /// Whether the key was deleted.
     pub deleted: bool,
-    /// The pair before, if there was one and it is still kept.
+    /// The pair before the change, if it existed and has not been compacted.
     pub previous: Option<Pair>,
 }
 
-/// All changes of one revision, in the order in which they were made.
+/// All changes in one revision, in the order they were made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changes {
     /// The revision.
     pub revision: Revision,
-    /// The changes; shared, never copied.
+    /// The changes. Clones share this list rather than copying it.
     pub changes: Arc<[Change]>,
 }
 
@@ -53,20 +55,21 @@ impl model::contract::Change for Change {
     }
 }
 
-/// Prefix sums up to a revision. Subtracting two gives the totals of any interval of the history without a scan.
+/// Prefix sums up to a revision. The totals for any interval of the history can be computed by
+/// subtraction, without a scan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Sums {
     /// The digest of every change ever made.
     pub(super) written: u64,
-    /// The digest of the pairs that exist.
+    /// The digest of the live pairs.
     pub(super) live: u64,
     /// The accounted bytes of every change ever made.
     pub(super) written_bytes: u64,
     /// The accounted bytes of the live pairs.
     pub(super) live_bytes: u64,
-    /// The part of `written_bytes` that is large values.
+    /// The portion of `written_bytes` taken up by large values.
     pub(super) written_large: u64,
-    /// The same of `live_bytes`.
+    /// The portion of `live_bytes` taken up by large values.
     pub(super) live_large: u64,
     /// The number of pairs that were overwritten or deleted.
     pub(super) replaced: u64,
@@ -87,13 +90,13 @@ impl Contribution {
 }
 
 impl Sums {
-    /// Accounts for a change that still has its previous pair.
+    /// Adds a change to the sums. The change must still have its previous pair.
     pub(super) fn add_change(&mut self, change: &Change) {
         let over = change.previous.as_ref().map(Contribution::of);
         self.add(Contribution::of(&change.kv), change.deleted, over);
     }
 
-    /// Accounts for a new version, which replaces `over` if the key existed.
+    /// Adds a new version to the sums. `over` is the version that it replaces, if the key existed.
     pub(super) fn add(&mut self, new: Contribution, deleted: bool, over: Option<Contribution>) {
         self.add_written(new);
         if let Some(over) = over {
@@ -140,16 +143,18 @@ impl Item for Sample {
     }
 }
 
-/// The sums at the compacted revision and at some later ones. At every revision they would double the history's size.
+/// The sums at the compacted revision and at a sample of later revisions. Storing them for every
+/// revision would double the size of the history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SampledSums {
     samples: Tree<Sample>,
-    /// The changes since the last sample.
+    /// The number of changes since the last sample.
     unsampled: usize,
 }
 
 impl SampledSums {
-    /// Counts the changes of the newest revision. `sums` includes them.
+    /// Records that a revision with `changes` changes was added, and takes a sample if one is due.
+    /// `sums` must include these changes.
     pub(super) fn on_revision(&mut self, revision: Revision, changes: usize, sums: Sums) {
         self.unsampled += changes;
         if self.unsampled >= CHANGES_PER_SAMPLE {
@@ -158,13 +163,15 @@ impl SampledSums {
         }
     }
 
-    /// Records the sums at the compacted revision. Nothing before it can be computed any more.
+    /// Records the sums at the compacted revision. Sums for earlier revisions can no longer be
+    /// computed.
     pub(super) fn begin_at(&mut self, revision: Revision, sums: Sums) {
         self.samples.insert(Sample { revision, sums });
         self.samples.forget_below(&revision);
     }
 
-    /// The sums up to and including `revision`, which must not be below the compacted one.
+    /// Returns the sums up to and including `revision`, which must not be less than the compacted
+    /// revision.
     pub(super) fn at(&self, revision: Revision, history: &Tree<RevisionRecord>) -> Sums {
         let sample = self.samples.floor(&revision);
         let (sampled, mut sums) = sample.map(|it| (it.revision, it.sums)).unwrap_or_default();
@@ -174,14 +181,15 @@ impl SampledSums {
     }
 }
 
-/// One revision.
+/// The history record for one revision.
 #[derive(Clone, Debug)]
 pub(crate) struct RevisionRecord {
     pub(crate) revision: Revision,
     pub(crate) changes: RecordedChanges,
 }
 
-/// The changes of a revision. Most have one, which then needs no allocation.
+/// The changes in a revision. Most revisions have a single change, which is stored inline to avoid
+/// an allocation.
 #[derive(Clone, Debug)]
 pub(crate) enum RecordedChanges {
     One(Change),
@@ -224,7 +232,7 @@ impl RevisionRecord {
         Changes { revision: self.revision, changes }
     }
 
-    /// Drops the previous pairs, which are compacted once this is the oldest revision.
+    /// Drops the previous pairs, which have been compacted once this becomes the oldest revision.
     pub(super) fn forget_previous(&mut self) {
         let bare = |change: &Change| Change { previous: None, ..change.clone() };
         self.changes = self.as_slice().iter().map(bare).collect::<Vec<_>>().into();

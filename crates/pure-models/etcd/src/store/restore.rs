@@ -1,8 +1,9 @@
 //! Rebuilds a store from the versions in a snapshot.
 //!
-//! The input is untrusted, so every step validates it: the result is as consistent as a store built by commands. The
-//! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
-//! and sub-revision.
+//! The input is untrusted, so it is validated at every step to ensure that the result is as
+//! consistent as a store built by applying commands. Snapshots do not store the history separately.
+//! Instead, it is reconstructed from the revision and sub-revision of every version at or after the
+//! compacted revision.
 
 use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
@@ -18,16 +19,17 @@ use model::tree::Builder;
 
 type Checked<T> = Result<T, SnapshotError>;
 
-/// A change that is not yet in the history.
+/// A change that has not been added to the history yet.
 #[derive(Debug)]
 struct PendingChange {
     change: Change,
     weight: Contribution,
-    /// The pair before.
+    /// The contribution of the pair that this change replaced.
     over: Option<Contribution>,
 }
 
-/// A change's position in the history. These are sorted instead of the changes because they are smaller.
+/// A change's position in the history. Positions are smaller than changes, and therefore cheaper to
+/// sort.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct ChangePosition {
     revision: Revision,
@@ -42,9 +44,9 @@ pub(crate) struct StoreRestore {
     revision: Revision,
     compacted: Option<Revision>,
     index: Builder<KeyVersions>,
-    /// The key being restored; empty before the first.
+    /// The key being restored, or empty before the first key.
     key: Vec<u8>,
-    /// Its versions so far.
+    /// The versions of that key restored so far.
     open: Option<KeyVersions>,
     changes: Vec<Option<PendingChange>>,
     order: Vec<ChangePosition>,
@@ -62,7 +64,7 @@ impl StoreRestore {
     }
 
     pub(crate) fn begin(&mut self, key: &[u8]) -> Checked<()> {
-        check(self.key[..] < *key, "keys are not in order")?;
+        check(self.key[..] < *key, "keys are out of order")?;
         self.close()?;
         self.key.clear();
         self.key.extend_from_slice(key);
@@ -98,21 +100,21 @@ impl StoreRestore {
         Ok(())
     }
 
-    /// Whether this can be the next version of the key.
+    /// Checks that `version` is a valid next version of the current key.
     fn check(&self, version: &Pair) -> Checked<()> {
         let revision = version.modified();
         let deleted = version.is_deleted();
         let compacted = self.compacted.unwrap_or_default();
         let last = self.open.as_ref().map(|entry| entry.last.modified());
-        check(!self.key.is_empty(), "a version has no key")?;
-        check(last.is_none_or(|last| last < revision), "versions are not in order")?;
-        check(revision > REVISION_EMPTY, "a version is from before the first")?;
-        check(revision <= self.revision, "a version is from the future")?;
-        check(last.is_none() || revision > compacted, "a version cannot be read any more")?;
-        check(!deleted || revision >= compacted, "a deletion cannot be seen any more")?;
+        check(!self.key.is_empty(), "a key version has no key")?;
+        check(last.is_none_or(|last| last < revision), "key versions are out of order")?;
+        check(revision > REVISION_EMPTY, "a key version predates the first revision")?;
+        check(revision <= self.revision, "a key version is newer than the current revision")?;
+        check(last.is_none() || revision > compacted, "a key version should have been compacted")?;
+        check(!deleted || revision >= compacted, "a tombstone should have been compacted")?;
         check(
             revision >= compacted || version.sub_revision() == 0,
-            "a place cannot be watched any more",
+            "a key version before the compacted revision has a sub-revision",
         )?;
         let before = self.open.as_ref().and_then(KeyVersions::now);
         let follows = match deleted {
@@ -120,7 +122,7 @@ impl StoreRestore {
             false if revision <= compacted => is_plausible(&version.metadata()),
             false => follows(&version.metadata(), before.map(Pair::metadata)),
         };
-        check(follows, "a version does not follow on the one before")
+        check(follows, "a key version is not a valid successor of the previous version")
     }
 
     pub(crate) fn finish(mut self) -> Checked<Store> {
@@ -174,9 +176,9 @@ impl StoreRestore {
         };
         let mut take = |sub_revision| -> Checked<Option<Change>> {
             let Some((fits, pending)) = next(sub_revision) else { return Ok(None) };
-            check(fits, "changes have no order")?;
+            check(fits, "the sub-revisions of a revision are not consecutive")?;
             if is_compacted {
-                // Its pairs are in the floor.
+                // The live pairs at the compacted revision are already included in `floor`.
                 sums.add_written(pending.weight);
             } else {
                 sums.add(pending.weight, pending.change.deleted, pending.over);
@@ -184,9 +186,9 @@ impl StoreRestore {
             Ok(Some(pending.change))
         };
         let Some(first) = take(0)? else {
-            return check(is_compacted, "a revision has no change").map(|()| Vec::new().into());
+            return check(is_compacted, "a revision has no changes").map(|()| Vec::new().into());
         };
-        // Most revisions have one change.
+        // Most revisions have a single change.
         let Some(second) = take(1)? else { return Ok(RecordedChanges::One(first)) };
         let mut all = Vec::from([first, second]);
         while let Some(change) = take(all.len())? {
@@ -197,22 +199,24 @@ impl StoreRestore {
 
     fn close(&mut self) -> Checked<()> {
         let entry = self.open.take();
-        check(entry.is_some() || self.key.is_empty(), "a key has no version")?;
+        check(entry.is_some() || self.key.is_empty(), "a key has no versions")?;
         entry.into_iter().for_each(|entry| self.index.push(entry));
         Ok(())
     }
 }
 
-/// Whether a pair whose earlier versions were compacted has plausible metadata.
+/// Returns true if a pair has plausible metadata. Used when its earlier versions have been
+/// compacted.
 pub(super) fn is_plausible(kv: &Fields<'_>) -> bool {
     let since = kv.modified.0.checked_sub(kv.create.0);
     let writes = kv.version.checked_sub(1);
     let (Some(since), Some(writes)) = (since, writes) else { return false };
-    // Each write after the creation had a revision of its own.
+    // Every write after the key's creation must have had its own revision.
     kv.create > REVISION_EMPTY && writes <= since && (writes > 0) == (since > 0)
 }
 
-/// Whether `kv` is a valid successor of `before`, or a valid first version.
+/// Returns true if `kv` is a valid successor of `before`, or a valid first version if `before` is
+/// `None`.
 fn follows(kv: &Fields<'_>, before: Option<Fields<'_>>) -> bool {
     let wanted = before.map_or((kv.modified, 0), |before| (before.create, before.version));
     (Some(kv.version), kv.create) == (wanted.1.checked_add(1), wanted.0)

@@ -1,16 +1,18 @@
 //! Incremental garbage collection of compacted versions.
 //!
-//! A compaction takes effect at once, and the sweep finds the garbage through the history. Each change at or below
-//! the compacted revision names a key whose older version is obsolete, so the cost is proportional to the garbage,
-//! not to the live data. The sweep removes history records as it passes them, except that of the compacted revision,
-//! where a watch may still start.
+//! A compaction takes effect immediately, and the sweep frees the garbage later. It finds the
+//! garbage through the history: every change at or before the compacted revision identifies a key
+//! whose older version is obsolete. The cost is therefore proportional to the amount of garbage
+//! rather than to the live data. The sweep removes history records as it goes, except for that of
+//! the compacted revision, where a watch may still start.
 //!
-//! If there is much garbage for the number of keys, the sweep first walks the whole index in key order. That is
-//! several times cheaper than a search for each change.
+//! If there is a lot of garbage relative to the number of keys, the sweep first walks the entire
+//! index in key order. This is several times cheaper than a lookup for each change.
 //!
-//! The sweep keeps up with writers however small its budget is: each new change adds at least two changes to its debt,
-//! and a large one more. It therefore finishes before writers have added about half as much as it removes, in changes
-//! and in accounted bytes.
+//! The sweep keeps up with writers no matter how small its budget is. Each new change adds at least
+//! two changes to the sweep's debt, and a large change adds more. The sweep therefore finishes
+//! before writers have added about half as much as it removes, measured in both changes and
+//! accounted bytes.
 
 use super::cost;
 use super::key_versions::KeyVersions;
@@ -20,14 +22,16 @@ use base::Revision;
 use base::limits::SWEEP_SLICE_MAX;
 use model::tree::{Edit, Item, Tree, Visit};
 
-/// A new change adds one change to the debt for this many of its accounted bytes: half the smallest change.
+/// The number of accounted bytes written per unit of debt. This is half the size of the smallest
+/// change.
 const BYTES_PER_DEBT: u64 = (cost::VERSION + cost::CHANGE) / 2;
 
-/// A step passes one key, version or change. Budgets count changes that are searched for, which take this many steps.
+/// The cost of a key lookup in steps, where a step visits one key, version or change. Budgets are
+/// given in lookups.
 const STEPS_PER_SEARCH: usize = 8;
 
-/// The most keys for each obsolete version at which the index is walked. The walk then takes no more steps than the
-/// searches would, so the same debt pays for it.
+/// The index is only walked if there are fewer than this many keys per obsolete version. The walk
+/// then takes no more steps than individual lookups would, so the same debt covers it.
 const WALKED_KEYS_MAX: u64 = 4;
 
 /// The progress of the sweep.
@@ -35,23 +39,25 @@ const WALKED_KEYS_MAX: u64 = 4;
 pub(super) struct Sweep {
     /// The last fully swept revision.
     done: Revision,
-    /// The changes already swept in the next revision.
+    /// The number of changes already swept in the next revision.
     seen: usize,
-    /// The debt from concurrent writes, in changes.
+    /// The extra work owed for concurrent writes, measured in changes.
     debt: usize,
-    /// The compacted revision when the last walk began. Later compactions do not restart a walk, so it always ends.
+    /// The compacted revision at the start of the last index walk. Later compactions do not restart
+    /// a walk, which guarantees that it finishes.
     walk_to: Revision,
-    /// The next key of that walk, until it has ended.
+    /// The next key to visit, or `None` if no walk is in progress.
     walk_from: Option<Arc<[u8]>>,
 }
 
 impl Sweep {
-    /// Everything up to this revision is done.
+    /// Creates a sweep that is complete up to the given revision.
     pub(super) fn through(done: Revision) -> Self {
         Self { done, ..Self::default() }
     }
 
-    /// Begins after a compaction at `to` has made `obsolete` versions the only garbage, among at most `keys` other keys.
+    /// Starts sweeping after a compaction at `to`. `obsolete` is the number of versions to free,
+    /// and `keys` is an upper bound on the number of keys in the index.
     pub(super) fn begin(&mut self, to: Revision, obsolete: u64, keys: u64) {
         self.debt = 0;
         if keys < obsolete * WALKED_KEYS_MAX {
@@ -60,8 +66,8 @@ impl Sweep {
         }
     }
 
-    /// Restarts the current revision after a new compaction, because the tombstones that were kept in it for watches
-    /// are now garbage too.
+    /// Restarts the current revision after a new compaction. The tombstones that were retained in
+    /// it for watches have now become garbage too.
     pub(super) const fn restart_revision(&mut self) {
         self.seen = 0;
     }
@@ -72,13 +78,13 @@ impl Sweep {
         self.debt = self.debt.saturating_add((bytes / BYTES_PER_DEBT) as usize);
     }
 
-    /// Whether everything up to `to` is done.
+    /// Returns true if the sweep is complete up to revision `to`.
     pub(super) fn reached(&self, to: Revision, history: &Tree<RevisionRecord>) -> bool {
         self.done >= to || history.first().is_none_or(|record| record.revision > to)
     }
 
-    /// Works as long as `budget` searches (at least one) take, or the debt up to `SWEEP_SLICE_MAX` if that is more.
-    /// Returns whether work remains.
+    /// Does the work of `budget` lookups (at least one), or pays off the debt up to
+    /// `SWEEP_SLICE_MAX` if that is more. Returns true if work remains.
     pub(super) fn advance(
         &mut self,
         to: Revision,
@@ -112,7 +118,8 @@ impl Sweep {
         });
     }
 
-    /// Trims the keys of the oldest changes, unless a walk has. Returns the first revision that is still needed.
+    /// Trims the keys affected by the oldest changes, unless an index walk has already done so.
+    /// Returns the first revision that is still needed.
     fn pass_history(
         &mut self,
         to: Revision,
@@ -121,7 +128,7 @@ impl Sweep {
         mut steps: usize,
     ) -> Revision {
         for record in history.iter().take_while(|record| record.revision <= to) {
-            // A walk leaves the tombstones of its own revision.
+            // An index walk retains the tombstones at its own compacted revision.
             let is_walked = record.revision < self.walk_to || to == self.walk_to;
             for change in record.as_slice().iter().skip(self.seen) {
                 if steps == 0 {
@@ -129,7 +136,8 @@ impl Sweep {
                 }
                 steps = steps.saturating_sub(if is_walked { 1 } else { STEPS_PER_SEARCH });
                 self.seen += 1;
-                // A creation follows at most a tombstone, which its own change has dropped.
+                // Creations can be skipped. The only version that can precede one is a tombstone,
+                // which was dropped when its deletion was swept.
                 if !is_walked && (change.deleted || change.kv.metadata().version > 1) {
                     trim_key(index, change.kv.key(), to);
                 }
@@ -137,13 +145,13 @@ impl Sweep {
             self.seen = 0;
         }
         self.done = to;
-        // The compacted revision stays, and a later sweep begins with it again.
+        // Keep the record of the compacted revision. The next sweep starts with it again.
         base::mutant!(CompactedRevisionLost, to, to.next())
     }
 }
 
 fn trim_key(index: &mut Tree<KeyVersions>, key: &[u8], to: Revision) {
-    // A change makes at most two versions obsolete: the one before, and its own tombstone.
+    // A change makes at most two versions obsolete: the previous version and its own tombstone.
     let mut steps = 2;
     index.alter(key, |entry| {
         let is_left = entry.is_none_or(|entry| entry.trim(to, &mut steps));

@@ -9,26 +9,27 @@ use base::Revision;
 use model::tree::Tree;
 
 impl Store {
-    /// A clone for iteration only. It omits the history, which iteration does not need and which would pin versions
-    /// that are compacted meanwhile.
+    /// Returns a clone without the history, for iteration only. The history is not needed for that,
+    /// and would pin versions that are compacted in the meantime.
     pub(crate) fn without_history(&self) -> Self {
         Self { history: Tree::default(), sampled: SampledSums::default(), ..self.clone() }
     }
 
-    /// Releases the keys below `key` from a clone whose iteration has passed them.
+    /// Releases the keys before `key`. Used on a clone once iteration has moved past them.
     pub(crate) fn forget_below(&mut self, key: &[u8]) {
         self.index.forget_below(key);
     }
 
-    /// The version of `key` that `revision` wrote, if it is retained. Sweep progress does not affect the result.
+    /// Returns the version of `key` written at `revision`, if it is retained. The result does not
+    /// depend on sweep progress.
     pub(crate) fn kept(&self, key: &[u8], revision: Revision) -> Option<&Pair> {
         let entry = self.index.get(key)?;
         let is_retained = revision >= entry.retained_from(self.compacted.unwrap_or_default());
         entry.version_at(revision).filter(|it| is_retained && it.modified() == revision)
     }
 
-    /// The retained versions in order of key and revision, starting at `cursor`. Sweep progress does not affect the
-    /// result.
+    /// Iterates over the retained versions in key and revision order, starting at `cursor`. The
+    /// result does not depend on sweep progress.
     pub(crate) fn kept_from<'a>(
         &'a self,
         cursor: &VersionCursor,
@@ -43,7 +44,7 @@ impl Store {
     }
 }
 
-/// The retained versions of one key from `from` on.
+/// Iterates over the retained versions of one key, starting at revision `from`.
 fn kept_of(
     entry: &KeyVersions,
     from: Revision,

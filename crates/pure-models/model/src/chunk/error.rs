@@ -3,56 +3,62 @@
 use base::codec::CodecError;
 use core::fmt;
 
-/// Why a snapshot was rejected. The error is sticky: a restore that rejected one chunk rejects all later ones.
+/// The reason why a snapshot was rejected. Errors are sticky: once a restore has rejected a chunk,
+/// it rejects all later chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotError {
     /// The magic number is wrong.
     NotOurs,
     /// The chunk is truncated or fails its checksum.
     Damaged,
-    /// A newer build wrote the chunk.
+    /// The chunk was written by a newer version.
     Format {
-        /// The chunk's format.
+        /// The chunk's format version.
         got: u8,
     },
-    /// The chunk is of a kind that this build does not know.
+    /// The chunk kind is not supported by this version.
     Kind {
         /// The chunk's kind.
         got: u8,
     },
     /// A chunk of this kind is not allowed at this position.
     OutOfOrder {
-        /// The kind.
+        /// The chunk's kind.
         kind: u8,
     },
-    /// The snapshot belongs to another keyspace.
+    /// The snapshot belongs to a different keyspace.
     Keyspace {
-        /// The snapshot's keyspace.
+        /// The keyspace ID found in the snapshot.
         got: u64,
     },
     /// A field cannot be decoded.
     Field(CodecError),
     /// The contents are inconsistent.
     Contradiction {
-        /// What is wrong.
+        /// A description of the inconsistency.
         what: &'static str,
     },
-    /// A chunk is missing or was replaced: the restored state does not have the hash that the head names.
+    /// The restored state does not match the hash in the head chunk, so a chunk is missing or was
+    /// replaced.
     Incomplete,
 }
 
 impl fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotOurs => write!(f, "not a chunk of a keyspace"),
+            Self::NotOurs => write!(f, "not a keyspace snapshot chunk"),
             Self::Damaged => write!(f, "the chunk is damaged"),
-            Self::Format { got } => write!(f, "chunk format {got} is not that of this build"),
-            Self::Kind { got } => write!(f, "chunk kind {got} is not known to this build"),
+            Self::Format { got } => {
+                write!(f, "chunk format {got} is not supported by this version")
+            }
+            Self::Kind { got } => write!(f, "chunk kind {got} is not supported by this version"),
             Self::OutOfOrder { kind } => write!(f, "unexpected chunk of kind {kind}"),
-            Self::Keyspace { got } => write!(f, "the state belongs to keyspace {got}"),
+            Self::Keyspace { got } => {
+                write!(f, "the snapshot belongs to a different keyspace (ID {got})")
+            }
             Self::Field(why) => write!(f, "invalid chunk: {why}"),
-            Self::Contradiction { what } => write!(f, "the state contradicts itself: {what}"),
-            Self::Incomplete => write!(f, "a chunk is missing, or belongs to another state"),
+            Self::Contradiction { what } => write!(f, "the snapshot is inconsistent: {what}"),
+            Self::Incomplete => write!(f, "a chunk is missing or belongs to a different snapshot"),
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Arranges the large values of a state in chunks, and finds them there again.
+//! Packs the large values of a state into chunks, and locates them again during a restore.
 //!
 //! ```text
-//! places    for each large value, in the order of the data model: number of its chunk v | offset v
-//! values    the bytes of the values, one after the other
+//! places    for each large value, in data model order: chunk number v | offset v
+//! values    the concatenated bytes of the values
 //! ```
 //!
-//! A chunk of values never changes. A checkpoint lists those of its predecessor again without reading them, and writes only
-//! new values and those of the chunks that it gives up, as in a log-structured file system (Rosenblum and Ousterhout, 1992).
+//! Value chunks are immutable. A checkpoint references the value chunks of the previous checkpoint
+//! without reading them. It only writes new values and the live values of chunks that it
+//! garbage-collects, much like a log-structured file system (Rosenblum and Ousterhout, 1992).
 
 use super::value::{LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 use super::{
@@ -19,16 +20,19 @@ use base::codec::{Reader, Writer};
 use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
 use bytes::Bytes;
 
-/// A chunk of values ends once it has this size.
+/// The target size of a value chunk. A chunk is closed once it reaches this size.
 pub(super) const VALUES_BYTES_AIM: usize = 2 << 20;
 
-/// Each checkpoint ends with a chunk that is not full. When so many have less than a quarter, they are merged.
+/// The maximum number of small chunks (less than a quarter full) before they are merged. Small
+/// chunks accumulate because every checkpoint ends with a partially filled chunk.
 pub(super) const SMALL_CHUNKS_MAX: usize = 16;
 
-/// A checkpoint moves this many bytes of old values, and as many more as it has new ones.
+/// The base budget for moving existing values in one checkpoint, in bytes. The size of the
+/// checkpoint's new values is added to it.
 const MOVED_BYTES: u64 = 32 << 20;
 
-/// Numbers chunks in the order in which they are first seen. Two of them may have the same content.
+/// Numbers chunks in the order they are first seen. Chunks are compared by address, since two
+/// chunks may have the same content.
 #[derive(Default)]
 struct ChunkNumbers(BTreeMap<usize, usize>);
 
@@ -43,12 +47,12 @@ impl ChunkNumbers {
     }
 }
 
-/// A chunk, and the values in it that a state still has.
+/// A chunk and the live values in it.
 #[derive(Clone, Debug)]
 pub struct ChunkUse {
     /// The chunk.
     pub chunk: Arc<ValueChunk>,
-    /// The values, in the order of their offsets.
+    /// The live values, ordered by offset.
     pub values: Vec<ValueHandle>,
     live_bytes: u64,
 }
@@ -62,7 +66,7 @@ impl ChunkUse {
         self.all_bytes().saturating_sub(self.live_bytes)
     }
 
-    /// The share of the live values, in units of 2^-20.
+    /// Returns the fraction of the chunk taken up by live values, in units of 2^-20.
     fn density(&self) -> u64 {
         (self.live_bytes << 20) / self.all_bytes()
     }
@@ -72,7 +76,7 @@ impl ChunkUse {
     }
 }
 
-/// The chunks that these values are in.
+/// Groups the given values by the chunk that stores them.
 fn chunks_of(values: &[ValueHandle]) -> Vec<ChunkUse> {
     let mut numbers = ChunkNumbers::default();
     let mut chunks = Vec::new();
@@ -90,7 +94,8 @@ fn chunks_of(values: &[ValueHandle]) -> Vec<ChunkUse> {
     chunks
 }
 
-/// The chunks of these values that are at least one third garbage, the emptiest first.
+/// Returns the chunks that hold any of the given values and are at least one third garbage,
+/// emptiest first.
 #[must_use]
 pub fn sparse_chunks(values: &[ValueHandle]) -> Vec<Arc<ValueChunk>> {
     let mut chunks = chunks_of(values);
@@ -99,16 +104,23 @@ pub fn sparse_chunks(values: &[ValueHandle]) -> Vec<Arc<ValueChunk>> {
     chunks.into_iter().map(|it| it.chunk).collect()
 }
 
-/// Has checkpoints move these values out of every chunk that holds garbage.
+/// Requests that future checkpoints move the given values out of every chunk that contains garbage.
 pub fn request_defragmentation(values: &[ValueHandle]) {
     for used in chunks_of(values).iter().filter(|it| it.garbage_bytes() > 0) {
         used.chunk.request_move();
     }
 }
 
-/// The chunks whose values a checkpoint should move: those that [must move](ValueChunk::must_move), those that are three
-/// quarters garbage, the emptiest others while garbage is more than half the size of the values, and small ones. They
-/// have at most `bytes_max` together, except that one which must move and one with garbage are always taken.
+/// Selects the chunks whose live values a checkpoint should move. A chunk qualifies if:
+///
+/// - it is flagged with [`ValueChunk::must_move`],
+/// - it is more than three quarters garbage,
+/// - it is among the emptiest chunks, while total garbage exceeds half the size of the live values,
+///   or
+/// - it is small, and there are too many small chunks.
+///
+/// The selected values add up to at most `bytes_max`, except that one flagged chunk and one chunk
+/// with excess garbage are always included.
 #[must_use]
 pub fn chunks_to_move(values: &[ValueHandle], bytes_max: u64) -> Vec<ChunkUse> {
     let mut chunks = chunks_of(values);
@@ -142,28 +154,29 @@ pub fn chunks_to_move(values: &[ValueHandle], bytes_max: u64) -> Vec<ChunkUse> {
 pub struct PlacedValue {
     /// The value.
     pub value: ValueHandle,
-    /// Its first byte in the chunk.
+    /// The value's byte offset in the chunk.
     pub offset: u32,
-    /// Its bytes, if they come from a chunk that is given up.
+    /// Keeps the value in memory while it is being moved out of an old chunk.
     _moved: Option<LoadedValue>,
 }
 
 #[derive(Clone, Default, Debug)]
 struct UnwrittenChunk {
     values: Vec<PlacedValue>,
-    /// Its size without the checksum.
+    /// The size of the chunk, excluding the checksum.
     end: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct ChunkPosition {
-    /// Its number among the kept or the new chunks.
+    /// The index into either the kept chunks or the new chunks.
     chunk: u32,
     is_kept: bool,
     offset: u32,
 }
 
-/// The place of each large value in a snapshot. It yields the chunks of places, and then the new chunks of values.
+/// The location of every large value in a snapshot. It produces the `PLACES` chunks first, followed
+/// by the new value chunks.
 #[derive(Clone, Debug)]
 pub struct ValueLayout {
     kept: Vec<Arc<ValueChunk>>,
@@ -172,13 +185,15 @@ pub struct ValueLayout {
 }
 
 impl ValueLayout {
-    /// The layout of a backup, which has all values, and is the same on every replica.
+    /// Creates the layout for a backup, which contains all values and is identical on every
+    /// replica.
     #[must_use]
     pub fn whole(values: Vec<ValueHandle>) -> Self {
         Self::new(values, |_| Err(None))
     }
 
-    /// The layout of a checkpoint. Values stay where they are, except those of the `moved` chunks that are in memory.
+    /// Creates the layout for a checkpoint. Values stay in their existing chunks, except for values
+    /// in the `moved` chunks that are currently in memory.
     #[must_use]
     pub fn incremental(values: Vec<ValueHandle>, moved: &[ChunkUse]) -> Self {
         let mut numbers = ChunkNumbers::default();
@@ -190,7 +205,9 @@ impl ValueLayout {
         })
     }
 
-    /// `kept_place` gives the place at which a value stays, or else its bytes if they must be held until it is written.
+    /// Creates a layout. For each value, `kept_place` returns its location if it stays in an
+    /// existing chunk. Otherwise it returns an error, along with the loaded bytes if they have to
+    /// be held until the value is written.
     fn new(
         values: Vec<ValueHandle>,
         kept_place: impl Fn(&ValueHandle) -> Result<ValueLocation, Option<LoadedValue>>,
@@ -213,20 +230,21 @@ impl ValueLayout {
         Self { kept, positions, unwritten }
     }
 
-    /// The chunks that exist already. They come before the new ones.
+    /// Returns the existing chunks that are reused. They are numbered before the new chunks.
     #[must_use]
     pub fn kept(&self) -> &[Arc<ValueChunk>] {
         &self.kept
     }
 
-    /// Encodes the next chunk of places; `None` after the last.
+    /// Encodes the next `PLACES` chunk, or returns `None` after the last one.
     pub fn next_places(&mut self) -> Option<Bytes> {
         let kept = self.kept.len() as u64;
         let (chunk, next) =
             fill(PLACES, self.positions.as_slice().iter().enumerate(), |out, (_, it), _| {
                 out.put_varint(u64::from(it.chunk) + if it.is_kept { 0 } else { kept });
                 out.put_varint(it.offset.into());
-                // They change with every checkpoint, so a boundary by content would gain nothing.
+                // Locations change with every checkpoint, so content-defined boundaries would not
+                // help.
                 u64::MAX
             });
         let written = next.map_or(self.positions.len(), |(written, _)| written);
@@ -234,7 +252,8 @@ impl ValueLayout {
         chunk
     }
 
-    /// The values of the next chunk, once the places are encoded.
+    /// Returns the values needed to encode the next value chunk. This is empty until all locations
+    /// have been encoded.
     #[must_use]
     pub fn needs(&self) -> ValueNeeds {
         let mut needs = ValueNeeds::default();
@@ -243,25 +262,26 @@ impl ValueLayout {
         needs
     }
 
-    /// Encodes the next chunk of values, which must be in memory. Returns it with these values; `None` after the last.
+    /// Encodes the next value chunk and returns it along with its values, which must be in memory.
+    /// Returns `None` after the last chunk.
     pub fn next_values(&mut self) -> Option<(Bytes, Vec<PlacedValue>)> {
         let UnwrittenChunk { values, end } = self.unwritten.pop_front()?;
         let mut chunk = ChunkBuilder::with_capacity(VALUES, end + CHECK_BYTES);
         for PlacedValue { value, .. } in &values {
             let loaded = value.loaded();
-            base::invariant!(I197, loaded.is_some(), "{value:?} is encoded");
+            base::invariant!(I197, loaded.is_some(), "{value:?} must be in memory to be encoded");
             loaded.iter().for_each(|it| chunk.bytes.extend_from_slice(it.as_ref()));
         }
         Some((chunk.seal(), values))
     }
 
-    /// Passes over the next chunk of values, and returns its size.
+    /// Skips the next value chunk and returns its size.
     pub fn skip_values(&mut self) -> Option<usize> {
         self.unwritten.pop_front().map(|it| it.end + CHECK_BYTES)
     }
 }
 
-/// Adds a value to the last chunk, or to a new one.
+/// Appends a value to the last chunk, starting a new chunk if it is full.
 fn append(
     chunks: &mut VecDeque<UnwrittenChunk>,
     value: ValueHandle,
@@ -281,11 +301,12 @@ fn append(
     position
 }
 
-/// Gives the values of a restored state their places or their bytes. All input is untrusted.
+/// Attaches either a disk location or the actual bytes to each large value of a restored state. All
+/// input is untrusted.
 #[derive(Debug)]
 pub(crate) struct LayoutRestore {
     unplaced: IntoIter<ValueHandle>,
-    /// By the number of each chunk that has not come yet.
+    /// The chunks that have not been received yet, by chunk number.
     awaited: BTreeMap<u64, UnwrittenChunk>,
     next_chunk: u64,
 }
@@ -299,13 +320,12 @@ impl LayoutRestore {
         while items.left() > 0 {
             let number = items.varint()?;
             let offset = items.varint()?;
-            let value = self
-                .unplaced
-                .next()
-                .ok_or(SnapshotError::Contradiction { what: "a place has no value" })?;
+            let value = self.unplaced.next().ok_or(SnapshotError::Contradiction {
+                what: "there are more value locations than values",
+            })?;
             refuse_if(
                 number >= CHUNKS_MAX as u64 || offset >= CHUNK_BYTES_MAX as u64,
-                "a place does not exist",
+                "a value location is out of range",
             )?;
             let chunk = self.awaited.entry(number).or_default();
             refuse_if((offset as usize) < chunk.end.max(HEAD_BYTES), "two values overlap")?;
@@ -315,28 +335,33 @@ impl LayoutRestore {
         Ok(())
     }
 
-    /// The values of the next chunk, which has `bytes`.
+    /// Returns the values expected in the next chunk, whose size is `bytes`.
     fn next_values(&mut self, bytes: usize) -> Result<Vec<PlacedValue>, SnapshotError> {
-        refuse_if(self.unplaced.len() > 0, "a value has no place")?;
+        refuse_if(self.unplaced.len() > 0, "a value has no location")?;
         let chunk = self.awaited.remove(&self.next_chunk);
-        let chunk =
-            chunk.ok_or(SnapshotError::Contradiction { what: "no key needs a chunk of values" })?;
+        let chunk = chunk.ok_or(SnapshotError::Contradiction {
+            what: "a value chunk is not referenced by any key",
+        })?;
         self.next_chunk += 1;
-        refuse_if(chunk.end + CHECK_BYTES > bytes, "a value ends after its chunk")
+        refuse_if(chunk.end + CHECK_BYTES > bytes, "a value extends past the end of its chunk")
             .map(|()| chunk.values)
     }
 
-    /// Copies the values of the next chunk into memory.
+    /// Copies the values in the next chunk into memory.
     pub(crate) fn add_values(&mut self, chunk: &[u8]) -> Result<(), SnapshotError> {
         self.next_values(chunk.len())?.iter().try_for_each(
             |PlacedValue { value, offset, .. }| {
                 let supplied = chunk.get(value.range_at(*offset)).and_then(|it| value.supply(it));
-                refuse_if(supplied.is_none(), "a value does not fit its key")
+                refuse_if(
+                    supplied.is_none(),
+                    "a value does not match the checksum stored with its key",
+                )
             },
         )
     }
 
-    /// Leaves the values of the next chunk on disk. They are compared with its `content`, if that is given.
+    /// Registers the next chunk, leaving its values on disk. If `content` is given, the values are
+    /// verified against their checksums.
     pub(crate) fn add_stored(
         &mut self,
         chunk: &Arc<ValueChunk>,
@@ -347,7 +372,10 @@ impl LayoutRestore {
                 content.get(value.range_at(offset)).map(super::value::Checksum::of)
                     != Some(value.checksum())
             };
-            refuse_if(content.is_some_and(differs), "a value does not fit its key")?;
+            refuse_if(
+                content.is_some_and(differs),
+                "a value does not match the checksum stored with its key",
+            )?;
             drop(value.store_at(ValueLocation { chunk: Arc::clone(chunk), offset }));
         }
         Ok(())
@@ -371,7 +399,8 @@ mod tests {
         ValueHandle::new(number.to_le_bytes().into(), Checksum::of(&bytes), &bytes)
     }
 
-    /// Writes a checkpoint. Returns the bytes of its new chunks, and the sizes of all.
+    /// Writes a checkpoint. Returns the number of bytes written to new chunks, and the size of
+    /// every chunk.
     fn checkpoint(values: &[ValueHandle]) -> (u64, Vec<u64>) {
         let moved = chunks_to_move(values, u64::MAX);
         let read = |it: &ValueHandle| {

@@ -1,16 +1,21 @@
-//! Cuts a state into chunks with content-defined boundaries. It uses nothing else of the crate.
+//! Splits a state into chunks with content-defined boundaries. This module does not depend on the
+//! rest of the crate.
 //!
 //! ```text
 //! chunk     "TRIMST" | format u8 = 2 | kind u8 | items to the end | check u64
 //! check     hash64 of everything before it
 //! ```
 //!
-//! The boundaries decide how many chunks survive a change unmodified; those can be shared with an older checkpoint
-//! and need not be sent. Fixed-size boundaries would all shift when an early item grows. Instead, an item of n bytes
-//! starts a chunk with probability n / [`MEAN_BYTES`], decided by its hash. The mean chunk size is thus independent
-//! of item size, and a boundary depends only on its item, with two exceptions: there is none before [`LEAST_BYTES`],
-//! because each chunk is a file, and one is forced before `CHUNK_BYTES_AIM` is exceeded. If a change moves a forced
-//! boundary, old and new boundaries realign at the next one that both allow.
+//! Chunks that a write leaves unmodified can be shared with an older checkpoint and do not have to
+//! be sent to other nodes, so boundaries should be as stable as possible. With fixed-size chunks,
+//! every boundary would shift when an early item grows. Instead, an item of n bytes starts a new
+//! chunk with probability n / [`MEAN_BYTES`], based on its hash. This makes the mean chunk size
+//! independent of the item size, and each boundary depends only on its own item.
+//!
+//! There are two exceptions. No boundary is placed before a chunk reaches [`LEAST_BYTES`], because
+//! each chunk is a separate file. And a boundary is forced before a chunk would exceed
+//! `CHUNK_BYTES_AIM`. If a write moves a forced boundary, the old and new chunks realign at the
+//! next boundary they have in common.
 
 mod error;
 pub mod layout;
@@ -30,23 +35,24 @@ pub use error::SnapshotError;
 /// The first bytes of every chunk.
 const MAGIC: &[u8; 6] = b"TRIMST";
 
-/// The format that is written. A reader refuses every other one.
+/// The current format version. Readers reject all other versions.
 const FORMAT: u8 = 2;
 
-/// The head, with the log position and the hash of the whole state.
+/// The head chunk, which holds the log position and the hash of the entire state.
 pub(crate) const HEAD: u8 = 1;
-/// The last write of each client.
+/// Chunks that hold each client's last write, for deduplication.
 pub(crate) const SEQUENCES: u8 = 2;
-/// The first kind that a data model may use. Kinds must not decrease from chunk to chunk.
+/// The first chunk kind available to data models. Chunks must be written in order of their kind.
 pub const FIRST_KIND: u8 = 3;
-/// Where the large values are ([`layout`]). These chunks follow those of the data model.
+/// Chunks that hold the locations of large values (see [`layout`]). They follow the data model's
+/// chunks.
 pub(crate) const PLACES: u8 = 253;
-/// The large values. These chunks come last.
+/// Chunks that hold the large values themselves. They come last.
 pub(crate) const VALUES: u8 = 254;
 
-/// Magic, format and kind.
+/// The size of the chunk header: magic number, format and kind.
 const HEAD_BYTES: usize = MAGIC.len() + 2;
-/// The trailing checksum.
+/// The size of the trailing checksum.
 const CHECK_BYTES: usize = 8;
 
 /// The minimum chunk size for a content-defined boundary.
@@ -55,26 +61,34 @@ const LEAST_BYTES: usize = 64 << 10;
 /// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
-const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
+const _: () = assert!(
+    LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM,
+    "forced chunk boundaries must be rare"
+);
 
-/// The most chunks that a state with these accounted bytes in memory and on disk has, whatever its items and their hashes are.
+/// Returns an upper bound on the number of chunks for a state with the given accounted bytes in
+/// memory and on disk. The bound holds for any items and hashes.
 ///
-/// A chunk is below its least size only if it is the last of its kind, or if the next item forces a cut. In the second
-/// case it exceeds [`CHUNK_BYTES_AIM`] together with the next chunk. So chunks have their least size on average.
+/// A chunk can only be smaller than the minimum size if it is the last of its kind, or if the next
+/// item forces a boundary. In the latter case, this chunk and the next together exceed
+/// [`CHUNK_BYTES_AIM`]. The average chunk therefore has at least the minimum size.
 const fn chunks_max(state_bytes: u64, value_bytes: u64) -> u64 {
-    // A data model accounts for at least the bytes of each item, and of the place of its value.
+    // A data model's accounted size covers at least the encoding of each item and the location of
+    // its value.
     let items = (state_bytes + SEQUENCE_BYTES_MAX) / LEAST_BYTES as u64;
-    // Up to half of them is garbage while checkpoints cannot keep up with moving values.
+    // Up to half of the value chunks' bytes can be garbage if checkpoints fall behind on moving
+    // values.
     let values = 2 * value_bytes / layout::VALUES_BYTES_AIM as u64;
     let last_of_kind = u8::MAX as u64;
     items + values + last_of_kind + layout::SMALL_CHUNKS_MAX as u64
 }
 
-// Writes in flight, and those that a full keyspace still takes, may exceed the quota.
+// Leave headroom, since in-flight writes and writes that a full keyspace still accepts can exceed
+// the quota.
 const _: () = assert!(
     chunks_max(STATE_BYTES_MAX + STATE_BYTES_MAX / 2, SHARD_BYTES_MAX + STATE_BYTES_MAX / 2)
         <= CHUNKS_MAX as u64,
-    "a manifest lists every state"
+    "a manifest must be able to list the chunks of the largest state"
 );
 
 /// A chunk that is being filled.
@@ -98,12 +112,13 @@ impl ChunkBuilder {
         Self { bytes, kept: HEAD_BYTES }
     }
 
-    /// Whether nothing is in it yet.
+    /// Returns true if the chunk has no items yet.
     pub(crate) const fn is_empty(&self) -> bool {
         self.kept == HEAD_BYTES
     }
 
-    /// Keeps the item that was just written, or removes it if it starts the next chunk. Returns whether it was kept.
+    /// Keeps the item that was just written, or removes it if it should start the next chunk.
+    /// Returns true if the item was kept.
     pub(crate) fn keep(&mut self, hash: u64) -> bool {
         let size = self.bytes.len() - self.kept;
         let stays = self.is_empty() || !self.is_cut(hash, size);
@@ -126,13 +141,14 @@ impl ChunkBuilder {
         let check = hash64(&bytes);
         bytes.put_u64(check);
         base::invariant!(I90, bytes.len() <= CHUNK_BYTES_MAX, "{} bytes", bytes.len());
-        // Releases the spare capacity.
+        // Converting to a boxed slice releases the spare capacity.
         bytes.into_boxed_slice().into()
     }
 }
 
-/// Fills one chunk from `items`. `write` encodes an item, given whether it is the chunk's first, and returns its
-/// hash. Returns the chunk, unless it is empty, and the first item of the next chunk.
+/// Fills one chunk from `items`. `write` encodes an item and returns its hash; its last argument is
+/// true for the first item in the chunk. Returns the chunk (`None` if it is empty) and the item
+/// that starts the next chunk.
 pub fn fill<T>(
     kind: u8,
     items: impl Iterator<Item = T>,
@@ -150,13 +166,14 @@ pub fn fill<T>(
     (chunk, None)
 }
 
-/// Whether a chunk holds large values. Its content is not checked.
+/// Returns true if the chunk holds large values. Only the header is inspected.
 #[must_use]
 pub fn holds_values(chunk: &[u8]) -> bool {
     is_of_kind(chunk, VALUES)
 }
 
-/// Whether a chunk says where large values are, which differs between replicas. Its content is not checked.
+/// Returns true if the chunk holds the locations of large values, which differ between replicas.
+/// Only the header is inspected.
 #[must_use]
 pub fn holds_places(chunk: &[u8]) -> bool {
     is_of_kind(chunk, PLACES)
@@ -166,7 +183,7 @@ fn is_of_kind(chunk: &[u8], kind: u8) -> bool {
     chunk.starts_with(MAGIC) && chunk.get(MAGIC.len()..HEAD_BYTES) == Some(&[FORMAT, kind])
 }
 
-/// The kind of a chunk, and a reader of its items.
+/// Verifies a chunk, and returns its kind and a reader over its items.
 pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
     let mut reader = Reader::new(chunk.clone());
     if reader.take(MAGIC.len()).is_ok_and(|magic| magic[..] != MAGIC[..]) {
@@ -187,7 +204,7 @@ pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
     Ok((kind, Reader::new(items)))
 }
 
-/// Fails with a contradiction named `what` if `wrong` holds.
+/// Returns a [`SnapshotError::Contradiction`] with the description `what` if `wrong` is true.
 pub const fn refuse_if(wrong: bool, what: &'static str) -> Result<(), SnapshotError> {
     if wrong { Err(SnapshotError::Contradiction { what }) } else { Ok(()) }
 }
@@ -196,9 +213,10 @@ pub const fn refuse_if(wrong: bool, what: &'static str) -> Result<(), SnapshotEr
 mod tests {
     use super::*;
 
-    /// A client chose znodes whose hashes all start a chunk. The checkpoint had 40,503 chunks, and no start could read it.
+    /// Regression test: a client picked znodes whose hashes all started a new chunk. The resulting
+    /// checkpoint had 40,503 chunks and could not be read at startup.
     #[test]
-    fn a_manifest_lists_a_full_state_however_its_items_are_chosen() {
+    fn full_state_fits_in_a_manifest_for_any_items() {
         let forces_cuts = [1, CHUNK_BYTES_AIM];
         for sizes in [&[65_600][..], &[1024], &[64 << 10, 1], &forces_cuts] {
             let total: usize = 16 << 20;

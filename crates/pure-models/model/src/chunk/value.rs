@@ -1,13 +1,15 @@
-//! Large values, whose bytes need not be in memory (docs/decisions/0085-values-on-disk.md).
+//! Large values that do not have to be kept in memory (docs/decisions/0085-values-on-disk.md).
 //!
-//! A state holds a [`ValueHandle`]: a name, a length and a checksum, which never change and are equal on all replicas. Where the
-//! bytes are is the business of one node, and changes behind the handle:
+//! The state only holds a [`ValueHandle`], which consists of a name, a length and a checksum. These
+//! are immutable and identical on all replicas. The location of the bytes is local to each node,
+//! and can change without affecting the handle:
 //!
 //! ```text
-//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while somebody holds a `LoadedValue`
+//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while a `LoadedValue` exists
 //! ```
 //!
-//! Whoever holds a value also holds its chunk, so the file stays for a backup or a watch that is behind the state.
+//! A handle also keeps its chunk alive, so the file is not deleted while a backup or a lagging
+//! watch still needs it.
 
 use alloc::boxed::Box;
 use alloc::sync::{Arc, Weak};
@@ -21,21 +23,21 @@ use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use spin::mutex::SpinMutex;
 
-/// A chunk of values on this node's disk.
+/// A value chunk on this node's disk.
 #[derive(Debug)]
 pub struct ValueChunk {
-    /// The group whose checkpoints list it.
+    /// The group whose checkpoints reference this chunk.
     pub group: GroupId,
-    /// The hash of its content.
+    /// The content hash.
     pub id: ChunkId,
-    /// The size of its content.
+    /// The content size in bytes.
     pub bytes: u32,
     must_move: AtomicBool,
     is_deleted: AtomicBool,
 }
 
 impl ValueChunk {
-    /// A chunk that is durable.
+    /// Creates a reference to a chunk that is already durable.
     #[must_use]
     pub const fn new(group: GroupId, id: ChunkId, bytes: u32) -> Self {
         Self {
@@ -47,43 +49,45 @@ impl ValueChunk {
         }
     }
 
-    /// Whether checkpoints must move its values first: no copy is whole, one was removed to free a full disk, or an operator
-    /// wants its garbage removed.
+    /// Returns true if checkpoints must move this chunk's values before any others. This is the
+    /// case if no intact copy of the chunk remains, if a copy was removed to free space on a full
+    /// disk, or if an operator requested defragmentation.
     pub fn must_move(&self) -> bool {
         self.must_move.load(Ordering::Relaxed)
     }
 
-    /// Sets [`ValueChunk::must_move`]. Returns whether it was not set before.
+    /// Sets [`ValueChunk::must_move`]. Returns true if it was not already set.
     pub fn request_move(&self) -> bool {
         !self.must_move.swap(true, Ordering::Relaxed)
     }
 
-    /// Whether its replica was removed from this node. A read or a backup may still refer to it, but missing files are no damage.
+    /// Returns true if the chunk's replica was removed from this node. Reads and backups may still
+    /// refer to the chunk, but its missing files must not be reported as damage.
     pub fn is_deleted(&self) -> bool {
         self.is_deleted.load(Ordering::Relaxed)
     }
 
-    /// Sets [`ValueChunk::is_deleted`], before its files are deleted.
+    /// Sets [`ValueChunk::is_deleted`]. Call this before deleting the chunk's files.
     pub fn mark_deleted(&self) {
         self.is_deleted.store(true, Ordering::Relaxed);
     }
 }
 
-/// Where a value is on disk.
+/// The location of a value on disk.
 #[derive(Clone, Debug)]
 pub struct ValueLocation {
-    /// Its chunk.
+    /// The chunk that contains the value.
     pub chunk: Arc<ValueChunk>,
-    /// Its first byte in that chunk.
+    /// The value's byte offset in the chunk.
     pub offset: u32,
 }
 
-/// Counts the bytes of the values that were read from a disk and are still in memory.
+/// Tracks the total size of the values that were read from disk and are still in memory.
 #[derive(Clone, Default, Debug)]
 pub struct LoadedBytes(Arc<AtomicU64>);
 
 impl LoadedBytes {
-    /// The present count.
+    /// Returns the current total in bytes.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -92,7 +96,7 @@ impl LoadedBytes {
 
 struct LoadedContent {
     bytes: Bytes,
-    /// Set by every use, and cleared by the cache.
+    /// Set on every access and cleared by the cache.
     was_used: AtomicBool,
     counted_in: Option<LoadedBytes>,
 }
@@ -105,12 +109,12 @@ impl Drop for LoadedContent {
     }
 }
 
-/// The verified bytes of a value. They stay in memory while a clone exists.
+/// The verified bytes of a value. They stay in memory until the last clone is dropped.
 #[derive(Clone)]
 pub struct LoadedValue(Arc<LoadedContent>);
 
 impl LoadedValue {
-    /// Copies the bytes, because a slice would keep all of an entry or a read alive.
+    /// Copies the bytes, because a slice would keep the entire log entry or read buffer alive.
     fn new(bytes: &[u8], counted_in: Option<LoadedBytes>) -> Self {
         if let Some(LoadedBytes(count)) = &counted_in {
             count.fetch_add(bytes.len() as u64, Ordering::Relaxed);
@@ -119,7 +123,7 @@ impl LoadedValue {
         Self(Arc::new(LoadedContent { bytes, was_used: AtomicBool::new(false), counted_in }))
     }
 
-    /// Whether it was used since the last call.
+    /// Returns true if the value was accessed since the last call.
     #[must_use]
     pub fn take_use(&self) -> bool {
         self.0.was_used.swap(false, Ordering::Relaxed)
@@ -144,33 +148,34 @@ impl fmt::Debug for LoadedValue {
     }
 }
 
-/// The length and the checksum of a value. They find damage, and never decide whether a client's value is equal.
+/// The length and hash of a value. These are only used to detect damage, never to compare values on
+/// behalf of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Checksum {
-    /// The length.
+    /// The length in bytes.
     pub bytes: u32,
-    /// [`hash64`] of the value.
+    /// The [`hash64`] of the value.
     pub hash: u64,
 }
 
 impl Checksum {
-    /// That of these bytes.
+    /// Computes the checksum of the given bytes.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self { bytes: u32::try_from(bytes.len()).unwrap_or(u32::MAX), hash: hash64(bytes) }
     }
 }
 
-/// The handle of a large value. Clones share its location.
+/// A handle to a large value. Clones share the same location.
 #[derive(Clone)]
 pub struct ValueHandle(Arc<HandleState>);
 
 struct HandleState {
     name: Box<[u8]>,
     checksum: Checksum,
-    /// The bytes, in a handle from [`ValueHandle::pin`].
+    /// The value's bytes, if this handle was created by [`ValueHandle::pin`].
     pinned: Option<LoadedValue>,
-    /// It is locked only to copy or swap a pointer.
+    /// The lock is only held long enough to copy or swap a pointer.
     location: SpinMutex<Residence>,
 }
 
@@ -180,10 +185,10 @@ struct Residence {
     home: Backing,
 }
 
-/// What keeps the bytes from being lost.
+/// The primary copy of a value's bytes.
 #[derive(Default)]
 enum Backing {
-    /// Nothing yet: a restore has not come to them.
+    /// The value is being restored, and its bytes have not been received yet.
     #[default]
     Awaited,
     Unsaved(LoadedValue),
@@ -191,7 +196,8 @@ enum Backing {
 }
 
 impl ValueHandle {
-    /// A new value with this checksum. It stays in memory until a checkpoint has stored it.
+    /// Creates a value with the given checksum. It stays in memory until a checkpoint has written
+    /// it to disk.
     #[must_use]
     pub fn new(name: Box<[u8]>, checksum: Checksum, bytes: &[u8]) -> Self {
         let value = Self::awaited(name, checksum);
@@ -199,14 +205,18 @@ impl ValueHandle {
         value
     }
 
-    /// A value that is being restored. A later chunk has its bytes or its place.
+    /// Creates a placeholder for a value that is being restored. Its bytes or its location arrive
+    /// in a later chunk.
     #[must_use]
     pub fn awaited(name: Box<[u8]>, checksum: Checksum) -> Self {
         Self(Arc::new(HandleState { name, checksum, pinned: None, location: SpinMutex::default() }))
     }
 
-    /// A separate handle for a watch event. It keeps the bytes in memory, and no chunk on disk. `None` if they are not in memory.
-    /// A client may be slow, so bytes that count against the limit of reads are copied.
+    /// Creates a separate handle for a watch event, which keeps the bytes in memory but does not
+    /// keep the chunk on disk. Returns `None` if the value is not in memory.
+    ///
+    /// A slow client can hold the event for a long time, so bytes that count against the read limit
+    /// are copied.
     #[must_use]
     pub fn pin(&self) -> Option<Self> {
         let loaded = self.loaded()?;
@@ -225,10 +235,11 @@ impl ValueHandle {
         })))
     }
 
-    /// The size of the bytes if only this [pinned](Self::pin) handle keeps them in memory, and otherwise 0.
+    /// Returns the size of the value if only this [pinned](Self::pin) handle keeps it in memory,
+    /// and 0 otherwise.
     #[must_use]
     pub fn unshared_bytes(&self) -> usize {
-        // It has them twice: in `pinned`, and as its home.
+        // The handle itself holds two references, in `pinned` and in `home`.
         let own = self
             .0
             .pinned
@@ -237,37 +248,38 @@ impl ValueHandle {
         own.map_or(0, |it| it.as_ref().len())
     }
 
-    /// The bytes of a [pinned](Self::pin) handle.
+    /// Returns the bytes of a [pinned](Self::pin) handle.
     #[must_use]
     pub fn pinned(&self) -> Option<&[u8]> {
         self.0.pinned.as_ref().map(LoadedValue::as_ref)
     }
 
-    /// What its data model calls it. With that, another replica finds the same value.
+    /// Returns the name assigned by the data model, which identifies the same value on other
+    /// replicas.
     #[must_use]
     pub fn name(&self) -> &[u8] {
         &self.0.name
     }
 
-    /// Its length and checksum.
+    /// Returns the value's length and checksum.
     #[must_use]
     pub fn checksum(&self) -> Checksum {
         self.0.checksum
     }
 
-    /// Its length.
+    /// Returns the value's length in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.0.checksum.bytes.into()
     }
 
-    /// Whether both are the same handle.
+    /// Returns true if `self` and `other` are clones of the same handle.
     #[must_use]
     pub fn is_shared(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Its bytes, if they are in memory.
+    /// Returns the value's bytes if they are in memory.
     #[must_use]
     pub fn loaded(&self) -> Option<LoadedValue> {
         let content = self.0.location.lock().memory.upgrade()?;
@@ -275,7 +287,7 @@ impl ValueHandle {
         Some(LoadedValue(content))
     }
 
-    /// Where it is on disk, unless it is unsaved.
+    /// Returns the value's location on disk, or `None` if it has not been saved.
     #[must_use]
     pub fn place(&self) -> Option<ValueLocation> {
         match &self.0.location.lock().home {
@@ -284,13 +296,14 @@ impl ValueHandle {
         }
     }
 
-    /// Its bytes in the chunk of a place.
+    /// Returns the byte range that the value occupies in a chunk if it starts at `offset`.
     #[must_use]
     pub fn range_at(&self, offset: u32) -> Range<usize> {
         offset as usize..offset as usize + self.0.checksum.bytes as usize
     }
 
-    /// Takes what was read from its place. `None` if that is damaged.
+    /// Verifies and loads bytes that were read from the value's location on disk. Returns `None` if
+    /// they are damaged.
     #[must_use]
     pub fn load(&self, bytes: &[u8], count: &LoadedBytes) -> Option<LoadedValue> {
         base::mutant!(ValueNotVerified, Checksum::of(bytes) == self.checksum(), true)
@@ -305,7 +318,8 @@ impl ValueHandle {
         old.or(Some(new))
     }
 
-    /// Takes its bytes from a backup or a peer, and gives up its place. `None` if they are damaged.
+    /// Supplies the value's bytes from a backup or a peer, and clears its location on disk. Returns
+    /// `None` if the bytes are damaged.
     #[must_use]
     pub fn supply(&self, bytes: &[u8]) -> Option<LoadedValue> {
         (Checksum::of(bytes) == self.checksum()).then(|| self.keep_in_memory(bytes))
@@ -314,7 +328,8 @@ impl ValueHandle {
     fn keep_in_memory(&self, bytes: &[u8]) -> LoadedValue {
         let new = LoadedValue::new(bytes, None);
         let mut location = self.0.location.lock();
-        // Whoever holds the bytes already relies on finding them here.
+        // Reuse the existing allocation if there is one, since its holders expect to find it
+        // through this handle.
         let loaded = location.memory.upgrade().map_or_else(|| new.clone(), LoadedValue);
         location.memory = Arc::downgrade(&loaded.0);
         let _old = core::mem::replace(&mut location.home, Backing::Unsaved(loaded.clone()));
@@ -322,7 +337,8 @@ impl ValueHandle {
         loaded
     }
 
-    /// Records that it is durable at this place. Returns its bytes if it was unsaved.
+    /// Records that the value is now durable at the given location. Returns its bytes if it was
+    /// previously unsaved.
     #[must_use]
     pub fn store_at(&self, place: ValueLocation) -> Option<LoadedValue> {
         let old = core::mem::replace(&mut self.0.location.lock().home, Backing::Stored(place));
@@ -336,23 +352,26 @@ impl fmt::Debug for ValueHandle {
     }
 }
 
-/// The large values that some work has asked for. Those that were in memory stay there while this exists.
+/// The large values that an operation has requested. Values that were already in memory are kept
+/// there for the lifetime of this struct.
 ///
-/// If one was missing, the result of the work is void. The node loads the missing ones, and does the work again.
+/// If any value was missing, the operation's result must be discarded. The node then loads the
+/// missing values and runs the operation again.
 #[derive(Clone, Default, Debug)]
 pub struct ValueNeeds {
-    /// The values that must be read.
+    /// The values that have to be read from disk.
     pub missing: Vec<ValueHandle>,
-    /// The others.
+    /// The values that are already in memory.
     pub held: Vec<LoadedValue>,
     bytes: u64,
 }
 
 impl ValueNeeds {
-    /// No value.
+    /// An empty set of values.
     pub const NONE: Self = Self { missing: Vec::new(), held: Vec::new(), bytes: 0 };
 
-    /// The bytes of a value. If they are not in memory, it is recorded as missing unless the needs are too large.
+    /// Returns the bytes of a value if they are in memory. Otherwise, records the value as missing,
+    /// unless the size limit has been exceeded.
     pub fn get(&mut self, value: &ValueHandle) -> Option<LoadedValue> {
         self.bytes += value.bytes();
         let loaded = value.loaded();
@@ -364,36 +383,37 @@ impl ValueNeeds {
         loaded
     }
 
-    /// Like [`Self::get`], but returns no bytes if the value is not in memory.
+    /// Like [`Self::get`], but returns empty bytes if the value is not in memory.
     pub fn bytes_of(&mut self, value: &ValueHandle) -> Bytes {
         self.get(value).map(Bytes::from).unwrap_or_default()
     }
 
-    /// Whether nothing must be read.
+    /// Returns true if no values have to be read from disk.
     #[must_use]
     pub const fn is_met(&self) -> bool {
         self.missing.is_empty()
     }
 
-    /// Bytes of the values that must be read.
+    /// Returns the total size of the missing values in bytes.
     #[must_use]
     pub fn missing_bytes(&self) -> u64 {
         self.missing.iter().map(ValueHandle::bytes).sum()
     }
 
-    /// Bytes of all values that were asked for, wherever they are.
+    /// Returns the total size of all requested values in bytes, whether or not they are in memory.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether they exceed [`NEEDED_VALUES_BYTES_MAX`]. The work must then be refused, because values are left out.
+    /// Returns true if the requested values exceed [`NEEDED_VALUES_BYTES_MAX`]. The operation must
+    /// then be rejected, because not all missing values have been recorded.
     #[must_use]
     pub const fn is_too_large(&self) -> bool {
         self.bytes > NEEDED_VALUES_BYTES_MAX
     }
 
-    /// Adds the values of other work.
+    /// Adds the values requested by another operation.
     pub fn add(&mut self, mut other: Self) {
         self.missing.append(&mut other.missing);
         self.held.append(&mut other.held);
@@ -401,7 +421,7 @@ impl ValueNeeds {
     }
 }
 
-/// Needs are equal if the same values are missing.
+/// Two sets are equal if they are missing the same values.
 impl PartialEq for ValueNeeds {
     fn eq(&self, other: &Self) -> bool {
         self.missing.iter().map(ValueHandle::name).eq(other.missing.iter().map(ValueHandle::name))
@@ -423,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_value_is_in_memory_only_while_somebody_holds_its_bytes() {
+    fn stored_value_stays_in_memory_only_while_referenced() {
         let value = stored(b"value");
         let count = LoadedBytes::default();
         let mut needs = ValueNeeds::default();
@@ -439,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_never_taken() {
+    fn damaged_bytes_are_rejected() {
         let value = stored(b"value");
         for wrong in [&b"valuf"[..], b"valu", b""] {
             assert!(value.load(wrong, &LoadedBytes::default()).is_none());

@@ -1,10 +1,11 @@
-//! The body of a log entry. It is encoded once, at the node that took the request; log, peers and apply see the same
-//! bytes.
+//! Encodes and decodes the body of a log entry. The node that receives a request encodes it once,
+//! and the same bytes are then written to the log, replicated and applied.
 //!
 //! ```text
-//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | 253: step of a rebuild | 254: nothing | 255: refusal
-//!           | otherwise: its command
-//! refusal   node v | 1 and needed bytes v, or 2 for memory | effect on the alarm u8
+//! body       format u8 = 2 | envelope | service u8 | payload
+//! payload    service 0: auth revision v | 253: rebuild step | 254: nothing | 255: rejection
+//!            | otherwise: the data model's command
+//! rejection  node v | 1 and needed bytes v, or 2 for memory | alarm effect u8
 //! ```
 
 use super::rebuild::{RebuildAction, RebuildStep};
@@ -17,40 +18,41 @@ use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
 
-/// The format that is written. A reader refuses every other one.
+/// The current format version. Readers reject all other versions.
 const FORMAT: u8 = 2;
 
-/// In place of a service: the entry is a fence.
+/// The reserved service number for fence entries.
 const FENCE: u8 = 0;
 
-/// In place of a service: the entry is a step of a rebuild, ends a shortage, or is a refusal.
+/// The reserved service numbers for rebuild steps, cleared alarms and rejected writes.
 const REBUILD: u8 = 253;
 const CLEAR_ALARM: u8 = 254;
 const REFUSAL: u8 = 255;
 
-/// What an entry does.
+/// The payload of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Payload<C> {
-    /// Follows a revocation of permissions: rejects all later requests that were authorized before this auth revision.
+    /// Rejects all later requests that were authorized before the given auth revision. Proposed
+    /// after permissions are revoked.
     Fence(u64),
-    /// Takes the place of a command that did not fit, and raises the alarm.
+    /// Replaces a command that did not fit, and raises the space alarm.
     Refusal(Refusal),
-    /// Clears that alarm, because the shard has free space again.
+    /// Clears the space alarm once the shard has free space again.
     ClearAlarm,
-    /// A step of a rebuild of the keyspace.
+    /// A step in a keyspace rebuild.
     Rebuild(Box<RebuildStep>),
-    /// A command of the data model.
+    /// A data model command.
     Command(C),
 }
 
-/// Encodes a command of the data model `M`.
+/// Encodes a command for the data model `M`.
 pub fn encode<M: DataModel>(envelope: &Envelope, command: &M::Command) -> Bytes {
     let mut out = begin(envelope, M::SERVICE, command.size_hint());
     command.put(&mut out);
     out.into()
 }
 
-/// Encodes a fence, which a shard of any data model applies.
+/// Encodes a fence. The encoding is the same for all data models.
 #[must_use]
 pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
     let mut out = begin(envelope, FENCE, 0);
@@ -58,7 +60,7 @@ pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
     out.into()
 }
 
-/// Encodes the refusal of the command that has this envelope.
+/// Encodes the rejection of the command with the given envelope.
 #[must_use]
 pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
     let mut out = begin(envelope, REFUSAL, 0);
@@ -66,7 +68,7 @@ pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
     out.into()
 }
 
-/// Encodes a step of a rebuild, which a shard of any data model applies.
+/// Encodes a rebuild step. The encoding is the same for all data models.
 #[must_use]
 pub fn encode_rebuild(envelope: &Envelope, step: &RebuildStep) -> Bytes {
     let mut out = begin(envelope, REBUILD, 0);
@@ -87,7 +89,7 @@ fn begin(envelope: &Envelope, service: u8, size_hint: usize) -> Vec<u8> {
     out
 }
 
-/// The inverse of the functions that encode. Byte strings are slices of `body`: nothing is copied.
+/// Decodes an entry body without copying. Byte strings in the result are slices of `body`.
 pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)> {
     let mut reader = Reader::new(body);
     let envelope = take_envelope(&mut reader)?;
@@ -97,17 +99,17 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
         CLEAR_ALARM => Payload::ClearAlarm,
         REFUSAL => Payload::Refusal(Refusal::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
-        other => return invalid("service of a command", other),
+        other => return invalid("command service", other),
     };
     reader.finish().map(|()| (envelope, payload))
 }
 
-/// The envelope of an entry of any data model. The rest is not looked at.
+/// Decodes only the envelope of an entry. This works for any data model.
 pub fn envelope(body: &Bytes) -> Read<Envelope> {
     take_envelope(&mut Reader::new(body.clone()))
 }
 
-/// Whether this entry, of any data model, says that a new shard has all its items.
+/// Returns true if the entry marks a new shard as completely filled. This works for any data model.
 #[must_use]
 pub fn is_conclusion(body: &Bytes) -> bool {
     let reader = &mut Reader::new(body.clone());

@@ -1,8 +1,8 @@
-//! The state machine of a shard: a data model, and around it what must hold for every data model. It may use all other
-//! modules of the crate.
+//! The state machine of a shard, which wraps a data model and enforces the rules common to all data
+//! models. It may use any other module in this crate.
 //!
-//! Two machines that applied the same entries are in the same state and gave the same responses, on whatever computer
-//! and build.
+//! The state machine is deterministic. Two machines that have applied the same entries have the
+//! same state and have returned the same responses, regardless of platform or build.
 
 pub mod entry;
 pub mod rebuild;
@@ -32,37 +32,43 @@ use placement::sizing::LogRoom;
 use rebuild::{RebuildState, ShardPhase};
 use sequences::Sequences;
 
-/// Precedes a [`RebuildState`]. A [`Shortage`] begins with the id of a node, which is not 0.
+/// The tag that precedes an encoded [`RebuildState`]. It cannot be confused with a [`Shortage`],
+/// which starts with a nonzero node ID.
 const REBUILT: u8 = 0;
 
-/// The state of one shard. It dereferences to its data model for reading; only log entries change that.
+/// The state of one shard. It dereferences to the data model for reads, while all writes go through
+/// log entries.
 #[derive(Clone, Debug)]
 pub struct Machine<M: DataModel> {
     keyspace: KeyspaceId,
-    /// Grows with every entry (I54).
+    /// The index of the last applied entry. It increases with every entry (I54).
     applied: Index,
-    /// The newest log time that an entry carried, in milliseconds; never goes back.
+    /// The highest log time of any applied entry, in milliseconds. It never decreases.
     log_time: u64,
     /// The minimum auth revision at which a request must have been authorized.
     fence: u64,
-    /// Why the shard last refused a write, until its leader finds free space.
+    /// The reason why the shard last rejected a write for lack of space. Cleared once the leader
+    /// sees free space again.
     shortage: Option<Shortage>,
     rebuild: RebuildState,
     sequences: Sequences<M::Response>,
     data: M,
-    /// What the last entry cost. It is not part of the state.
+    /// The cost of applying the last entry. This is not part of the replicated state.
     last_work: u64,
 }
 
-/// The outcome of a log entry: the data model's response, `None` if it needs none, or why the data model was not asked.
+/// The result of applying a log entry: the data model's response, `None` if the entry has no
+/// response, or an error if the entry was rejected before it reached the data model.
 pub type Applied<R> = Result<Option<R>, RequestError>;
 
-/// What a node does for a shard beside applying its log, such as discarding old history. This is not replicated.
+/// Background maintenance that a node performs for a shard, such as compacting old history. The
+/// policy's own state is not replicated.
 pub trait Policy<M: DataModel> {
-    /// The policy for these limits.
+    /// Creates a policy with the given limits.
     fn new(limits: Limits) -> Self;
 
-    /// The next command that the node should propose by itself, at node time `now`.
+    /// Returns the next maintenance command that the node should propose at node time `now`, if
+    /// any.
     fn housekeeping(
         &mut self,
         _machine: &Machine<M>,
@@ -73,25 +79,25 @@ pub trait Policy<M: DataModel> {
         None
     }
 
-    /// The longest allowed time between calls to [`Policy::housekeeping`].
+    /// Returns the maximum time allowed between calls to [`Policy::housekeeping`].
     fn interval(&self) -> Duration {
         Duration::MAX
     }
 
-    /// Whether no command waits for the next [`Policy::housekeeping`].
+    /// Returns true if no command is waiting for the next call to [`Policy::housekeeping`].
     fn is_idle(&self) -> bool {
         true
     }
 }
 
 impl<M: DataModel> Machine<M> {
-    /// The state before the first entry.
+    /// Creates an empty state machine.
     #[must_use]
     pub fn new(keyspace: KeyspaceId) -> Self {
         Self::with(keyspace, M::default())
     }
 
-    /// The state before the first entry, with data that comes from elsewhere.
+    /// Creates a state machine that starts out with the given data and has not applied any entries.
     #[must_use]
     pub fn with(keyspace: KeyspaceId, data: M) -> Self {
         Self {
@@ -107,7 +113,8 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
+    /// Returns the large values needed to apply the next entry. The entry can be applied once none
+    /// of them are missing, as long as the caller holds on to them.
     pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         if self.data.large_values().bytes == 0 || self.check_writable(None).is_err() {
             return ValueNeeds::NONE;
@@ -120,7 +127,7 @@ impl<M: DataModel> Machine<M> {
         meter.needs
     }
 
-    /// Whether an entry has a command whose size bounds its work.
+    /// Returns true if the entry contains a command whose cost is bounded by its size.
     pub fn has_bounded_work(&self, body: &Bytes) -> bool {
         matches!(self.decode(body), Ok((_, Payload::Command(it))) if it.has_bounded_work())
     }
@@ -136,12 +143,13 @@ impl<M: DataModel> Machine<M> {
         self.data.set_large_value_bytes(bytes);
     }
 
-    /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command also counts as
-    /// applied. A large response is built only if `is_awaited` says that a client of this node may wait for it.
+    /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command
+    /// still counts as applied. Large responses are only built if `is_awaited` reports that a
+    /// client of this node may be waiting for them.
     ///
     /// # Errors
-    /// This build cannot decode the entry. The state is unchanged, and the replica must stop: skipping the entry would
-    /// diverge from replicas that can.
+    /// Fails if this build cannot decode the entry. The state is left unchanged and the replica
+    /// must stop, since skipping the entry would make it diverge from replicas that can decode it.
     pub fn apply(
         &mut self,
         index: Index,
@@ -200,7 +208,7 @@ impl<M: DataModel> Machine<M> {
         executed
     }
 
-    /// The [`Meter::work`] of the last entry that was applied or skipped.
+    /// Returns the [`Meter::work`] of the last entry that was applied or skipped.
     pub const fn last_work(&self) -> u64 {
         self.last_work
     }
@@ -214,8 +222,8 @@ impl<M: DataModel> Machine<M> {
         Executed { response: self.data.no_space(), is_dropped: false }
     }
 
-    /// Decides whether a command may be proposed. `in_flight` is the growth of the writes that this node has admitted and
-    /// not applied yet.
+    /// Decides whether a command may be proposed. `in_flight` is the number of bytes added by
+    /// writes that this node has admitted but not yet applied.
     pub fn admit(&self, command: &M::Command, space: &Space, in_flight: u64) -> Admission {
         let growth = self.data.growth(command);
         if growth == 0 {
@@ -224,7 +232,8 @@ impl<M: DataModel> Machine<M> {
         let stored = self.data.stored_bytes();
         match space.shortage(stored, growth) {
             Some(shortage) => {
-                // A smaller need takes the place of a larger one, because a compaction may meet it.
+                // Replace the current shortage if the new one needs less space, since a compaction
+                // may be enough to resolve it.
                 let is_lasting = self.shortage.is_some_and(|it| {
                     space.confirms(it, stored) && it.needed() <= shortage.needed()
                 });
@@ -242,24 +251,27 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// Whether a new shard has space for so many more bytes.
+    /// Returns true if a new shard has space for the given number of additional bytes.
     pub fn has_space_for(&self, bytes: u64, space: &Space) -> bool {
         space.shortage(self.data.stored_bytes(), bytes).is_none()
     }
 
-    /// The entry with which a leader clears the alarm, if the shard has free space again.
+    /// Returns an entry for the leader to propose in order to clear the alarm, if the shard has
+    /// free space again.
     pub fn end_of_shortage(&self, space: &Space) -> Option<Bytes> {
         let has_ended = !space.confirms(self.shortage?, self.data.stored_bytes());
         has_ended.then(|| entry::encode_clear_alarm(&self.own_envelope()))
     }
 
-    /// Why the shard refuses to grow, unless its data model has latched the alarm.
+    /// Returns the shortage that currently prevents the shard from growing. This does not include
+    /// alarms latched by the data model.
     pub const fn shortage(&self) -> Option<Shortage> {
         self.shortage
     }
 
-    /// Whether the caller's authorization is still valid. A node granted it at some auth revision and, for the end of a
-    /// session, for the keys that the session had at the time.
+    /// Returns true if the caller's authorization is still valid. A request is authorized at a
+    /// specific auth revision. A request that ends a session is also only authorized for the keys
+    /// that the session had at that time.
     fn is_authorized(&self, envelope: &Envelope, command: &M::Command) -> bool {
         let same_keys = |(id, authorized)| {
             let keys = self.sessions().map(|it| fingerprint_keys(&it.keys(id)));
@@ -269,7 +281,8 @@ impl<M: DataModel> Machine<M> {
             && command.ended_session().zip(envelope.session_keys).is_none_or(same_keys)
     }
 
-    /// Executes a command, unless it repeats its client's last one: that gets the cached response.
+    /// Executes a command, unless it is a retry of the client's last command. In that case, returns
+    /// the cached response.
     fn execute_once(
         &mut self,
         envelope: &Envelope,
@@ -280,7 +293,8 @@ impl<M: DataModel> Machine<M> {
             && let Some(response) = self.sequences.check(number, envelope.user_since)?
         {
             base::sometimes!(SequenceRepeated);
-            // The client takes the repeated response for a new session, and measures the TTL from it.
+            // The client treats the cached response as a newly opened session and counts the TTL
+            // from now, so restart the TTL.
             if let Some((id, sessions)) = M::opened_session(response).zip(self.data.sessions_mut())
             {
                 sessions.renew(id, self.log_time);
@@ -298,7 +312,7 @@ impl<M: DataModel> Machine<M> {
         if is_dropped { Err(UnknownOutcome::OutcomeLost.into()) } else { Ok(response) }
     }
 
-    /// Passes over the entry at `index`, which holds no command.
+    /// Skips the entry at `index`, which does not contain a command.
     pub fn skip(&mut self, index: Index) {
         base::invariant!(I54, index > self.applied, "{index} after {}", self.applied);
         self.applied = index;
@@ -313,13 +327,14 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// The room that an encoded entry needs in the logs; `None` if [`Machine::apply`] could not decode it. An undecodable entry
-    /// stops every replica, so call this before proposing a body from another node.
+    /// Returns the class of log space that an encoded entry requires, or `None` if
+    /// [`Machine::apply`] would fail to decode it. An undecodable entry stops every replica, so
+    /// call this before proposing a body received from another node.
     #[must_use]
     pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         self.decode(body).ok().map(|(_, payload)| match payload {
             Payload::Fence(_) | Payload::ClearAlarm => LogRoom::Compactions,
-            // Each refused write that has a number adds one.
+            // Every rejected idempotent write adds one of these entries to the log.
             Payload::Refusal(_) => LogRoom::Deletions,
             Payload::Rebuild(step) if step.needs_no_space() => LogRoom::Deletions,
             Payload::Rebuild(_) => LogRoom::Writes,
@@ -327,7 +342,8 @@ impl<M: DataModel> Machine<M> {
         })
     }
 
-    /// The version that introduced an encoded entry; `None` if it cannot be decoded.
+    /// Returns the cluster version that introduced an encoded entry, or `None` if it cannot be
+    /// decoded.
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
@@ -350,28 +366,29 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// The last entry that was applied or skipped.
+    /// Returns the index of the last entry that was applied or skipped.
     pub const fn applied(&self) -> Index {
         self.applied
     }
 
-    /// The newest log time that an applied entry carried, in milliseconds.
+    /// Returns the highest log time of any applied entry, in milliseconds.
     pub const fn log_time(&self) -> u64 {
         self.log_time
     }
 
-    /// The minimum auth revision at which a read or write must have been authorized.
+    /// Returns the minimum auth revision at which a read or write must have been authorized.
     pub const fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// Prepares this state to seed a new cluster, which knows neither the authorizations nor the rebuilds of the old one.
+    /// Prepares this state to seed a new cluster. The old cluster's auth revisions and rebuilds are
+    /// meaningless there, so the fence and the rebuild phase are reset.
     pub fn leave_cluster(&mut self) {
         self.enter(Index::ZERO, ShardPhase::Open);
         self.fence = 0;
     }
 
-    /// Lifts the fence, and calls [`DataModel::raise`].
+    /// Resets the fence and calls [`DataModel::raise`].
     pub fn raise(&mut self, by: u64) {
         self.leave_cluster();
         self.data.raise(by);
@@ -382,7 +399,8 @@ impl<M: DataModel> Machine<M> {
         self.data.discard_value(name);
     }
 
-    /// The data of a state that was read from a backup. That of a replica must change only through its log.
+    /// Returns mutable access to the data. This is only for states read from a backup; a replica's
+    /// data must only be changed through its log.
     pub const fn data_mut(&mut self) -> &mut M {
         &mut self.data
     }
@@ -392,7 +410,8 @@ impl<M: DataModel> Machine<M> {
         self.data.sweep(budget)
     }
 
-    /// The data model's statistics, with the cached responses counted as data, and the alarm of a shortage.
+    /// Returns the data model's statistics, adding the size of the cached responses and the alarm
+    /// for the current shortage, if any.
     pub fn summary(&self) -> Summary {
         let mut summary = self.data.summary();
         summary.bytes += self.cached_bytes();
@@ -401,12 +420,14 @@ impl<M: DataModel> Machine<M> {
         summary
     }
 
-    /// The accounted bytes of the cached responses. No client can free them, so they do not count towards the quota.
+    /// Returns the accounted size of the cached responses in bytes. Clients cannot free them, so
+    /// they do not count towards the quota.
     pub const fn cached_bytes(&self) -> u64 {
         self.sequences.bytes_held()
     }
 
-    /// A hash of the whole state, equal on all replicas at the same applied index.
+    /// Returns a hash of the entire state, which is equal on all replicas at the same applied
+    /// index.
     pub fn hash(&self) -> u64 {
         let hash = digest(&[self.data.hash(), self.sequences.digest(), self.fence]);
         let mut rare = Vec::new();
@@ -414,7 +435,8 @@ impl<M: DataModel> Machine<M> {
         if rare.is_empty() { hash } else { digest(&[hash, hash64(&rare)]) }
     }
 
-    /// Appends what most shards do not have: [`REBUILT`] and the state of a rebuild, and a shortage.
+    /// Appends the optional fields that most shards do not have: the rebuild state (tagged with
+    /// [`REBUILT`]) and the shortage.
     fn put_rare_fields(&self, out: &mut Vec<u8>) {
         if self.rebuild != RebuildState::default() {
             out.push(REBUILT);
@@ -423,7 +445,8 @@ impl<M: DataModel> Machine<M> {
         self.shortage.iter().for_each(|it| it.put(out));
     }
 
-    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    /// Checks the invariants of the entire state, and stops the process on a violation. Used by
+    /// tests and the simulator.
     pub fn validate(&self) {
         self.data.validate();
         self.sequences.validate();

@@ -1,4 +1,5 @@
-//! What a shard does when its keyspace is rebuilt into new groups (docs/decisions/0086-rebuilds.md).
+//! The phases that shards go through when their keyspace is rebuilt into new groups
+//! (docs/decisions/0086-rebuilds.md).
 //!
 //! ```text
 //!   old shard    Open --> Sealed: no writes --> Retired: no reads          or Open again, if the rebuild is cancelled
@@ -10,18 +11,20 @@ use crate::request::version::Version;
 use base::{Index, Revision, mutant};
 use base::{record, variants};
 
-/// What a shard accepts. Within one rebuild it only moves forward in this order.
+/// The phase of a shard, which determines the requests it accepts. Within one rebuild, a shard only
+/// moves forward through the phases in the order listed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum ShardPhase {
-    /// A new shard takes items, and serves no client.
+    /// A new shard that is importing items and does not serve clients yet.
     Filling,
-    /// It takes no more items, and waits for the switch.
+    /// A new shard that has imported all items and is waiting for the switchover.
     Filled,
-    /// An old shard serves reads, and refuses writes. No session expires.
+    /// An old shard that serves reads but rejects writes. Its sessions do not expire.
     Sealed,
-    /// It refuses reads too, because new shards may have taken its place.
+    /// An old shard that rejects reads as well as writes, because the new shards may already have
+    /// replaced it.
     Retired,
-    /// It serves everything.
+    /// A shard that serves all requests.
     #[default]
     Open,
 }
@@ -29,64 +32,71 @@ pub enum ShardPhase {
 variants!(ShardPhase { 1 => Filling, 2 => Filled, 3 => Sealed, 4 => Retired, 5 => Open });
 
 impl ShardPhase {
-    /// Whether a shard in this phase answers the reads of clients.
+    /// Returns true if a shard in this phase serves client reads.
     #[must_use]
     pub fn serves_reads(self) -> bool {
         matches!(self, Self::Open | Self::Sealed)
             || mutant!(RetiredShardServesReads, false, matches!(self, Self::Retired))
     }
 
-    /// Whether it is a new shard that has not been opened yet.
+    /// Returns true for a new shard that has not been opened yet.
     #[must_use]
     pub const fn is_new(self) -> bool {
         matches!(self, Self::Filling | Self::Filled)
     }
 }
 
-/// The part of a shard's state that rebuilds change.
+/// The rebuild-related part of a shard's state.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct RebuildState {
-    /// The newest rebuild that has reached the shard, by the metadata entry that began it; 0 if none has.
+    /// The latest rebuild that has reached this shard, identified by the index of the metadata
+    /// entry that started it. 0 if there has been none.
     pub rebuild: Index,
-    /// Its phase in that rebuild.
+    /// The shard's phase in that rebuild.
     pub phase: ShardPhase,
-    /// It grants no locks until it has been open for so many more milliseconds.
+    /// The remaining lock delay in milliseconds. The shard does not grant locks until it has been
+    /// open for this long.
     pub lock_delay_ms: u64,
-    /// Whether its sessions end when it is opened.
+    /// Whether to end all sessions when the shard is opened.
     pub(super) ends_sessions: bool,
-    /// What is added to the times in its log, so that its log time goes on from that of the old shards.
+    /// An offset added to the timestamps in this shard's log, so that its log time continues from
+    /// that of the old shards.
     pub(super) time_offset: u64,
-    /// Whether it has evicted a numbering client since a rebuild. Another shard may have inherited an older number of that client.
+    /// Whether the shard has evicted a client from its deduplication table since a rebuild. If so,
+    /// another shard may have inherited an outdated sequence number for that client.
     pub(super) has_evicted: bool,
 }
 
 record!(RebuildState { rebuild, phase, lock_delay_ms, ends_sessions, time_offset, has_evicted });
 
-/// A log entry of a rebuild. It may be repeated or delayed: a shard that has passed the step ignores it.
+/// A log entry that advances a rebuild. Steps may be duplicated or delayed, so a shard ignores any
+/// step that it has already passed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RebuildStep {
-    /// The metadata entry that began the rebuild.
+    /// The index of the metadata entry that started the rebuild.
     pub rebuild: Index,
-    /// What the shard does.
+    /// The action to perform.
     pub action: RebuildAction,
 }
 
 record!(RebuildStep { rebuild, action });
 
-/// What a [`RebuildStep`] does.
+/// The action performed by a [`RebuildStep`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RebuildAction {
-    /// A new shard imports these items.
+    /// Imports a page of items into a new shard.
     Fill(TransferPage),
-    /// A new shard takes no more items.
+    /// Marks a new shard as completely filled.
     Conclude(Conclusion),
-    /// The shard enters this phase.
+    /// Moves the shard to the given phase.
     Enter(ShardPhase),
-    /// The delay of locks has passed, or an operator has lifted it.
+    /// Ends the lock delay, because it has elapsed or an operator has lifted it.
     AllowLocks,
-    /// At most so many milliseconds of that delay are left. A replica that restarts waits only for those.
+    /// Caps the remaining lock delay at the given number of milliseconds, so that a restarted
+    /// replica does not wait for the full delay again.
     ShortenLockDelay(u64),
-    /// The shard enters [`ShardPhase::Sealed`], and calls [`crate::contract::Transfer::detach_sessions`].
+    /// Moves the shard to [`ShardPhase::Sealed`] and calls
+    /// [`crate::contract::Transfer::detach_sessions`].
     SealAndDetach,
 }
 
@@ -99,40 +109,40 @@ variants! { RebuildAction {
     6 => SealAndDetach,
 } }
 
-/// What the new shards take over from all old ones.
+/// The state that new shards inherit from the old shards as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Conclusion {
-    /// The least revision of a new shard.
+    /// The minimum revision for a new shard.
     pub revision: Revision,
     /// The revocation fence.
     pub fence: u64,
-    /// [`RebuildState::lock_delay_ms`].
+    /// See [`RebuildState::lock_delay_ms`].
     pub lock_delay_ms: u64,
-    /// Whether all sessions end, because writes may have been lost.
+    /// Whether to end all sessions because writes may have been lost.
     pub ends_sessions: bool,
 }
 
 record!(Conclusion { revision, fence, lock_delay_ms, ends_sessions });
 
-/// What a rebuild must know of a shard.
+/// The information that a shard reports to a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShardReport {
-    /// Its revision.
+    /// The shard's revision.
     pub revision: Revision,
-    /// That of its keys and sessions.
+    /// The fingerprint of the shard's keys and sessions.
     pub fingerprint: Fingerprint,
-    /// [`RebuildState::lock_delay_ms`].
+    /// See [`RebuildState::lock_delay_ms`].
     pub lock_delay_ms: u64,
-    /// [`crate::contract::Transfer::lock_lifetime_ms`].
+    /// See [`crate::contract::Transfer::lock_lifetime_ms`].
     pub lock_lifetime_ms: u64,
-    /// Whether it has evicted a numbering client since a rebuild.
+    /// Whether the shard has evicted a client from its deduplication table since a rebuild.
     pub has_evicted: bool,
 }
 
 record!(ShardReport { revision, fingerprint, lock_delay_ms, lock_lifetime_ms, has_evicted });
 
 impl RebuildStep {
-    /// The version that introduced it.
+    /// Returns the cluster version that introduced this step.
     #[must_use]
     pub const fn since(&self) -> Version {
         match self.action {
@@ -144,7 +154,7 @@ impl RebuildStep {
         }
     }
 
-    /// Whether it stores nothing.
+    /// Returns true if this step does not store any data.
     #[must_use]
     pub const fn needs_no_space(&self) -> bool {
         !matches!(&self.action, RebuildAction::Fill(page) if !page.items.is_empty())

@@ -1,4 +1,4 @@
-//! Applies the steps of a rebuild, and exports the items of a shard.
+//! Applies rebuild steps, and exports a shard's items.
 
 use super::Machine;
 use super::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase, ShardReport};
@@ -13,16 +13,17 @@ use base::codec::decode;
 use base::{Index, Revision, mutant};
 use bytes::Bytes;
 
-/// No rebuild raises a revision or a log time above this, so that later writes have room.
+/// The highest revision or log time that a rebuild can set. This leaves headroom for later writes.
 const COUNTER_MAX: u64 = i64::MAX as u64 / 2;
 
 impl<M: DataModel> Machine<M> {
-    /// How far a rebuild has come with this shard.
+    /// Returns this shard's rebuild state.
     pub const fn rebuild_state(&self) -> &RebuildState {
         &self.rebuild
     }
 
-    /// Why this shard refuses a write now, if it does. `None` stands for a write that did not fit in the quota.
+    /// Returns an error if the shard does not currently accept the given write. Pass `None` for a
+    /// write that was rejected by the quota.
     pub fn check_writable(&self, command: Option<&M::Command>) -> Result<(), Unavailable> {
         let RebuildState { phase, lock_delay_ms, .. } = self.rebuild;
         if phase != ShardPhase::Open
@@ -58,7 +59,8 @@ impl<M: DataModel> Machine<M> {
             RebuildAction::Enter(phase) if reached < (*rebuild, *phase) => {
                 self.enter(*rebuild, *phase)
             }
-            // A repeated step must not change the data, which may be partly copied by then.
+            // A duplicate step must not modify the data, which may already have been partially
+            // copied.
             RebuildAction::SealAndDetach if reached < (*rebuild, ShardPhase::Sealed) => {
                 self.enter(*rebuild, ShardPhase::Sealed);
                 self.data.detach_sessions();
@@ -77,7 +79,7 @@ impl<M: DataModel> Machine<M> {
     }
 
     pub(super) fn enter(&mut self, rebuild: Index, phase: ShardPhase) {
-        // The next rebuild may seal a new shard before it was opened.
+        // A new shard may be sealed by the next rebuild without ever having been opened.
         if !phase.is_new() && core::mem::take(&mut self.rebuild.ends_sessions) {
             self.data.end_sessions(self.log_time);
         }
@@ -96,7 +98,8 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// `None` if an item is invalid, or the revision cannot be reached. The items before it stay.
+    /// Imports a page of items. Returns `None` if an item is invalid or the page's revision is too
+    /// high. Items imported before the failure are kept.
     fn fill(&mut self, page: &TransferPage) -> Option<()> {
         if page.revision.0 >= COUNTER_MAX {
             return None;
@@ -108,7 +111,8 @@ impl<M: DataModel> Machine<M> {
         self.last_work += Meter::WRITE * page.items.len() as u64;
         page.items.iter().try_for_each(|item| match item.home {
             ItemHome::EveryShard { .. } => {
-                // The response must not keep the whole entry in memory.
+                // Copy the body, so that the cached response does not keep the entire entry in
+                // memory.
                 let last: LastWrite<M::Response> =
                     decode(&Bytes::copy_from_slice(&item.body)).ok()?;
                 let last = last.into_inherited();
@@ -118,10 +122,11 @@ impl<M: DataModel> Machine<M> {
         })
     }
 
-    /// The items from `from` on, of about `bytes_max`, and at least one.
+    /// Exports a page of roughly `bytes_max` bytes, starting at `from`. The first item is included
+    /// even if it exceeds the limit.
     ///
     /// # Errors
-    /// Large values must be read first.
+    /// Returns the large values that have to be loaded first.
     pub fn export(
         &self,
         from: &TransferCursor,
@@ -160,7 +165,7 @@ impl<M: DataModel> Machine<M> {
         })
     }
 
-    /// What a rebuild must know of this shard.
+    /// Returns the information that a rebuild needs about this shard.
     pub fn report(&self) -> ShardReport {
         ShardReport {
             revision: self.revision(),

@@ -1,16 +1,19 @@
 //! Deduplicates retries by caching each client's last sequence number and response.
 //!
-//! A client numbers its commands 1, 2, 3 and so on. The next number is applied, a repeat of the last number gets the
-//! cached response, and any other number is rejected. That includes gaps: a client whose command was lost must not
-//! conclude from a later success that all earlier commands took effect.
+//! A client numbers its commands 1, 2, 3 and so on. A command with the next number is applied, a
+//! repeat of the last number gets the cached response, and any other number is rejected. Gaps are
+//! rejected as well, because a client whose command was lost must not conclude from a later success
+//! that all earlier commands took effect.
 //!
-//! Each user has its own clients, so no user can read or use up the numbers of another. The table is bounded in
-//! clients and in bytes, and so is each user's share of the bytes. A full table evicts from the user that holds most,
-//! the least recently active client in log order first, so all replicas evict alike.
+//! Client IDs are scoped to a user, so one user cannot read another's responses or consume their
+//! sequence numbers. The table limits the number of clients, the total size, and the size per user.
+//! When it is full, it evicts the least recently active client of the user with the largest share.
+//! Activity is measured by log index, so all replicas evict the same clients.
 //!
-//! An evicted client gets a gap error: it must restart as a new client and treat
-//! its in-flight command as having an unknown outcome. Only a client's very first command could thus be applied
-//! twice, so a client may start with a harmless one that confirms that its id is free.
+//! An evicted client gets a gap error. It must then start over with a new client ID, and treat the
+//! outcome of its in-flight command as unknown. This means that only a client's very first command
+//! could ever be applied twice. To rule that out, a client can start with a harmless command that
+//! confirms that its ID is unused.
 
 use crate::contract::Response;
 use crate::digest::digest;
@@ -25,25 +28,27 @@ use base::limits::{
     SEQUENCE_BYTES_MAX, SEQUENCE_BYTES_PER_USER_MAX, SEQUENCE_REPLY_BYTES_MAX, SEQUENCES_MAX,
 };
 
-/// The overhead of a client's entry on top of its response.
+/// The accounted size of a client's entry in bytes, excluding its response.
 const CLIENT_COST: u64 = 256;
 
-/// The last command of a client.
+/// A client's most recent command.
 #[derive(Clone, Debug)]
 pub(super) struct LastWrite<R> {
     pub(super) client: ClientId,
     pub(super) sequence: u64,
-    /// [`crate::Envelope::user_since`]. A later user of the same name does not get the response.
+    /// See [`crate::Envelope::user_since`]. This prevents a later user with the same name from
+    /// receiving the response.
     pub(super) user_since: u64,
-    /// The command's log index. The lowest is evicted first.
+    /// The command's log index. Clients with the lowest index are evicted first.
     pub(super) index: Index,
     /// The response, unless it was too large to cache.
     pub(super) response: Option<Arc<R>>,
-    /// [`stored_bytes`] of that response.
+    /// The [`stored_bytes`] of the response.
     response_bytes: u64,
 }
 
-/// Orders the clients of each user by their last commands. Imported ones may share an index.
+/// A sort key that orders each user's clients by their last command. It includes the client ID
+/// because imported clients can have the same index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 struct Age {
     user: u64,
@@ -57,7 +62,7 @@ impl Age {
     }
 }
 
-/// What the clients of one user hold.
+/// One user's share of the table.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     user: u64,
@@ -104,7 +109,7 @@ impl Item for Share {
     }
 }
 
-/// The last command of each client that is remembered (I67).
+/// The deduplication table, which holds the last command of each known client (I67).
 #[derive(Clone, Debug)]
 pub(super) struct Sequences<R: Clone> {
     clients: Tree<LastWrite<R>>,
@@ -125,7 +130,8 @@ impl<R: Response> Sequences<R> {
         }
     }
 
-    /// The cached response if the number repeats the client's last one, and `None` if it is the next one.
+    /// Checks a sequence number. Returns the cached response if it repeats the client's last
+    /// number, `None` if it is the next number, and an error otherwise.
     pub(super) fn check(
         &self,
         WriteNumber { client, sequence }: WriteNumber,
@@ -139,13 +145,15 @@ impl<R: Response> Sequences<R> {
         if sequence > last_sequence || sequence == 0 {
             return Err(BadRequest::SequenceGap);
         }
-        // 0: there was no such user, so authentication was disabled and the response is no secret.
+        // 0 means that the user did not exist. Authentication must have been disabled, so the
+        // response is not confidential.
         let is_same_user = |since: u64| since == user_since || since.min(user_since) == 0;
         let same = last.filter(|last| last.sequence == sequence && is_same_user(last.user_since));
         same.and_then(|last| last.response.as_deref()).map(Some).ok_or(BadRequest::SequenceOld)
     }
 
-    /// Records a newly applied command and its response. Returns whether that has evicted a client.
+    /// Records a newly applied command and its response. Returns true if this caused a client to be
+    /// evicted.
     pub(super) fn record(
         &mut self,
         WriteNumber { client, sequence }: WriteNumber,
@@ -170,7 +178,7 @@ impl<R: Response> Sequences<R> {
         self.count() < count
     }
 
-    /// Stores the last write of a client. Returns the one that it replaces.
+    /// Stores a client's last write, and returns the write that it replaces.
     fn remember(&mut self, last: LastWrite<R>) -> Option<LastWrite<R>> {
         let client = last.client;
         let mut share = self.share(client.user);
@@ -191,7 +199,8 @@ impl<R: Response> Sequences<R> {
         old
     }
 
-    /// Removes a write that is no longer in `clients` from `recency`, the totals and its user's share.
+    /// Removes a write from `recency`, the totals and its user's share, after it has been removed
+    /// from `clients`.
     fn subtract(&mut self, old: &LastWrite<R>, share: &mut Share) {
         self.recency.remove(&old.age());
         self.digest = self.digest.wrapping_sub(old.digest());
@@ -200,12 +209,13 @@ impl<R: Response> Sequences<R> {
         share.bytes -= old.bytes();
     }
 
-    /// The last write of each client, ascending from `client`.
+    /// Iterates over each client's last write in client order, starting at `client`.
     pub(super) fn iter_from(&self, client: ClientId) -> impl Iterator<Item = &LastWrite<R>> {
         self.clients.iter_from(&client)
     }
 
-    /// Inserts an item from [`Sequences::iter_from`]. Returns whether it is valid and the table is within its limits.
+    /// Inserts an item produced by [`Sequences::iter_from`]. Returns false if the item is invalid
+    /// or the table exceeds its limits.
     pub(super) fn restore(&mut self, last: LastWrite<R>) -> bool {
         let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX
             && last.sequence > 0
@@ -216,10 +226,13 @@ impl<R: Response> Sequences<R> {
         is_valid && self.count() <= SEQUENCES_MAX as u64 && self.bytes <= SEQUENCE_BYTES_MAX
     }
 
-    /// Adds the last write that another shard has of a client, unless this one knows a later one. Returns whether it is valid.
+    /// Imports a client's last write from another shard, unless this shard already has a later one.
+    /// Returns false if the write is invalid.
     ///
-    /// It evicts nothing, because a later shard could bring an older number of the evicted client. So a full table takes no new
-    /// client, and a response is dropped if it would take the bytes that further clients need.
+    /// Importing never evicts a client, because a shard that is imported later could then
+    /// reintroduce it with an older sequence number. Instead, new clients are ignored once the
+    /// table is full, and a response is dropped if it would use up space needed for further
+    /// clients.
     pub(super) fn import(&mut self, mut last: LastWrite<R>) -> bool {
         let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX && last.sequence > 0;
         let client = last.client;
@@ -242,7 +255,7 @@ impl<R: Response> Sequences<R> {
         is_valid
     }
 
-    /// How many clients are remembered.
+    /// Returns the number of clients in the table.
     fn count(&self) -> u64 {
         self.clients.weight()
     }
@@ -251,7 +264,8 @@ impl<R: Response> Sequences<R> {
         self.shares.get(&user).copied().unwrap_or(Share { user, clients: 0, bytes: 0 })
     }
 
-    /// Restores the limits after a write of the user `writer`.
+    /// Evicts clients until the table is within its limits again, after a write by the user
+    /// `writer`.
     fn evict(&mut self, writer: u64) {
         while let Some(user) = self.user_over_limit(writer)
             && let Some(client) = self.oldest_client(user)
@@ -262,7 +276,7 @@ impl<R: Response> Sequences<R> {
 
     fn user_over_limit(&self, writer: u64) -> Option<u64> {
         let largest = |size: fn(&Share) -> u64| self.shares.iter().max_by_key(|it| size(it));
-        // Without authentication all clients are user 0, and have the whole table.
+        // Without authentication, all clients belong to user 0, which may use the entire table.
         if writer != 0 && self.share(writer).bytes > SEQUENCE_BYTES_PER_USER_MAX {
             Some(writer)
         } else if self.bytes > SEQUENCE_BYTES_MAX {
@@ -319,8 +333,8 @@ impl<R: Response> Sequences<R> {
     }
 }
 
-/// What a response takes in memory or in a checkpoint, whichever is more. The encoding is measured, so that nothing that a
-/// data model leaves out of its own count is stored for free.
+/// Returns the size of a response in memory or in a checkpoint, whichever is larger. The encoding
+/// is measured as well in case the data model underestimates the size.
 fn stored_bytes(response: &impl Response) -> u64 {
     let counted = response.bytes();
     if counted > SEQUENCE_REPLY_BYTES_MAX {
@@ -332,7 +346,8 @@ fn stored_bytes(response: &impl Response) -> u64 {
 }
 
 impl<R: Response> LastWrite<R> {
-    /// The same write in a new shard. It is evicted before all that the shard has applied itself.
+    /// Converts this write for import into a new shard. Inherited writes are evicted before any
+    /// writes that the shard has applied itself.
     pub(super) fn into_inherited(self) -> Self {
         Self { index: Index::ZERO, ..self }
     }
@@ -386,7 +401,7 @@ mod tests {
     use super::*;
     use base::Revision;
 
-    /// A response that is only a revision and a size.
+    /// A stub response that consists of a revision and a size.
     #[derive(Clone, PartialEq, Eq, Debug)]
     struct Stub(u64, u64);
 
@@ -451,15 +466,24 @@ mod tests {
         assert!(!sequences.record(number(client(1), 2), 0, Index(clients + 1), &small(1)));
         assert!(sequences.record(number(client(clients + 1), 1), 0, Index(clients + 2), &small(1)));
         sequences.validate();
-        assert_eq!(sequences.check(number(client(2), 1), 0), Ok(None), "forgotten");
-        assert_eq!(sequences.check(number(client(2), 2), 0), Err(SequenceGap), "it must not go on");
-        assert_eq!(sequences.check(number(client(1), 2), 0), Ok(Some(&small(1))), "it wrote again");
+        assert_eq!(sequences.check(number(client(2), 1), 0), Ok(None), "the client was evicted");
+        assert_eq!(
+            sequences.check(number(client(2), 2), 0),
+            Err(SequenceGap),
+            "an evicted client must not continue"
+        );
+        assert_eq!(
+            sequences.check(number(client(1), 2), 0),
+            Ok(Some(&small(1))),
+            "a recently active client is kept"
+        );
         assert_eq!(sequences.check(number(client(3), 1), 0), Ok(Some(&small(3))));
     }
 
-    /// Its older number took its place, so the retry of its last write ran again.
+    /// Regression test: an older sequence number replaced the client's newer one, so a retry of its
+    /// last write was executed twice.
     #[test]
-    fn a_client_that_several_shards_know_is_not_imported_with_an_older_number() {
+    fn import_keeps_the_newest_sequence_number_across_shards() {
         let large = Stub(1, SEQUENCE_REPLY_BYTES_MAX);
         for (user, response) in [(0, small(1)), (0, large.clone()), (1, large)] {
             let mut sequences = Sequences::new();

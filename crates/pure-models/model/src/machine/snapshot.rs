@@ -1,13 +1,13 @@
-//! Writes a machine as chunks, and restores it from them.
+//! Serializes a state machine into chunks, and restores it from them.
 //!
 //! ```text
 //! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64 | the data model's head
 //!            | the shortage, if there is one
 //! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v | 0, or 1 and the response
-//! others     the data model's chunks, and then the places and the bytes of its large values (`chunk::layout`)
+//! others     the data model's chunks, then the locations and bytes of its large values (`chunk::layout`)
 //! ```
 //!
-//! The hash in the head detects a missing or substituted chunk.
+//! The hash in the head chunk detects missing or substituted chunks.
 
 use super::Machine;
 use super::rebuild::RebuildState;
@@ -29,9 +29,10 @@ use base::{Index, KeyspaceId, mutant};
 use bytes::Bytes;
 use core::fmt;
 
-/// A machine at one index, which yields its chunks in order.
+/// A snapshot of a state machine at one log index, which produces its chunks in order.
 ///
-/// It shares all unmodified data with the machine and may be encoded and dropped on another thread.
+/// It shares all unmodified data with the live state machine, and can be encoded and dropped on
+/// another thread.
 #[derive(Clone)]
 pub struct Frozen<M: DataModel> {
     machine: Machine<M>,
@@ -43,7 +44,7 @@ pub struct Frozen<M: DataModel> {
 #[derive(Clone)]
 enum NextChunk {
     Head,
-    /// Last writes, from this client on.
+    /// The deduplication table, starting at the given client.
     Sequences(ClientId),
     Data,
     Values(ValueLayout),
@@ -60,12 +61,13 @@ impl<M: DataModel> Frozen<M> {
         Self { machine: frozen, summary: machine.summary(), next, cursor }
     }
 
-    /// The statistics of the state.
+    /// Returns the statistics of the state.
     pub const fn summary(&self) -> &Summary {
         &self.summary
     }
 
-    /// The frozen data. It is complete until the first chunk is taken.
+    /// Returns the frozen data. It is only guaranteed to be complete until the first chunk is
+    /// taken.
     pub const fn data(&self) -> &M {
         &self.machine.data
     }
@@ -82,17 +84,19 @@ impl<M: DataModel> Frozen<M> {
         chunk.seal()
     }
 
-    /// The large values of the next chunk. [`Frozen::next_chunk`] may be called once none is missing, while they are held.
+    /// Returns the large values needed for the next chunk. [`Frozen::next_chunk`] can be called
+    /// once none of them are missing, as long as the caller holds on to them.
     pub fn needs(&self) -> ValueNeeds {
         if let NextChunk::Values(layout) = &self.next { layout.needs() } else { ValueNeeds::NONE }
     }
 
-    /// Encodes the next chunk; `None` after the last. No work happens between calls.
+    /// Encodes the next chunk, or returns `None` after the last one. No work is done between calls.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.next_chunk_before_values().or_else(|| Some(self.layout()?.next_values()?.0))
     }
 
-    /// Passes over the next chunk, and returns its size. It needs no large value.
+    /// Skips the next chunk and returns its size. This does not require any large values to be
+    /// loaded.
     pub fn skip_chunk(&mut self) -> Option<usize> {
         self.next_chunk_before_values().map(|it| it.len()).or_else(|| self.layout()?.skip_values())
     }
@@ -108,12 +112,14 @@ impl<M: DataModel> Frozen<M> {
         if let NextChunk::Values(layout) = &mut self.next { Some(layout) } else { None }
     }
 
-    /// The large values, after the last [`Frozen::next_state_chunk`]. A checkpoint gives them a [`ValueLayout`] of its own.
+    /// Takes the large values, after the last call to [`Frozen::next_state_chunk`]. Checkpoints use
+    /// this to build their own [`ValueLayout`].
     pub fn take_values(&mut self) -> Vec<ValueHandle> {
         M::take_values(&mut self.cursor)
     }
 
-    /// Encodes the next chunk of what a node keeps in memory; `None` after the last.
+    /// Encodes the next chunk of the in-memory state, which excludes large values. Returns `None`
+    /// after the last such chunk.
     pub fn next_state_chunk(&mut self) -> Option<Bytes> {
         match &mut self.next {
             NextChunk::Head => {
@@ -142,8 +148,9 @@ impl<M: DataModel> fmt::Debug for Frozen<M> {
     }
 }
 
-/// A restore in progress. It rejects corrupt, missing, duplicate and out-of-order chunks, and after one error all
-/// others. Its work should not run on a latency-sensitive thread.
+/// An in-progress restore. It rejects damaged, missing, duplicate and out-of-order chunks, and
+/// keeps failing after the first error. Restoring is expensive and should not be done on a
+/// latency-sensitive thread.
 #[derive(Debug)]
 pub struct Restore<M: DataModel> {
     keyspace: KeyspaceId,
@@ -153,10 +160,10 @@ pub struct Restore<M: DataModel> {
 
 #[derive(Debug)]
 struct PartialMachine<M: DataModel> {
-    /// Everything but the data.
+    /// The state machine, without its data.
     machine: Machine<M>,
     data: M::Partial,
-    /// `None` while the chunks of the data model come.
+    /// `None` until all of the data model's chunks have been read.
     values: Option<LayoutRestore>,
     hash: u64,
     /// The kind of the last chunk.
@@ -170,12 +177,14 @@ impl<M: DataModel> Restore<M> {
         Self { keyspace, partial: Ok(None) }
     }
 
-    /// Adds the next chunk, in the order in which [`Frozen`] yields them. Its large values are copied into memory.
+    /// Adds the next chunk, in the order produced by [`Frozen`]. Any large values in it are copied
+    /// into memory.
     pub fn add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
         self.try_add(chunk).inspect_err(|why| self.partial = Err(*why))
     }
 
-    /// Adds the next chunk of large values, which stay on disk. They are verified if its `content` is given.
+    /// Adds the next value chunk, leaving its values on disk. If `content` is given, the values are
+    /// verified.
     pub fn add_stored(
         &mut self,
         chunk: &Arc<ValueChunk>,
@@ -255,10 +264,13 @@ impl<M: DataModel> PartialMachine<M> {
     fn add_sequences(&mut self, mut items: Reader) -> Result<(), SnapshotError> {
         while items.left() > 0 {
             let last = LastWrite::take(&mut items)?;
-            refuse_if(last.index > self.machine.applied, "a client's last write is in the future")?;
+            refuse_if(
+                last.index > self.machine.applied,
+                "a client's last write is beyond the applied index",
+            )?;
             refuse_if(
                 !self.machine.sequences.restore(last),
-                "a client is out of order or beyond the limits",
+                "the deduplication table is out of order or exceeds its limits",
             )?;
         }
         Ok(())

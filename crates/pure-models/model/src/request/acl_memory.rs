@@ -1,17 +1,19 @@
-//! What the metadata remembers of Consul's ACLs, which are data and so can be removed or replaced.
+//! The metadata group's record of a keyspace's Consul ACLs. ACLs are stored as keyspace data, so
+//! they could otherwise be removed or replaced along with that data.
 //!
-//! Within one group, only a caller with the right changes the ACLs, so the memory follows them. A removal, a restore and a
-//! recovery each give the keyspace a new group, whose ACLs must first be as strict as the remembered ones.
+//! Within one group, only authorized callers can change the ACLs, so the record simply follows
+//! those changes. Removing, restoring or recovering a keyspace gives it a new group, whose ACLs
+//! must start out at least as strict as the recorded ones.
 
 use base::{GroupId, Index};
 use base::{record, variants};
 
-/// The ACLs that a state of the keyspace had.
+/// The ACL settings observed in a keyspace at a specific log index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SeenAcls {
-    /// The group of that state.
+    /// The group in which the ACLs were observed.
     pub group: GroupId,
-    /// The last entry that it had applied.
+    /// The group's applied index at the time.
     pub index: Index,
     /// Whether the default policy was `deny`.
     pub denies: bool,
@@ -19,33 +21,34 @@ pub struct SeenAcls {
 
 record!(SeenAcls { group, index, denies });
 
-/// What a cluster knows about the bootstrap of the ACLs.
+/// The cluster's record of whether ACLs have been bootstrapped.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum AclMemory {
-    /// There has been none.
+    /// ACLs have never been bootstrapped.
     #[default]
     Never,
-    /// The data comes from another cluster, which may have had one later.
+    /// The data was copied from another cluster, which may have bootstrapped ACLs afterwards.
     Unknown,
-    /// The cluster from which the data comes had one.
+    /// The data was copied from a cluster that had bootstrapped ACLs.
     Inherited {
-        /// Whether its default policy was `deny`.
+        /// Whether that cluster's default policy was `deny`.
         denies: bool,
     },
-    /// This cluster has had these ACLs.
+    /// This cluster has had the given ACLs.
     Seen(SeenAcls),
 }
 
 variants!(AclMemory { 0 => Never, 1 => Unknown, 2 => Inherited { denies }, 3 => Seen(seen) });
 
 impl AclMemory {
-    /// Whether the keyspace must have ACLs.
+    /// Returns true if the keyspace must have ACLs.
     #[must_use]
     pub const fn requires_acls(self) -> bool {
         matches!(self, Self::Inherited { .. } | Self::Seen(_))
     }
 
-    /// Whether these ACLs allow by default, although nobody has changed the remembered `deny`.
+    /// Returns true if `new` allows access by default even though the recorded policy is `deny` and
+    /// was never explicitly changed.
     #[must_use]
     pub fn is_weakened_by(self, new: SeenAcls) -> bool {
         let must_deny = match self {
@@ -56,7 +59,7 @@ impl AclMemory {
         must_deny && !new.denies
     }
 
-    /// Takes note of ACLs in the present group of the keyspace. Reports may come in any order.
+    /// Records the ACLs observed in the keyspace's current group. Reports may arrive in any order.
     pub fn note(&mut self, new: SeenAcls) {
         let is_late =
             matches!(self, Self::Seen(old) if old.group == new.group && new.index <= old.index);
@@ -65,7 +68,8 @@ impl AclMemory {
         }
     }
 
-    /// The memory of a cluster that is made from this one's data. Its groups keep their ids, but may have older states.
+    /// Returns the record for a new cluster created from this cluster's data. The new cluster's
+    /// groups keep their IDs, but their states may be older.
     #[must_use]
     pub const fn inherited(self, has_keyspace: bool) -> Self {
         match self {

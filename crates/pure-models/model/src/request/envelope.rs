@@ -1,4 +1,5 @@
-//! The part of a log entry that is the same for all data models (docs/internals/formats.md).
+//! The envelope, which is the part of a log entry that all data models have in common
+//! (docs/internals/formats.md).
 //!
 //! ```text
 //! envelope  keyspace v | caller b | auth revision v | wall ms v | flags u8
@@ -16,32 +17,36 @@ use bytes::Bytes;
 const SEQUENCE: u8 = 1;
 const SESSION_KEYS: u8 = 2;
 
-/// Who sent a command, and under which conditions it may take effect.
+/// Identifies the sender of a command, and the conditions under which the command may take effect.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Envelope {
     /// The target keyspace.
     pub keyspace: KeyspaceId,
-    /// The caller's name; empty if anonymous.
+    /// The caller's user name, or empty for an anonymous caller.
     pub caller: Bytes,
-    /// The auth revision at which the caller was authorized; [`Envelope::OF_NODE`] for a node.
+    /// The auth revision at which the caller was authorized, or [`Envelope::OF_NODE`] for a node's
+    /// own commands.
     pub auth_revision: u64,
-    /// The caller's clock in milliseconds since 1970. Informational only.
+    /// The caller's wall clock time in milliseconds since the Unix epoch. Informational only.
     pub wall_ms: u64,
-    /// (client, sequence): a retry under the same pair takes effect once.
+    /// The client ID and sequence number of an idempotent write. Retries with the same pair take
+    /// effect only once.
     pub sequence: Option<(u64, u64)>,
-    /// With `sequence`: the auth revision at which the caller was created or last got a password. It tells the caller
-    /// from an earlier user of the same name. 0 if there is no such user.
+    /// The auth revision at which the user was created or last had a password set, or 0 if the user
+    /// does not exist. Only used with `sequence`, to distinguish the caller from an earlier user
+    /// with the same name.
     pub user_since: u64,
-    /// For a command that ends a session: the fingerprint of the session's keys for which the caller was authorized.
+    /// For a command that ends a session, the fingerprint of the session's keys at the time the
+    /// caller was authorized.
     pub session_keys: Option<u64>,
 }
 
-/// Identifies a numbered write among those of its group.
+/// Uniquely identifies an idempotent write within a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteNumber {
-    /// The client that numbers its writes.
+    /// The client that sent the write.
     pub client: ClientId,
-    /// Counts that client's writes from 1.
+    /// The client's sequence number, starting at 1.
     pub sequence: u64,
 }
 
@@ -52,7 +57,7 @@ impl Envelope {
     /// The `auth_revision` of commands that a node proposes on its own behalf.
     pub const OF_NODE: u64 = u64::MAX;
 
-    /// The client and sequence number of a numbered write.
+    /// Returns the client ID and sequence number, if this is an idempotent write.
     #[must_use]
     pub fn number(&self) -> Option<WriteNumber> {
         let (id, sequence) = self.sequence?;
@@ -92,11 +97,12 @@ impl Codec for Envelope {
     }
 }
 
-/// A client that numbers its writes. The same id under another user is another client.
+/// Identifies a client that sends idempotent writes. Client IDs are scoped to a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ClientId {
-    /// A hash of the user's name; 0 without a user. Only `root` chooses names, so a user cannot force a collision.
+    /// A hash of the user name, or 0 for anonymous callers. Only `root` can choose user names, so
+    /// other users cannot force a collision.
     pub user: u64,
-    /// The id that the client chose.
+    /// The ID chosen by the client.
     pub id: u64,
 }

@@ -1,37 +1,43 @@
-//! The errors that a request to any data model can get, sorted by who can do something about them.
+//! Request errors common to all data models, grouped by who can resolve them.
 
 use alloc::vec::Vec;
 use base::codec::{Codec, Read, invalid};
 use base::codec::{Reader, Writer};
 
-/// Why a request got no response from its data model. Only after [`RequestError::Unknown`] may it have had an effect.
+/// The reason why a request did not get a response from its data model. Except for
+/// [`RequestError::Unknown`], the request is guaranteed to have had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestError {
-    /// The request is at fault. Repeating it does not help.
+    /// The request is invalid. Retrying will not help.
     Bad(BadRequest),
-    /// The request is at fault: it needs one order of several shards, and they have none.
+    /// The request is invalid because it spans multiple shards, and operations are not ordered
+    /// across shards.
     SeveralShards(SeveralShards),
-    /// The caller may not do this.
+    /// The caller is not allowed to make this request.
     Forbidden(Forbidden),
-    /// The cluster cannot do it now. The request is safe to repeat, later or at another node.
+    /// The cluster is temporarily unable to serve the request. It is safe to retry later or on
+    /// another node.
     Unavailable(Unavailable),
-    /// The request may have taken effect, or still may. Only a read or a numbered write is safe to repeat.
+    /// The request may have taken effect, or may still do so. Only reads and idempotent writes are
+    /// safe to retry.
     Unknown(UnknownOutcome),
 }
 
-/// The shards that a refused request would have needed. The shards of a keyspace are numbered from 0 on.
+/// Describes the shards spanned by a rejected request. Shards are numbered from 0 within their
+/// keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SeveralShards {
-    /// Its keys are in different shards.
+    /// The request's keys are in different shards.
     Keys {
-        /// How many shards they are in; at least two.
+        /// The number of shards involved, which is at least two.
         count: u16,
-        /// The lowest numbers of these shards, ascending. Only the first `count` mean something.
+        /// The lowest shard numbers involved, in ascending order. Only the first `count` elements
+        /// are valid.
         lowest: [u16; 4],
     },
-    /// It has a range of keys that may be in any of the keyspace's shards, of which there are so many.
+    /// The request has a key range that may span all shards. Contains the keyspace's shard count.
     Range(u16),
-    /// It concerns the whole keyspace, which has so many shards.
+    /// The request applies to the entire keyspace. Contains the keyspace's shard count.
     Keyspace(u16),
 }
 
@@ -41,12 +47,12 @@ impl From<SeveralShards> for RequestError {
     }
 }
 
-/// The codes of [`SeveralShards`] between nodes.
+/// The wire codes for [`SeveralShards`] in the peer protocol.
 const SEVERAL_KEYS: u8 = 128;
 const SEVERAL_RANGE: u8 = 129;
 const SEVERAL_KEYSPACE: u8 = 130;
 
-/// Declares one class of errors. A variant's number is its code between nodes.
+/// Declares a class of errors. Each variant's discriminant is its wire code in the peer protocol.
 macro_rules! errors {
     ($(#[$doc:meta])* $class:ident in $arm:ident { $($(#[$about:meta])* $name:ident = $code:literal,)* }) => {
         $(#[$doc])*
@@ -69,49 +75,50 @@ macro_rules! errors {
 }
 
 errors! {
-    /// What is wrong with a request.
+    /// The reason why a request is invalid.
     BadRequest in Bad {
-        /// It is larger than allowed.
+        /// The request exceeds the size limit.
         TooLarge = 1,
-        /// The keyspace does not exist, or has another data model.
+        /// The keyspace does not exist, or uses a different data model.
         NoSuchKeyspace = 2,
-        /// Leadership cannot be transferred to that node.
+        /// Leadership cannot be transferred to the requested node.
         BadTransferee = 3,
-        /// It names a shard that its keyspace does not have.
+        /// The requested shard does not exist in the keyspace.
         NoSuchShard = 20,
-        /// It names a shard, but its keys or its session decide where it belongs.
+        /// The request specifies a shard, but its shard is determined by its keys or session.
         ShardChosen = 21,
-        /// It chooses the id of a session, which in a sharded keyspace the cluster assigns.
+        /// The request specifies a session ID, but in a sharded keyspace the cluster assigns
+        /// session IDs.
         SessionIdChosen = 6,
         /// An earlier request with this sequence number has taken effect, and its response is no longer cached.
         SequenceOld = 7,
         /// An earlier write of this client is missing, or the client was evicted.
         SequenceGap = 8,
-        /// Its session token names a log position that the shard has never committed.
+        /// The session token refers to a log position that the shard has never committed.
         SessionFromFuture = 9,
-        /// A later version than the cluster's has introduced it. It works once the upgrade is finished.
+        /// The request requires a newer cluster version. It will work once the upgrade is finished.
         NeedsUpgrade = 22,
-        /// The data for a new shard is not valid.
+        /// The data being imported into a new shard is invalid.
         InvalidItem = 23,
     }
 }
 
 errors! {
-    /// Why a caller is rejected.
+    /// The reason why a caller was denied access.
     Forbidden in Forbidden {
         /// Authentication is enabled, and the caller is not authenticated.
         Unauthenticated = 32,
-        /// The caller lacks permission.
+        /// The caller does not have the required permission.
         Denied = 33,
         /// The caller's token is no longer valid.
         TokenInvalid = 34,
-        /// The cluster is closed and has no users, and only an administrator may send this request.
+        /// The cluster is closed and has no users, so only an administrator may send this request.
         Closed = 35,
     }
 }
 
 errors! {
-    /// Why a request cannot be served now.
+    /// The reason why a request cannot be served at the moment.
     Unavailable in Unavailable {
         /// No leader was found in time.
         NoLeader = 64,
@@ -119,39 +126,44 @@ errors! {
         TooManyRequests = 65,
         /// A disk is full.
         NoSpace = 66,
-        /// This node does not lead.
+        /// This node is not the leader.
         NotLeader = 67,
         /// Too few of the members that would remain are reachable.
         AtRisk = 68,
-        /// The learner does not have enough of the log yet.
+        /// The learner has not caught up with the leader yet.
         LearnerBehind = 69,
-        /// No node that holds the shard has answered. Between nodes: the sender cannot serve the shard.
+        /// None of the nodes that hold the shard responded. In the peer protocol, this means that
+        /// the sender cannot serve the shard.
         Elsewhere = 70,
-        /// Permissions were revoked after the caller was authorized. A retry is authorized again.
+        /// Permissions were revoked after the caller was authorized. A retry will be authorized
+        /// from scratch.
         RightsChanged = 71,
-        /// This node cannot confirm that its copy of the users is current.
+        /// This node cannot confirm that its copy of the users is up to date.
         RightsUnconfirmed = 72,
-        /// This node could meet none of the read's consistency levels in time.
+        /// This node could not satisfy any of the read's consistency levels in time.
         ConsistencyNotMet = 73,
-        /// Neither this node's disk nor a peer gives a large value that the request needs.
+        /// A large value needed by the request could not be read from the local disk or from a
+        /// peer.
         ValueUnreadable = 74,
         /// The keyspace is being copied into new shards.
         Rebuilding = 75,
-        /// The request may take a lock, and the holders from before a restore may not have noticed that they have lost theirs.
+        /// The request may acquire a lock, and clients that held locks before a restore may not
+        /// have noticed yet that they lost them.
         LocksDelayed = 76,
-        /// The shard has left this node while the read waited for its large values. No node sends it to another.
+        /// The shard moved off this node while the read was waiting for large values. This error is
+        /// never sent to other nodes.
         Moved = 77,
     }
 }
 
 errors! {
-    /// Why the outcome of a request is unknown.
+    /// The reason why the outcome of a request is unknown.
     UnknownOutcome in Unknown {
         /// The leader changed while the request was in flight.
         LeaderChanged = 96,
-        /// The request was not decided before its deadline.
+        /// The request did not complete before its deadline.
         TimedOut = 97,
-        /// The response was lost with a connection, or was not kept.
+        /// The response was lost because a connection failed, or was discarded.
         OutcomeLost = 98,
         /// This node has stopped.
         Stopped = 99,
@@ -159,7 +171,7 @@ errors! {
 }
 
 impl RequestError {
-    /// Every error, with one example of each kind of [`SeveralShards`].
+    /// Returns all errors, including one example of each [`SeveralShards`] variant.
     pub fn all() -> impl Iterator<Item = Self> {
         const SEVERAL: &[RequestError] = &[
             RequestError::SeveralShards(SeveralShards::Keys { count: 2, lowest: [3, 7, 0, 0] }),

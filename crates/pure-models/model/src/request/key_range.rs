@@ -1,4 +1,4 @@
-//! Ranges of keys, by which requests are routed, authorized and watched.
+//! Key ranges, which are used for routing, authorization and watches.
 
 use bytes::Bytes;
 use core::ops::Bound;
@@ -8,19 +8,19 @@ use core::ops::Bound;
 pub enum KeyRange {
     /// A single key.
     One(Bytes),
-    /// From `start` on, below `end`; `end <= start` is empty.
+    /// The half-open range from `start` to `end`. It is empty if `end <= start`.
     Span {
-        /// The first key.
+        /// The inclusive lower bound.
         start: Bytes,
         /// The exclusive upper bound.
         end: Bytes,
     },
-    /// Every key from this one on.
+    /// All keys greater than or equal to the given key.
     From(Bytes),
 }
 
 impl KeyRange {
-    /// The first key that the range may hold.
+    /// Returns the inclusive lower bound of the range.
     #[must_use]
     pub const fn start(&self) -> &Bytes {
         match self {
@@ -28,13 +28,13 @@ impl KeyRange {
         }
     }
 
-    /// Whether it is one key.
+    /// Returns true if the range is a single key.
     #[must_use]
     pub const fn is_one(&self) -> bool {
         matches!(self, Self::One(_))
     }
 
-    /// Whether no key at all can be in the range.
+    /// Returns true if the range cannot contain any key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match self {
@@ -43,7 +43,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether `key` is in the range.
+    /// Returns true if `key` is in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
@@ -53,7 +53,7 @@ impl KeyRange {
         }
     }
 
-    /// The smallest range that holds the keys of both.
+    /// Returns the smallest range that contains both `self` and `other`.
     #[must_use]
     pub fn cover(&self, other: &Self) -> Self {
         if self == other {
@@ -71,8 +71,8 @@ impl KeyRange {
         }
     }
 
-    /// The bounds for an ordered map. Maps may panic on inverted bounds, so an empty range yields empty bounds at its
-    /// start.
+    /// Returns the bounds for a range lookup in an ordered map. Maps may panic on inverted bounds,
+    /// so for an empty range both bounds are set to its start.
     #[must_use]
     pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let from = Bound::Included(&self.start()[..]);
@@ -89,7 +89,6 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// `contains` and `bounds` are two ways to say one thing.
     #[test]
     fn contains_agrees_with_bounds_and_cover() {
         let b = Bytes::from_static;

@@ -1,7 +1,8 @@
-//! Counts the work and the response of one request, for every data model (docs/decisions/0070-meter.md).
+//! Measures the work done by a request and the size of its response, for all data models
+//! (docs/decisions/0070-meter.md).
 //!
-//! The unit of work is one byte that is read or copied. A request takes about a nanosecond for each. All costs are constants, so
-//! every replica counts alike, and refuses the same commands.
+//! One unit of work corresponds to reading or copying one byte, and takes roughly a nanosecond. All
+//! costs are constants, so every replica computes the same totals and rejects the same commands.
 
 use crate::chunk::value::ValueNeeds;
 use base::limits::TXN_READ_BYTES;
@@ -9,17 +10,17 @@ use base::limits::TXN_READ_BYTES;
 /// The limit that a request has exceeded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exceeded {
-    /// It does too much work.
+    /// The request does too much work.
     Work,
-    /// Its response is too large.
+    /// The response is too large.
     Response,
 }
 
-/// The work that a request may still do. See [`Meter::allowance`].
+/// The amount of work that a request may still do. See [`Meter::allowance`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Allowance(i64);
 
-/// A result, and the work that it took.
+/// A result, along with the work done to compute it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Metered<T> {
     /// The result.
@@ -28,42 +29,45 @@ pub struct Metered<T> {
     pub work: u64,
 }
 
-/// Why a read has no response yet.
+/// The reason why a read has not produced a response yet.
 #[derive(Clone, Debug)]
 pub enum Unfinished {
-    /// These large values must be read first.
+    /// The given large values have to be loaded first.
     Values(ValueNeeds),
     /// See [`Meter::is_interrupted`].
     Interrupted,
 }
 
-/// What one request has cost so far, and what it may still do.
+/// Tracks the cost of a single request against its limits.
 ///
-/// A charge never fails. A data model calls [`Meter::check`] wherever it can still refuse the request without an effect,
-/// and does no more than one pass over its state between two such calls.
+/// Charging the meter never fails. Instead, a data model calls [`Meter::check`] at points where it
+/// can still reject the request without side effects. It must not make more than one pass over its
+/// state between two checks.
 #[derive(Clone, Default, Debug)]
 pub struct Meter {
     work: u64,
     allowance: Allowance,
     response_bytes: u64,
     response_bytes_max: u64,
-    /// The work after which a read is interrupted. Commands never have it, because replicas may differ in it.
+    /// The amount of work after which a read is interrupted. This is never set for commands,
+    /// because it may differ between replicas.
     pub interrupt_after: Option<u64>,
-    /// The large values that it has asked for.
+    /// The large values requested so far.
     pub needs: ValueNeeds,
-    /// Whether the response is kept for a repetition of the request, so that every replica must build it.
+    /// Whether the response is cached for retries, in which case every replica has to build it.
     pub keeps_response: bool,
 }
 
 impl Meter {
-    /// The work of a step that loads no row, such as the comparison with one rule of an ACL.
+    /// The cost of a step that does not load a row, such as evaluating one ACL rule.
     pub const STEP: u64 = 64;
-    /// The work of visiting a row, beside its bytes.
+    /// The fixed cost of visiting a row, in addition to its bytes.
     pub const VISIT: u64 = 320;
-    /// The work of writing or removing a row, beside its bytes.
+    /// The fixed cost of writing or removing a row, in addition to its bytes.
     pub const WRITE: u64 = 2048;
 
-    /// The meter of a request to a state of `stored_bytes`. The allowance grows with the state, so that one pass fits.
+    /// Creates a meter for a request against a state of `stored_bytes` bytes. The allowance grows
+    /// with the state, so that one full pass is always allowed.
     #[must_use]
     pub const fn new(stored_bytes: u64, response_bytes_max: u64) -> Self {
         let allowance = Allowance(0i64.saturating_add_unsigned(TXN_READ_BYTES + stored_bytes));
@@ -78,33 +82,34 @@ impl Meter {
         }
     }
 
-    /// Counts work.
+    /// Charges the given amount of work.
     pub const fn charge(&mut self, work: u64) {
         self.work = self.work.saturating_add(work);
         self.allowance.0 = self.allowance.0.saturating_sub_unsigned(work);
     }
 
-    /// Counts the visit of a row, of which `bytes` are compared or copied.
+    /// Charges for visiting a row and comparing or copying `bytes` of it.
     pub const fn visit(&mut self, bytes: usize) {
         self.charge(Self::VISIT + bytes as u64);
     }
 
-    /// Counts a row that is written or removed.
+    /// Charges for writing or removing a row.
     pub const fn write(&mut self, bytes: usize) {
         self.charge(Self::WRITE + bytes as u64);
     }
 
-    /// Counts bytes before they go into the response. Shared bytes count each time, because an encoding repeats them.
+    /// Charges for bytes that are about to be added to the response. Shared bytes are counted every
+    /// time, because they are repeated in the encoded response.
     ///
     /// # Errors
-    /// The response would be too large with them.
+    /// Fails if the response would become too large.
     pub const fn respond(&mut self, bytes: u64) -> Result<(), Exceeded> {
         self.work = self.work.saturating_add(bytes);
         self.response_bytes = self.response_bytes.saturating_add(bytes);
         if self.response_bytes > self.response_bytes_max { Err(Exceeded::Response) } else { Ok(()) }
     }
 
-    /// Fails if the request must be refused.
+    /// Returns an error if the request has exceeded a limit and must be rejected.
     pub const fn check(&self) -> Result<(), Exceeded> {
         if self.response_bytes > self.response_bytes_max {
             Err(Exceeded::Response)
@@ -115,39 +120,44 @@ impl Meter {
         }
     }
 
-    /// Whether a read should stop, to begin again on another thread. Its response is then void. The bytes of that do not count:
-    /// it shares them with the state.
+    /// Returns true if a read should stop so that it can be restarted on another thread. Its
+    /// response must then be discarded. Response bytes do not count towards this limit, because
+    /// they are shared with the state rather than copied.
     #[must_use]
     pub const fn is_interrupted(&self) -> bool {
         matches!(self.interrupt_after, Some(most) if self.work - self.response_bytes > most)
     }
 
-    /// A number of visits that certainly interrupts it, so that a scan may stop there.
+    /// Returns a number of row visits that is guaranteed to interrupt the read. A scan can stop
+    /// after this many rows.
     #[must_use]
     pub fn visits_to_interrupt(&self) -> usize {
         self.interrupt_after.map_or(usize::MAX, |most| (most / Self::VISIT) as usize + 1)
     }
 
-    /// How many more rows it may visit.
+    /// Returns the number of rows that the request may still visit.
     #[must_use]
     pub fn visits_left(&self) -> usize {
         let allowed = usize::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT as usize;
         allowed.min(self.visits_to_interrupt())
     }
 
-    /// What is left. Pass it to [`Meter::restore`] after work that must count, but must not cause a refusal. Final deletions
-    /// are such work: they must always be possible, and a row can be deleted only once.
+    /// Returns the remaining allowance. Pass it to [`Meter::restore`] after doing work that should
+    /// be measured but must not cause the request to be rejected. Final deletions are an example:
+    /// they must always be possible, and each row can only be deleted once.
     #[must_use]
     pub const fn allowance(&self) -> Allowance {
         self.allowance
     }
 
-    /// Goes back to an earlier allowance. The work since then still counts in [`Meter::work`].
+    /// Resets the allowance to an earlier value. The work done in the meantime is still included in
+    /// [`Meter::work`].
     pub const fn restore(&mut self, allowance: Allowance) {
         self.allowance = allowance;
     }
 
-    /// All work so far, including that of the response. The event loop divides its turns by it.
+    /// Returns the total work so far, including building the response. The event loop uses this to
+    /// limit the length of a turn.
     #[must_use]
     pub const fn work(&self) -> u64 {
         self.work
@@ -168,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn restored_work_counts_and_causes_no_refusal() {
+    fn restored_allowance_keeps_work_counted_without_rejecting() {
         let mut meter = Meter::new(0, 0);
         let allowance = meter.allowance();
         meter.charge(2 * TXN_READ_BYTES);
@@ -177,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_that_was_too_large_stays_so() {
+    fn exceeding_the_response_limit_is_sticky() {
         let mut meter = Meter::new(0, 10);
         assert_eq!(meter.respond(10), Ok(()));
         assert_eq!(meter.respond(1), Err(Exceeded::Response));

@@ -1,4 +1,4 @@
-//! What the requests of all data models have in common. It uses only `chunk`.
+//! Request types shared by all data models. It uses only `chunk`.
 
 pub mod acl_memory;
 pub(crate) mod envelope;

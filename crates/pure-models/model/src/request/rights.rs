@@ -1,4 +1,5 @@
-//! The permissions that requests require. `node` compares them with those of the caller.
+//! The permissions required by requests. The `node` crate checks them against the caller's
+//! permissions.
 
 use super::key_range::KeyRange;
 use alloc::borrow::Cow;
@@ -6,9 +7,9 @@ use alloc::borrow::Cow;
 /// The kind of access to a set of keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
-    /// The caller learns something about the keys.
+    /// The request reveals information about the keys.
     pub read: bool,
-    /// The keys are modified.
+    /// The request modifies the keys.
     pub write: bool,
 }
 
@@ -20,7 +21,7 @@ impl Access {
     /// Write-only access.
     pub const WRITE: Self = Self { read: false, write: true };
 
-    /// Write access, plus read access if the caller wants the previous values.
+    /// Returns write access, plus read access if the caller requested the previous values.
     #[must_use]
     pub const fn change(want_previous: bool) -> Self {
         Self { read: want_previous, write: true }
@@ -30,14 +31,14 @@ impl Access {
 /// A permission that a request requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Need<'a> {
-    /// Access to all keys of a range, whether or not they exist.
+    /// Access to all keys in a range, whether or not they exist.
     Keys(Cow<'a, KeyRange>, Access),
-    /// Access to all keys that belong to a session.
+    /// Access to all keys attached to a session.
     Session(i64, Access),
-    /// To be authenticated.
+    /// The caller must be authenticated.
     User,
-    /// To have the role `root`.
+    /// The caller must have the `root` role.
     Root,
-    /// To be a node of the cluster.
+    /// The caller must be a node in the cluster.
     Node,
 }

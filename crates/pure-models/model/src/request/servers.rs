@@ -1,89 +1,95 @@
-//! The members of a cluster as a list of numbered servers, which is how ZooKeeper's operators and clients see and change
-//! them (docs/decisions/0077-server-list.md).
+//! Represents the cluster membership as a list of numbered servers, which is how ZooKeeper
+//! operators and clients view and change it (docs/decisions/0077-server-list.md).
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::URL_BYTES_MAX;
 
-/// The longest [`Server::details`], in bytes.
+/// The maximum length of [`Server::details`] in bytes.
 pub const DETAILS_BYTES_MAX: usize = 288;
 
-/// One line of the list.
+/// An entry in the server list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Server {
-    /// Unique in the list.
+    /// The server number, which is unique within the list.
     pub number: u64,
-    /// Where other nodes reach it.
+    /// The URL at which other nodes connect to this server.
     pub peer_url: String,
-    /// An observer is a learner: it has no vote, and holds no shards.
+    /// Whether the server is an observer. Observers are learners: they do not vote and do not hold
+    /// shards.
     pub is_observer: bool,
-    /// What else the line says. The cluster only stores it.
+    /// The remainder of the server's configuration line. The cluster stores it without interpreting
+    /// it.
     pub details: String,
 }
 
-/// The list, as the metadata has it.
+/// The server list as stored in the metadata group.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct ServerList {
-    /// The index of the entry that changed it last.
+    /// The index of the log entry that last changed the list.
     pub version: u64,
-    /// Ascending by number.
+    /// The servers, sorted by number.
     pub servers: Vec<Server>,
-    /// Some server that is to leave, or to become an observer, may still be needed for a quorum.
+    /// Whether a server that is being removed or demoted to observer may still be needed for a
+    /// quorum.
     pub is_shrinking: bool,
-    /// The numbers of the participants that have started, and have yet to get a vote or a replica.
+    /// The numbers of the participants that have started but are still waiting for a vote or a
+    /// replica.
     pub arriving: Vec<u64>,
 }
 
 impl ServerList {
-    /// Whether every group has followed a change that the list has accepted. The servers that it has removed can then
-    /// be stopped, and so can any minority of the others. A server that has never started counts as stopped.
+    /// Returns true once an accepted change has taken effect in every group. At that point it is
+    /// safe to stop the removed servers, as well as any minority of the remaining ones. A server
+    /// that has never started counts as stopped.
     #[must_use]
     pub fn has_completed(&self, change: &Reconfiguration) -> bool {
         !self.is_shrinking && !change.joining.iter().any(|it| self.arriving.contains(&it.number))
     }
 }
 
-/// A change of the list. It takes effect completely or not at all.
+/// An atomic change to the server list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reconfiguration {
-    /// The version that the list must have; `None` accepts any.
+    /// The expected version of the list, or `None` to accept any version.
     pub version: Option<u64>,
-    /// The servers that are added, or take the place of the line with their number.
+    /// The servers to add. Each replaces any existing entry with the same number.
     pub joining: Vec<Server>,
-    /// The servers that leave, unless they are also joining.
+    /// The servers to remove, unless they are also in `joining`.
     pub leaving: Leaving,
 }
 
-/// Which servers leave the list.
+/// The servers to remove from the list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Leaving {
-    /// Those with these numbers. Unknown ones are ignored.
+    /// The servers with the given numbers. Unknown numbers are ignored.
     These(Vec<u64>),
-    /// All of them.
+    /// All servers.
     All,
 }
 
 impl Server {
-    /// Whether the metadata can store it.
+    /// Returns true if this entry is within the size limits of the metadata group.
     #[must_use]
     pub const fn fits(&self) -> bool {
         self.peer_url.len() <= URL_BYTES_MAX && self.details.len() <= DETAILS_BYTES_MAX
     }
 
-    /// The peer URL without its scheme.
+    /// Returns the peer URL without its scheme.
     #[must_use]
     pub fn address(&self) -> &str {
         address_of(&self.peer_url)
     }
 }
 
-/// A URL without its scheme.
+/// Strips the scheme from a URL.
 #[must_use]
 pub fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address)
 }
 
-/// Whether a URL stands for all interfaces of a machine, and so does not tell others where that is.
+/// Returns true if the URL has a wildcard address such as `0.0.0.0`, which other nodes cannot
+/// connect to.
 #[must_use]
 pub fn is_wildcard(url: &str) -> bool {
     let host = address_of(url).rsplit_once(':').map_or("", |(host, _)| host);

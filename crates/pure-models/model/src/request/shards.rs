@@ -1,4 +1,4 @@
-//! Finds the shards of keys and sessions.
+//! Maps keys and sessions to shards.
 
 use super::error::SeveralShards;
 use super::key_range::KeyRange;
@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use placement::partition::{Partition, shard};
 
-/// How a keyspace is spread over shards, which are numbered from 0 on.
+/// Describes how a keyspace is partitioned into shards. Shards are numbered from 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shards {
     /// The part of a key that selects its shard.
@@ -18,27 +18,28 @@ pub struct Shards {
 /// The destination of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Route {
-    /// To one shard.
+    /// A single shard.
     One(usize),
-    /// To each of these shards. For a session, the shard that owns it is first.
+    /// Each of the given shards. For a session request, the shard that owns the session comes
+    /// first.
     Many(Vec<usize>),
 }
 
 impl Shards {
-    /// The shard that owns a session.
+    /// Returns the shard that owns a session.
     #[must_use]
     pub fn of_session(&self, id: i64) -> usize {
         shard(&id.to_be_bytes(), self.count)
     }
 
-    /// The one shard that holds all these ranges.
+    /// Returns the shard that holds all of the given ranges, or an error if no single shard does.
     pub fn one(&self, ranges: &[KeyRange]) -> Result<usize, SeveralShards> {
         let mut shards = ranges.iter().map(|range| self.of_range(range));
         let first = shards.next().ok_or(self.refuse_keyspace())?;
         first.filter(|_| shards.all(|shard| shard == first)).ok_or_else(|| self.refuse(ranges))
     }
 
-    /// Why a request for these ranges, which no single shard holds, is refused.
+    /// Builds the error for a request whose ranges span multiple shards.
     fn refuse(&self, ranges: &[KeyRange]) -> SeveralShards {
         let all: Option<BTreeSet<usize>> = ranges.iter().map(|it| self.of_range(it)).collect();
         let Some(all) = all else { return self.refuse_range() };
@@ -47,19 +48,20 @@ impl Shards {
         SeveralShards::Keys { count: small(all.len()), lowest }
     }
 
-    /// The refusal of a range whose keys may be in any shard.
+    /// Returns the error for a key range that may span all shards.
     #[must_use]
     pub fn refuse_range(&self) -> SeveralShards {
         SeveralShards::Range(small(self.count))
     }
 
-    /// The refusal of a request that concerns the whole keyspace.
+    /// Returns the error for a request that applies to the entire keyspace.
     #[must_use]
     pub fn refuse_keyspace(&self) -> SeveralShards {
         SeveralShards::Keyspace(small(self.count))
     }
 
-    /// The shard that has all keys of a range, if one has.
+    /// Returns the shard that holds every key in the range, or `None` if the range may span
+    /// multiple shards.
     #[must_use]
     pub fn of_range(&self, range: &KeyRange) -> Option<usize> {
         let part = match range {
@@ -71,7 +73,7 @@ impl Shards {
     }
 }
 
-/// A count or number of shards, of which a cluster has a few thousand at most.
+/// Converts a shard count or shard number to `u16`. A cluster has at most a few thousand shards.
 fn small(number: usize) -> u16 {
     u16::try_from(number).unwrap_or(u16::MAX)
 }

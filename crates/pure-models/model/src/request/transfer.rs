@@ -1,6 +1,8 @@
-//! The form in which the data of a shard goes to the new shards of a rebuilt keyspace (docs/decisions/0086-rebuilds.md).
+//! The format used to copy a shard's data to the new shards of a rebuilt keyspace
+//! (docs/decisions/0086-rebuilds.md).
 //!
-//! Unlike a chunk, an item does not depend on its neighbours, so the items of one shard can be divided among several.
+//! Unlike the contents of a chunk, each item is self-contained, so the items of one shard can be
+//! distributed across several shards.
 
 use crate::chunk::value::ValueNeeds;
 use crate::request::envelope::WriteNumber;
@@ -11,42 +13,44 @@ use base::codec::{Codec, encode};
 use base::{Revision, record, variants};
 use bytes::Bytes;
 
-/// What decides the shard of an item.
+/// Determines which shard an item belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ItemHome {
-    /// This key, which the body does not repeat.
+    /// The item belongs to the shard of this key. The key is not repeated in the item's body.
     Key(Bytes),
-    /// The session with this id.
+    /// The item belongs to the shard that owns this session.
     Session(i64),
-    /// Nothing: it is the last write of a numbering client, whose retry may go to any shard.
+    /// The item is a client's last idempotent write. It is copied to every shard, since a retry
+    /// could be routed to any of them.
     EveryShard {
-        /// That write.
+        /// The client ID and sequence number of the write.
         number: WriteNumber,
-        /// Whether the old shard knows it only from an earlier rebuild.
+        /// Whether the old shard inherited the write from an earlier rebuild, rather than applying
+        /// it itself.
         is_inherited: bool,
     },
 }
 
 variants!(ItemHome { 1 => Key(key), 2 => Session(id), 3 => EveryShard { number, is_inherited } });
 
-/// One key or session.
+/// An exported key, session or deduplication record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransferItem {
-    /// Where it belongs.
+    /// Determines the item's destination shard.
     pub home: ItemHome,
-    /// The rest, in the encoding of its data model.
+    /// The item's contents, as encoded by its data model.
     pub body: Bytes,
 }
 
 record!(TransferItem { home, body });
 
 impl TransferItem {
-    /// An item whose body is the encoding of `content`.
+    /// Creates an item with the encoded `content` as its body.
     pub fn of(home: ItemHome, content: &impl Codec) -> Self {
         Self { home, body: encode(content) }
     }
 
-    /// The number of its shard; `None` if it belongs in all.
+    /// Returns the item's destination shard, or `None` if it belongs in every shard.
     #[must_use]
     pub fn shard(&self, shards: &Shards) -> Option<usize> {
         match &self.home {
@@ -57,19 +61,19 @@ impl TransferItem {
     }
 }
 
-/// The first item of a page. The default is the start of a shard.
+/// The position at which a page starts. The default is the beginning of the shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransferCursor {
-    /// The last write of this user's client.
+    /// Starts at the given client's last write.
     Client {
-        /// [`crate::ClientId::user`].
+        /// See [`crate::ClientId::user`].
         user: u64,
-        /// [`crate::ClientId::id`].
+        /// See [`crate::ClientId::id`].
         id: u64,
     },
-    /// The session with this id.
+    /// Starts at the session with the given ID.
     Session(i64),
-    /// This key.
+    /// Starts at the given key.
     Key(Bytes),
 }
 
@@ -82,20 +86,20 @@ impl Default for TransferCursor {
 }
 
 impl TransferCursor {
-    /// The first item of the data model, after the last writes of the clients.
+    /// The position of the data model's first item, which follows the deduplication records.
     pub const DATA: Self = Self::Session(i64::MIN);
 }
 
-/// Consecutive items of a shard.
+/// A batch of consecutive items exported from a shard.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct TransferPage {
-    /// The revision of that shard. No item is newer.
+    /// The source shard's revision. No item is newer than this.
     pub revision: Revision,
-    /// Its log time, in milliseconds.
+    /// The source shard's log time in milliseconds.
     pub log_time: u64,
     /// The items, in the order in which they must be imported.
     pub items: Vec<TransferItem>,
-    /// Where the next page starts; `None` after the last.
+    /// The start of the next page, or `None` if this is the last page.
     pub next: Option<TransferCursor>,
 }
 
@@ -105,21 +109,21 @@ record!(TransferPage { revision, log_time, items, next });
 #[derive(Debug)]
 pub struct PageBuilder {
     pub(crate) page: TransferPage,
-    /// The large values of the items. If one is missing, the page is void.
+    /// The large values needed by the items. If any of them is missing, the page must be discarded.
     pub(crate) needs: ValueNeeds,
     bytes_left: u64,
 }
 
 impl PageBuilder {
-    /// What an item is assumed to take beside the bytes that its data model names.
+    /// The assumed overhead per item in bytes, in addition to the size reported by the data model.
     const ITEM_BYTES: u64 = 32;
 
     pub(crate) const fn new(page: TransferPage, bytes_max: u64) -> Self {
         Self { page, needs: ValueNeeds::NONE, bytes_left: bytes_max }
     }
 
-    /// Adds an item of about `bytes`, unless the page is full: then the next page starts at `cursor`. The first item always fits.
-    /// Returns whether it was added.
+    /// Adds an item of roughly `bytes` bytes and returns true. If the page is full, sets the start
+    /// of the next page to `cursor` and returns false instead. The first item always fits.
     pub fn add(
         &mut self,
         bytes: u64,
@@ -137,10 +141,11 @@ impl PageBuilder {
     }
 }
 
-/// Identifies the keys and sessions of shards. Those of several shards add up to the same value however they are divided.
+/// A checksum over keys and sessions. The fingerprints of several shards add up to the same value
+/// regardless of how the data is partitioned.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Fingerprint {
-    /// How many there are.
+    /// The number of keys and sessions.
     pub items: u64,
     /// The wrapping sum of their hashes.
     pub sum: u64,
@@ -149,7 +154,7 @@ pub struct Fingerprint {
 record!(Fingerprint { items, sum });
 
 impl Fingerprint {
-    /// That of both.
+    /// Combines two fingerprints.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self { items: self.items.wrapping_add(other.items), sum: self.sum.wrapping_add(other.sum) }

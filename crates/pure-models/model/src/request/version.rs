@@ -1,24 +1,28 @@
-//! The cluster version, which decides what kinds of entries and requests the members may send each other.
+//! The cluster version, which determines the kinds of entries and requests that members may send to
+//! each other.
 
 use core::fmt;
 
-/// A set of formats. Each version has all the kinds of entries and requests of the one before it, and more.
+/// A cluster version. Each version supports all entry and request kinds of the previous version,
+/// and adds new ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Version(pub u16);
 
 impl Version {
-    /// The formats of release 0.1. No cluster runs at this version, but old logs are replayed at it, and a new cluster has it
-    /// until its first member has reported what it supports.
+    /// The formats of release 0.1. Clusters no longer run at this version, but it is used when
+    /// replaying old logs, and by a new cluster until its first member reports the versions it
+    /// supports.
     pub const V1: Self = Self(1);
     /// The formats of release 0.2.
     pub const V2: Self = Self(2);
     /// The formats of release 0.3.
     pub const V3: Self = Self(3);
-    /// The oldest version at which this build runs: the newest one of the previous release.
+    /// The oldest version that this build can run at, which is the newest version of the previous
+    /// release.
     pub const OLDEST: Self = Self::V2;
-    /// The newest version that this build knows.
+    /// The newest version that this build supports.
     pub const NEWEST: Self = Self::V3;
-    /// The version after that, which only the tests of upgrades reach.
+    /// The version after [`Version::NEWEST`]. Only used by upgrade tests.
     pub const NEXT: Self = Self(Self::NEWEST.0 + 1);
 }
 

@@ -1,9 +1,12 @@
-//! Runs the leader's session timers and proposes the log entries that they require.
+//! Runs the session timers on the leader, and proposes the log entries that they require.
 //!
-//! A renewal normally changes only the leader's memory, so the next leader cannot know which sessions were renewed. It
-//! must not expire one early. It also must not restart every TTL after each election, or a dead holder's lock would
-//! never expire under frequent leader changes. A leader that inherits sessions therefore first logs an entry that fixes
-//! when their TTLs start. It also logs its first renewal of each, but no later ones
+//! Renewals are normally only recorded in the leader's memory, so a new leader cannot know which
+//! sessions were renewed. It must not expire a session early. But it cannot simply restart every
+//! TTL after each election either, or a dead client's lock would never expire under frequent leader
+//! changes.
+//!
+//! A leader that inherits sessions therefore starts by logging an entry that fixes the start time
+//! of their TTLs. It also logs the first renewal of each inherited session, but not later renewals
 //! (docs/decisions/0033-lease-time.md).
 
 use super::table::Sessions;
@@ -16,42 +19,45 @@ use base::limits::SESSIONS_PER_ENTRY_MAX;
 use base::time::earliest;
 use core::time::Duration;
 
-/// Log time may lag by `1 / LOG_TIME_LAG_DIVISOR` of a leader's tenure. That time is lost if the leader fails.
+/// Log time may lag behind by up to `1 / LOG_TIME_LAG_DIVISOR` of the leader's time in office. If
+/// the leader fails, that time does not count towards session expiry.
 const LOG_TIME_LAG_DIVISOR: u32 = 16;
 
-/// The leader's result for a session query.
+/// The result of a session query on the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionOutcome {
-    /// The response.
+    /// The query completed with the given status.
     Status(SessionStatus),
-    /// The expiry is proposed but not committed. Retry later.
+    /// The session's expiry has been proposed but not committed. The query should be retried later.
     Ending,
-    /// The query must wait for another log entry.
+    /// The query has to wait for another log entry to be applied.
     NeedsEntry,
 }
 
-/// A log entry that the leader needs. The data model turns it into one of its commands.
+/// A change that the leader needs to write to the log. The data model converts it into one of its
+/// own commands.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SessionChange {
-    /// End each session for which [`Sessions::is_over`] holds.
+    /// Ends each listed session for which [`Sessions::is_over`] returns true.
     Expire {
-        /// The sessions whose time has run out on the leader.
+        /// The sessions that have timed out on the leader.
         ids: Vec<i64>,
     },
-    /// Record renewals for the next leader.
+    /// Records renewals for the benefit of the next leader.
     Renew {
-        /// Call [`Sessions::fix`] first.
+        /// Whether to call [`Sessions::fix`] first.
         new_leader: bool,
-        /// Call [`Sessions::renew`] for each.
+        /// The sessions to pass to [`Sessions::renew`].
         ids: Vec<i64>,
     },
 }
 
-/// The timers of one leader's tenure.
+/// The timer state for one term of leadership.
 #[derive(Debug)]
 struct Tenure {
     timers: Timers,
-    /// When the timers started, and when the last entry recorded the time for the next leader.
+    /// The time at which the timers were started. `stamped` is the last time an entry advanced the
+    /// log time.
     since: Time,
     stamped: Time,
 }
@@ -59,22 +65,23 @@ struct Tenure {
 /// An in-flight session proposal.
 #[derive(Debug)]
 enum Proposal<W> {
-    /// Expires these sessions.
+    /// Expires the given sessions.
     End(Vec<i64>),
-    /// Logs renewals. The queries can be answered once it is applied.
+    /// Logs renewals. The waiting queries can be served once the entry is applied.
     Renew(Vec<(W, SessionQuery)>),
 }
 
 /// Manages the renewal and expiry of one keyspace's sessions on a node. `W` identifies a waiting request.
 #[derive(Debug)]
 pub struct SessionLeader<W> {
-    /// Set only while this node leads and the log has fixed the start times of inherited sessions.
+    /// Only set while this node is the leader and the start times of inherited sessions have been
+    /// fixed in the log.
     tenure: Option<Tenure>,
     proposed: BTreeMap<u64, Proposal<W>>,
     proposals: u64,
-    /// Queries that wait for an entry that has not been proposed yet.
+    /// Queries waiting for an entry that has not been proposed yet.
     unlogged: Vec<(W, SessionQuery)>,
-    /// When the next entry may be proposed.
+    /// The earliest time at which the next entry may be proposed.
     retry_at: Time,
 }
 
@@ -91,7 +98,7 @@ impl<W> Default for SessionLeader<W> {
 }
 
 impl<W> SessionLeader<W> {
-    /// Stops the timers because this node is not the leader. Returns the waiting queries.
+    /// Stops the timers because this node is no longer the leader. Returns the waiting queries.
     pub fn stop(&mut self) -> Vec<(W, SessionQuery)> {
         self.tenure = None;
         let mut requests = core::mem::take(&mut self.unlogged);
@@ -103,32 +110,35 @@ impl<W> SessionLeader<W> {
         requests
     }
 
-    /// Proposes nothing for this long, unless the last pause has ended less than twice as long ago.
+    /// Pauses proposals for `length`. Does nothing if the previous pause ended less than
+    /// `2 * length` ago.
     pub fn pause(&mut self, now: Time, length: Duration) {
         if self.retry_at + length * 2 <= now {
             self.retry_at = now + length;
         }
     }
 
-    /// Whether the timers run.
+    /// Returns true if the timers are running.
     pub const fn is_timing(&self) -> bool {
         self.tenure.is_some()
     }
 
-    /// Updates the timers of the sessions that the last applied entry touched.
+    /// Updates the timers of the sessions affected by the last applied entry.
     pub fn on_applied(&mut self, table: &Sessions, log_time: u64, now: Time) {
         let Some(Tenure { timers, stamped, .. }) = &mut self.tenure else { return };
         *stamped = now;
         for id in table.touched() {
             match table.time(*id) {
                 Some(session) if session.ttl_ms > 0 => timers.start_timer(session, log_time, now),
-                // A remote session is timed by the shard that owns it.
+                // The session has ended, or is a remote session that is timed by the shard that
+                // owns it.
                 _ => base::mutant!(RenewedAfterRevoke, timers.revoked(*id), ()),
             }
         }
     }
 
-    /// Answers a query. Leadership must have been confirmed by a round that started after the query arrived.
+    /// Serves a session query. The caller must have confirmed its leadership with a round that
+    /// started after the query arrived.
     pub fn answer(&mut self, request: SessionQuery, table: &Sessions, now: Time) -> SessionOutcome {
         let Some(Tenure { timers, .. }) = &mut self.tenure else {
             return SessionOutcome::NeedsEntry;
@@ -160,7 +170,8 @@ impl<W> SessionLeader<W> {
         self.unlogged.push((waiter, request));
     }
 
-    /// The next change to propose, with its proposal number. Log time may always be behind by `lag`.
+    /// Returns the next change to propose, along with its proposal number. Log time is always
+    /// allowed to fall behind by at least `lag`.
     pub fn next(
         &mut self,
         table: &Sessions,
@@ -221,7 +232,7 @@ impl<W> SessionLeader<W> {
         self.tenure = Some(Tenure { timers, since: now, stamped: now });
     }
 
-    /// Handles an applied proposal. Returns the queries that can now be answered.
+    /// Handles an applied proposal. Returns the queries that can now be served.
     pub fn on_committed(
         &mut self,
         number: u64,
@@ -243,7 +254,7 @@ impl<W> SessionLeader<W> {
         requests
     }
 
-    /// Handles a proposal that will never be committed. It is retried at `again`.
+    /// Handles a proposal that will never be committed, and schedules a retry at `again`.
     pub fn on_dropped(&mut self, number: u64, again: Time) {
         match self.proposed.remove(&number) {
             Some(Proposal::End(ids)) => {
@@ -265,7 +276,7 @@ impl<W> SessionLeader<W> {
         }
     }
 
-    /// When the next proposal is due.
+    /// Returns the time at which the next proposal is due.
     pub fn deadline(&self, table: &Sessions, lag: Duration) -> Option<Time> {
         let due = self.tenure.as_ref().and_then(|tenure| {
             let waits = (!self.unlogged.is_empty()).then_some(Time::ZERO);
@@ -277,7 +288,8 @@ impl<W> SessionLeader<W> {
 }
 
 impl Tenure {
-    /// When an entry must advance log time. The next leader needs that only if there are fixed sessions.
+    /// Returns the time at which an entry is needed to advance the log time. The next leader only
+    /// depends on log time if there are fixed sessions.
     fn stamp_due(&self, table: &Sessions, lag: Duration) -> Option<Time> {
         let lag = lag.max(self.stamped.since(self.since) / LOG_TIME_LAG_DIVISOR);
         (table.fixed() > 0).then(|| self.stamped + lag)
@@ -290,7 +302,8 @@ mod tests {
 
     const LAG: Duration = Duration::from_secs(1);
 
-    /// Its timer stayed until its time would have been over: an hour, where nobody renews.
+    /// Regression test: a revoked session's timer was kept until its TTL would have elapsed, which
+    /// can take an hour.
     #[test]
     fn revoking_a_session_removes_its_timer_at_once() {
         let mut table = Sessions::default();
@@ -307,8 +320,8 @@ mod tests {
         assert_eq!(deadline_after(&table), None);
     }
 
-    /// An entry that waited long for its commit restarts the session at an old log time, so the expiry behind it still
-    /// ends the session.
+    /// An entry that takes a long time to commit restarts the session at an old log time, so an
+    /// expiry that follows it in the log can still end the session.
     #[test]
     fn a_session_is_not_renewed_until_its_proposed_expiry_is_applied() {
         let earlier_entries: [fn(&mut Sessions); 2] = [
@@ -334,7 +347,7 @@ mod tests {
             let renewal = SessionQuery { id: 7, renew: true };
             assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Ending);
 
-            // This expiry spares it, as one with an earlier log time does.
+            // Simulate an expiry with an earlier log time, which does not end the session.
             leader.on_committed(expiry, &table, 50, now);
             let status = SessionStatus { ttl_ms: 100, remaining_ms: 100 };
             assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Status(status));

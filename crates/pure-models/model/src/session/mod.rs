@@ -1,8 +1,9 @@
-//! Sessions: objects with a time to live that own keys, such as etcd's leases. It uses `tree`, `request` and `digest`.
+//! Sessions, which are objects that own keys and have a TTL, such as etcd leases. It uses `tree`,
+//! `request` and `digest`.
 //!
-//! [`Sessions`] is replicated: a data model keeps it in its state and changes it when it applies commands.
-//! [`SessionLeader`] runs on the leader alone. It counts time, answers renewals, and asks for the log entries that
-//! follow from them (docs/decisions/0033-lease-time.md).
+//! [`Sessions`] is the replicated part. A data model keeps it in its state and updates it when
+//! applying commands. [`SessionLeader`] only runs on the leader, where it tracks deadlines, serves
+//! renewals and requests the resulting log entries (docs/decisions/0033-lease-time.md).
 
 mod leader;
 mod mark;
@@ -15,6 +16,7 @@ pub use mark::{has_mark, marked_id};
 pub use table::{Sessions, fingerprint_keys};
 pub use time::{ALL_SESSIONS, SessionQuery, SessionStatus, SessionTime};
 
-/// An open connection of a client to this node. The driver chooses it, and never reuses one.
+/// Identifies an open client connection on this node. IDs are assigned by the driver and are never
+/// reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectionId(pub u64);

@@ -1,8 +1,9 @@
 //! The replicated table of sessions and their attached keys.
 //!
-//! Only log entries create and end sessions; the leader tracks their deadlines in `timers`. The log records just enough
-//! about renewals for the next leader: which sessions may have been renewed since their last entry, and when the TTL of
-//! the others started.
+//! Sessions are only created and ended by log entries, while their deadlines are tracked by the
+//! leader (see `timers`). The log records just enough about renewals for the next leader to take
+//! over: which sessions may have been renewed since their last entry, and when the TTLs of the
+//! other sessions started.
 
 use super::time::{ALL_SESSIONS, SessionTime};
 use crate::digest::digest;
@@ -13,18 +14,19 @@ use alloc::vec::Vec;
 use base::checksum::hash64;
 use bytes::Bytes;
 
-/// The accounted memory of a session, and the overhead of each attached key.
+/// The accounted memory overhead in bytes of a session and of each attached key.
 const SESSION_COST: u64 = 256;
 const KEY_COST: u64 = 128;
 
-/// A session and its keys. The id is never 0.
+/// A session and its keys. The ID is never 0.
 #[derive(Clone, Debug)]
 struct SessionEntry {
     time: SessionTime,
     keys: Tree<AttachedKey>,
 }
 
-/// A key attached to a session. It is a copy, so that it does not keep the value's allocation alive.
+/// A key attached to a session. The key is copied so that it does not keep the value's allocation
+/// alive.
 #[derive(Clone, Debug)]
 struct AttachedKey(Bytes);
 
@@ -65,37 +67,38 @@ impl SessionEntry {
     }
 }
 
-/// All sessions of a keyspace.
+/// All sessions in a keyspace.
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     held: Tree<SessionEntry>,
     /// The number of sessions with [`SessionTime::fixed`] set.
     fixed: u64,
-    /// Those that the last entry granted, renewed or ended.
+    /// The sessions granted, renewed or ended by the last entry.
     touched: Vec<i64>,
     digest: u64,
     bytes: u64,
 }
 
 impl Sessions {
-    /// Must be called before each entry is applied.
+    /// Resets the list of touched sessions. Must be called before each entry is applied.
     pub fn begin_entry(&mut self) {
         self.touched.clear();
     }
 
-    /// The sessions that the last entry granted, renewed or ended.
+    /// Returns the sessions granted, renewed or ended by the last entry.
     pub fn touched(&self) -> &[i64] {
         &self.touched
     }
 
-    /// Adds a session whose TTL starts at `log_time`. Returns `false` if the id is 0 or in use.
+    /// Adds a session whose TTL starts at `log_time`. Returns `false` if the ID is 0 or already in
+    /// use.
     pub fn grant(&mut self, id: i64, ttl_ms: u64, log_time: u64) -> bool {
         let is_new = self.restore(SessionTime { id, ttl_ms, since: log_time, fixed: false });
         self.touched.extend(is_new.then_some(id));
         is_new
     }
 
-    /// Adds a session that was granted before. Returns `false` if the id is 0 or in use.
+    /// Adds a previously granted session. Returns `false` if the ID is 0 or already in use.
     pub fn restore(&mut self, time: SessionTime) -> bool {
         if time.id == ALL_SESSIONS || self.holds(time.id) {
             return false;
@@ -118,7 +121,8 @@ impl Sessions {
         Some(keys)
     }
 
-    /// Restarts the TTL of a session that this shard owns. The leader may then renew it without an entry.
+    /// Restarts the TTL of a session owned by this shard. Afterwards, the leader can renew it
+    /// without a log entry.
     pub fn renew(&mut self, id: i64, log_time: u64) {
         let Some(before) = self.time(id).filter(|time| time.ttl_ms > 0) else { return };
         self.set_time(before, SessionTime { since: log_time, fixed: false, ..before });
@@ -133,7 +137,8 @@ impl Sessions {
         self.touched.push(time.id);
     }
 
-    /// Adds a session of another shard's state. A reference to it keeps its keys.
+    /// Imports a session from another shard. If this shard already has a reference to the session,
+    /// its attached keys are kept.
     pub fn import(&mut self, time: SessionTime) {
         match self.time(time.id) {
             Some(reference) => self.set_time(reference, time),
@@ -146,7 +151,7 @@ impl Sessions {
         self.owned().collect::<Vec<_>>().iter().for_each(|it| self.renew(it.id, log_time));
     }
 
-    /// That of the sessions which this shard owns, without their deadlines.
+    /// Returns the fingerprint of the sessions owned by this shard, ignoring their deadlines.
     pub fn fingerprint(&self) -> Fingerprint {
         let of = |it: SessionTime| Fingerprint {
             items: 1,
@@ -155,13 +160,14 @@ impl Sessions {
         self.owned().map(of).fold(Fingerprint::default(), Fingerprint::and)
     }
 
-    /// The longest time to live, in milliseconds.
+    /// Returns the longest TTL of any session, in milliseconds.
     pub fn longest_ttl_ms(&self) -> u64 {
         self.owned().map(|it| it.ttl_ms).max().unwrap_or(0)
     }
 
-    /// Handles a leader change. The new leader does not know about unlogged renewals, so every session that may have
-    /// had one restarts its TTL and becomes fixed. Sessions that were already fixed keep their deadline.
+    /// Handles a leader change. The new leader does not know about unlogged renewals, so every
+    /// session that may have been renewed restarts its TTL and becomes fixed. Sessions that were
+    /// already fixed keep their deadline.
     pub fn fix(&mut self, log_time: u64) {
         let mut all = Builder::default();
         for held in core::mem::take(&mut self.held).iter() {
@@ -177,7 +183,7 @@ impl Sessions {
         self.held = all.into();
     }
 
-    /// The work of visiting every session, as [`Sessions::fix`] does.
+    /// Returns the cost of visiting every session, as [`Sessions::fix`] does.
     pub fn work_of_scan(&self) -> u64 {
         Meter::VISIT * self.held.weight()
     }
@@ -192,8 +198,8 @@ impl Sessions {
         self.digest = self.digest.wrapping_sub(time.digest());
     }
 
-    /// Moves a key from a session to another; either may be 0, and the first may
-    /// have ended.
+    /// Moves a key from one session to another. Either ID may be 0 for no session, and the `from`
+    /// session may already have ended.
     pub fn move_key(&mut self, key: &[u8], from: i64, to: i64) {
         if from == to {
             return;
@@ -216,18 +222,18 @@ impl Sessions {
         self.held.alter(&id, |held| (Edit::Keep, held.is_some_and(|held| change(&mut held.keys))))
     }
 
-    /// Whether there is a session or a reference with this id.
+    /// Returns true if a session or a remote reference with this ID exists.
     pub fn holds(&self, id: i64) -> bool {
         self.held.get(&id).is_some()
     }
 
-    /// Whether the TTL has elapsed in log time. This is necessary for expiry but not sufficient, because the
-    /// session may have been renewed since.
+    /// Returns true if the TTL has elapsed in log time. This is necessary but not sufficient for
+    /// expiry, because the session may have had an unlogged renewal.
     pub fn is_over(&self, id: i64, log_time: u64) -> bool {
         self.time(id).is_some_and(|time| time.end() <= log_time)
     }
 
-    /// The work of [`Self::keys`].
+    /// Returns the cost of calling [`Self::keys`].
     pub fn work_of_keys(&self, id: i64) -> u64 {
         match id {
             ALL_SESSIONS => self.work_of_scan() + Meter::VISIT * (self.bytes / cost(&[])),
@@ -235,7 +241,8 @@ impl Sessions {
         }
     }
 
-    /// The keys of a session, in order, or those of [`ALL_SESSIONS`].
+    /// Returns the keys attached to a session, in order. Pass [`ALL_SESSIONS`] for the keys of
+    /// every session.
     pub fn keys(&self, id: i64) -> Vec<Bytes> {
         match id {
             ALL_SESSIONS => self.held.iter().flat_map(SessionEntry::keys).collect(),
@@ -243,42 +250,44 @@ impl Sessions {
         }
     }
 
-    /// The timing of a session.
+    /// Returns a session's timing information.
     pub fn time(&self, id: i64) -> Option<SessionTime> {
         self.held.get(&id).map(|held| held.time)
     }
 
-    /// The sessions that this shard owns, in id order.
+    /// Returns the sessions owned by this shard, in ID order.
     pub fn owned(&self) -> impl Iterator<Item = SessionTime> + '_ {
         self.times_from(i64::MIN).filter(|session| session.ttl_ms > 0)
     }
 
-    /// The ids of other shards' sessions that this shard references, ascending from `from`.
+    /// Returns the IDs of the remote sessions that this shard references, in ascending order
+    /// starting at `from`.
     pub fn references(&self, from: i64) -> impl Iterator<Item = i64> + '_ {
         self.times_from(from).filter(|session| session.ttl_ms == 0).map(|session| session.id)
     }
 
-    /// The sessions from this id on.
+    /// Returns the sessions in ID order, starting at `id`.
     pub fn times_from(&self, id: i64) -> impl Iterator<Item = SessionTime> + '_ {
         self.held.iter_from(&id).map(|held| held.time)
     }
 
-    /// The number of fixed sessions.
+    /// Returns the number of fixed sessions.
     pub const fn fixed(&self) -> u64 {
         self.fixed
     }
 
-    /// A hash of all sessions, without their keys.
+    /// Returns a hash of all sessions, excluding their keys.
     pub const fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The accounted bytes of the sessions and their keys.
+    /// Returns the accounted size of the sessions and their keys in bytes.
     pub const fn bytes_held(&self) -> u64 {
         self.bytes
     }
 
-    /// Asserts that the attached keys are exactly the `owned` ones, each of which is given with its session.
+    /// Asserts that the attached keys exactly match `owned`, which yields pairs of key and session
+    /// ID.
     pub fn validate<'a>(&self, owned: impl Iterator<Item = (&'a [u8], i64)>) {
         self.held.validate();
         let mut attached = 0;
@@ -298,7 +307,11 @@ impl Sessions {
             base::invariant!(I63, is_attached, "{key:?}");
             attached -= 1;
         }
-        base::invariant!(I63, attached == 0, "{attached} attached keys name no session");
+        base::invariant!(
+            I63,
+            attached == 0,
+            "{attached} attached keys do not refer back to their session"
+        );
         base::invariant!(I58, (bytes, fixed, sum) == (self.bytes, self.fixed, self.digest));
     }
 }
@@ -307,7 +320,7 @@ const fn cost(key: &[u8]) -> u64 {
     KEY_COST + key.len() as u64
 }
 
-/// A fingerprint of a sorted set of keys.
+/// Returns a fingerprint of a sorted set of keys.
 #[must_use]
 pub fn fingerprint_keys(keys: &[Bytes]) -> u64 {
     keys.iter().fold(0, |sum, key| digest(&[sum, hash64(key)]))

@@ -1,9 +1,10 @@
 //! Tracks session deadlines on the leader, using the leader's clock.
 //!
-//! The log records that a session exists and a lower bound on its remaining TTL. Only the leader knows about later
-//! renewals. This module never changes the state: the leader proposes the expiry, and the log entry ends the session. A
-//! new leader starts from the log, which restores the full TTL only if an earlier leader may have renewed the session.
-//! A session may therefore expire late, but never early.
+//! The log records that a session exists, along with a lower bound on its remaining TTL. Later
+//! renewals are only known to the leader. This module never changes the replicated state: the
+//! leader proposes an expiry, and the session ends when that entry is applied. A new leader
+//! initializes its timers from the log, and only restores the full TTL of sessions that an earlier
+//! leader may have renewed. As a result, a session may expire late, but never early.
 
 use super::time::SessionTime;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,13 +25,14 @@ pub(super) struct Timers {
     sessions: BTreeMap<i64, Timer>,
     /// The sessions that are not `ending`, earliest deadline first.
     queue: BTreeSet<(Time, i64)>,
-    /// The ids in proposed expiries, which cannot be renewed. An earlier entry may restart such a session or grant its
-    /// id anew, and the expiry may still end it.
+    /// The sessions with a proposed expiry, which cannot be renewed. Even if an earlier entry
+    /// restarts such a session or grants its ID again, the expiry may still end it.
     ending: BTreeSet<i64>,
 }
 
 impl Timers {
-    /// Starts or restarts the timer of a session from its logged time. At `now` log time is at least `log_time`.
+    /// Starts or restarts a session's timer from its logged time. `log_time` is a lower bound for
+    /// the log time at `now`.
     pub(super) fn start_timer(&mut self, session: SessionTime, log_time: u64, now: Time) {
         self.revoked(session.id);
         let left = Duration::from_millis(session.end().saturating_sub(log_time));
@@ -49,9 +51,9 @@ impl Timers {
         }
     }
 
-    /// Restarts the TTL of a session at `now` and returns it. Returns `None` if the session does not exist or
-    /// its expiry has been proposed. The renewal must not be acknowledged until the node has subsequently confirmed
-    /// its leadership.
+    /// Restarts a session's TTL at `now` and returns the TTL. Returns `None` if the session does
+    /// not exist or its expiry has been proposed. The renewal must not be acknowledged until the
+    /// node has confirmed that it is still the leader.
     pub(super) fn renewed(&mut self, id: i64, now: Time) -> Option<Duration> {
         let timer = self
             .sessions
@@ -65,8 +67,9 @@ impl Timers {
         Some(timer.ttl)
     }
 
-    /// Returns expired sessions, most overdue first: at most `max`, and no more than fit in one entry. The caller must
-    /// propose their expiry at once and call [`Timers::on_expiry_done`] later; until then they are not returned again.
+    /// Returns up to `max` expired sessions, most overdue first, but no more than fit in one entry.
+    /// The caller must propose their expiry immediately and call [`Timers::on_expiry_done`]
+    /// afterwards. They are not returned again until then.
     pub(super) fn due(&mut self, now: Time, max: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max.min(SESSIONS_PER_ENTRY_MAX)
@@ -83,7 +86,7 @@ impl Timers {
         ids
     }
 
-    /// Requeues the sessions that are left after their expiry was applied or dropped.
+    /// Requeues the sessions that still exist after their expiry was applied or dropped.
     pub(super) fn on_expiry_done(&mut self, ids: &[i64]) {
         for id in ids {
             self.ending.remove(id);
@@ -93,12 +96,12 @@ impl Timers {
         }
     }
 
-    /// When the next session is due.
+    /// Returns the earliest session deadline.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }
 
-    /// The time that a session has left.
+    /// Returns a session's remaining TTL.
     pub(super) fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
         self.sessions.get(&id).map(|timer| timer.deadline.since(now))
     }
@@ -112,7 +115,7 @@ mod tests {
         Time(seconds * 1_000_000_000)
     }
 
-    /// The log time when all sessions here were granted.
+    /// The log time at which all sessions in these tests are granted.
     const GRANTED: u64 = 7_000;
 
     fn grant(timers: &mut Timers, id: i64, ttl_s: u64, now: Time) {
@@ -133,8 +136,8 @@ mod tests {
         let mut timers = sample();
         assert_eq!(timers.deadline(), Some(at(105)));
         assert_eq!(timers.due(Time(at(105).0 - 1), 10), []);
-        assert_eq!(timers.due(at(110), 10), [2, 1], "the most overdue first");
-        assert_eq!(timers.due(at(110), 10), [], "named once");
+        assert_eq!(timers.due(at(110), 10), [2, 1], "the most overdue session comes first");
+        assert_eq!(timers.due(at(110), 10), [], "each session is only returned once");
         assert_eq!(timers.deadline(), Some(at(120)));
         assert_eq!(timers.remaining(3, at(110)), Some(Duration::from_secs(10)));
         assert_eq!(timers.remaining(1, at(111)), Some(Duration::ZERO));
@@ -150,7 +153,7 @@ mod tests {
         assert_eq!(timers.renewed(9, at(107)), None);
     }
 
-    /// The end is in the log, perhaps: nobody may be told that the session lives.
+    /// The expiry may already be in the log, so clients must not be told that the session is alive.
     #[test]
     fn a_session_cannot_be_renewed_while_its_expiry_is_pending() {
         let mut timers = sample();
@@ -172,7 +175,7 @@ mod tests {
         let session = |id| SessionTime { id, ttl_ms: 10_000, since: GRANTED, fixed: true };
         timers.start_timer(session(1), GRANTED + 4_000, at(200));
         timers.start_timer(session(2), GRANTED + 11_000, at(200));
-        assert_eq!(timers.due(at(205), 10), [2], "over while nobody counted");
+        assert_eq!(timers.due(at(205), 10), [2], "the TTL elapsed before the timer was started");
         assert_eq!(timers.due(at(206), 10), [1]);
     }
 
@@ -184,6 +187,6 @@ mod tests {
         assert_eq!(timers.due(at(1), usize::MAX).len(), 600 - SESSIONS_PER_ENTRY_MAX);
         timers.on_expiry_done(&[1]);
         grant(&mut timers, 1, 1, at(1));
-        assert_eq!(timers.due(at(2), 5), [1], "granted anew");
+        assert_eq!(timers.due(at(2), 5), [1], "the session was granted again");
     }
 }

@@ -1,4 +1,4 @@
-//! Bulk-loads a tree from sorted items, a full leaf at a time.
+//! Bulk-loads a tree from sorted items, one full leaf at a time.
 
 use super::item::Item;
 use super::leaf;
@@ -11,7 +11,7 @@ use core::borrow::Borrow;
 #[derive(Debug)]
 pub struct Builder<T: Item> {
     leaf: Vec<T>,
-    /// The leaves before `leaf`.
+    /// The completed leaves, which precede `leaf`.
     root: TreeNode<T>,
 }
 
@@ -22,12 +22,12 @@ impl<T: Item> Default for Builder<T> {
 }
 
 impl<T: Item> Builder<T> {
-    /// The last item so far.
+    /// Returns the most recently added item.
     pub fn last(&self) -> Option<&T> {
         self.leaf.last()
     }
 
-    /// Appends an item, whose key is above all others.
+    /// Appends an item. Its key must be greater than all previous keys.
     pub fn push(&mut self, item: T) {
         base::invariant!(I68, self.last().is_none_or(|last| last.key() < item.key()));
         if self.leaf.len() == NODE_MAX {
@@ -39,7 +39,7 @@ impl<T: Item> Builder<T> {
         self.leaf.push(item);
     }
 
-    /// The root over all items.
+    /// Finishes the tree and returns its root.
     pub(super) fn root(mut self) -> Arc<TreeNode<T>> {
         self.end_leaf();
         Arc::new(self.root)

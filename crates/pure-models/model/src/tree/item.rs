@@ -1,4 +1,4 @@
-//! The trait for tree items, and the edits that can be applied to one.
+//! The trait for tree items, and the edits that can be applied to them.
 
 use super::key_bytes::KeyBytes;
 use core::borrow::Borrow;
@@ -8,18 +8,20 @@ use core::fmt::Debug;
 pub trait Item: Clone {
     /// The sort key.
     type Key: Ord + ?Sized;
-    /// An owned separator key for branches. It may long outlive the item, so it must keep only the key alive.
+    /// An owned separator key for inner nodes. It may outlive the item by a long time, so it must
+    /// not keep anything but the key alive.
     type Fence: Borrow<Self::Key> + Clone + Debug;
-    /// Its key; it never changes while the item is in a tree.
+    /// Returns the item's key, which must not change while the item is in a tree.
     fn key(&self) -> &Self::Key;
-    /// An owned copy of the key.
+    /// Returns an owned copy of the key.
     fn fence(&self) -> Self::Fence;
-    /// The bytes of a key, which must sort as the keys do. With them a search reads one key in each node, so keys
-    /// behind a pointer should have them. Either all keys of a type have them, or none.
+    /// Returns a byte representation of the key that sorts in the same order as the key itself.
+    /// This lets a search read only one key per node, so it should be implemented for keys that are
+    /// behind a pointer. It must return `Some` for either all keys of a type or none of them.
     fn key_bytes(_key: &Self::Key) -> Option<KeyBytes<'_>> {
         None
     }
-    /// How much it counts in the weight of a range.
+    /// Returns the item's contribution to the weight of a range.
     fn weight(&self) -> u64 {
         1
     }
@@ -27,7 +29,7 @@ pub trait Item: Clone {
 
 /// The edit to apply to a slot after a lookup.
 pub enum Edit<T> {
-    /// Leave the slot as it is: empty, or modified in place.
+    /// Leave the slot empty, or keep its item, including any in-place changes.
     Keep,
     /// Insert or replace the item.
     Set(T),
@@ -35,13 +37,13 @@ pub enum Edit<T> {
     Remove,
 }
 
-/// What a walk does with the item that it has visited.
+/// The action to take after visiting an item during a walk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Visit {
-    /// Keep the item, and continue.
+    /// Keep the item and continue.
     Keep,
-    /// Remove the item, and continue.
+    /// Remove the item and continue.
     Remove,
-    /// Keep the item, and end the walk.
+    /// Keep the item and stop the walk.
     Stop,
 }

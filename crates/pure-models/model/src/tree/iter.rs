@@ -5,13 +5,13 @@ use super::node::{Branch, TreeNode};
 use alloc::vec::Vec;
 use core::slice;
 
-/// The items of a tree, in order.
+/// An in-order iterator over the items of a tree.
 #[derive(Debug)]
 pub struct Iter<'a, T: Item> {
-    /// What is still to be visited, the deepest last.
+    /// A stack of the branches that remain to be visited, with the deepest level last.
     above: Vec<slice::Iter<'a, Branch<T>>>,
     leaf: slice::Iter<'a, T>,
-    /// Subtrees that weigh less are skipped.
+    /// Subtrees with a lower weight than this are skipped.
     weight_min: u64,
 }
 
@@ -43,7 +43,8 @@ impl<'a, T: Item> Iter<'a, T> {
         }
     }
 
-    /// Skips the remaining subtrees without weight if `skip` is set. Single items without weight are still returned.
+    /// If `skip` is true, skips all remaining subtrees with zero weight. Individual items with zero
+    /// weight may still be returned.
     pub fn skip_weightless(self, skip: bool) -> Self {
         Self { weight_min: u64::from(skip), ..self }
     }

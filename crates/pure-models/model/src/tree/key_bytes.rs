@@ -1,8 +1,8 @@
-//! Finds the place of a key among sorted byte strings, and reads only one of them.
+//! Searches a sorted list of byte strings while reading only one of them.
 //!
-//! A node keeps the [`Difference`] between each key and the next. Together they are a Patricia trie of its keys, which
-//! leads to the key that has the longest prefix in common with the wanted one. That is the blind search of Ferragina
-//! and Grossi, "The String B-tree", 1999.
+//! A node stores the [`Difference`] between each pair of adjacent keys. Together, the differences
+//! form a Patricia trie, which leads to the key that shares the longest prefix with the search key.
+//! This is the "blind search" from Ferragina and Grossi, "The String B-tree", 1999.
 //!
 //! ```text
 //! /pods/db-0
@@ -12,23 +12,25 @@
 
 use core::cmp::Ordering;
 
-/// The bytes by which a key sorts: first those of its directory, if it has one, and then the rest.
+/// The bytes of a key. Keys sort by their directory part first, if they have one, and then by the
+/// remaining bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyBytes<'a> {
     bytes: &'a [u8],
     name_at: usize,
 }
 
-/// The first place at which a key differs from the key before it.
+/// The first position at which a key differs from the previous key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Difference {
     offset: u16,
-    /// What the greater key has there.
+    /// The greater key's symbol at that offset.
     symbol: u16,
 }
 
 impl Difference {
-    /// It stands for every offset that is too large, and lies beyond the end of every short key.
+    /// A sentinel for offsets that are too large to represent. It lies beyond the end of every
+    /// short key.
     const FAR: Self = Self { offset: u16::MAX, symbol: u16::MAX };
 
     pub(super) fn between(lower: KeyBytes<'_>, upper: KeyBytes<'_>) -> Self {
@@ -38,32 +40,33 @@ impl Difference {
         }
     }
 
-    /// The difference that remains when the key between this one and `next` is removed.
+    /// Merges this difference with `next`, for when the key between them is removed.
     pub(super) const fn join(self, next: Self) -> Self {
         if self.offset < next.offset { self } else { next }
     }
 }
 
 impl<'a> KeyBytes<'a> {
-    /// A key that sorts as these bytes do.
+    /// Creates a key that sorts in plain byte order.
     #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, name_at: 0 }
     }
 
-    /// A key that sorts as `bytes.split_at(name_at)` does.
+    /// Creates a key that sorts like the pair `bytes.split_at(name_at)`.
     #[inline]
     pub const fn in_directory(bytes: &'a [u8], name_at: usize) -> Self {
         Self { bytes, name_at }
     }
 
-    /// Whether differences can find this key.
+    /// Returns true if this key is short enough to be searched for using differences.
     #[inline]
     pub(super) const fn is_short(self) -> bool {
         self.bytes.len() < Difference::FAR.offset as usize
     }
 
-    /// Keys sort as their symbols do: the end is the lowest, then come the bytes of names, then those of directories.
+    /// Returns the symbol at `offset`. Keys sort by their symbols: the end of a key is lowest,
+    /// followed by name bytes and then directory bytes.
     #[inline(always)]
     fn symbol(self, offset: usize) -> u16 {
         match self.bytes.get(offset) {
@@ -73,7 +76,7 @@ impl<'a> KeyBytes<'a> {
         }
     }
 
-    /// The number of symbols with which both keys begin.
+    /// Returns the length of the common prefix of two keys, in symbols.
     fn common_length(self, other: Self) -> usize {
         let words = count_equal(self.bytes.as_chunks::<8>().0, other.bytes.as_chunks().0);
         let rest = |key: Self| key.bytes.split_at(8 * words).1;
@@ -84,7 +87,7 @@ impl<'a> KeyBytes<'a> {
         length.min(self.name_at).min(other.name_at)
     }
 
-    /// The index of a key that has the longest prefix in common with this one.
+    /// Returns the index of a key that shares the longest prefix with this key.
     pub(super) fn nearest(self, differences: &[Difference]) -> usize {
         let mut nearest = 0;
         let mut rest = differences;
@@ -94,7 +97,7 @@ impl<'a> KeyBytes<'a> {
                 nearest = differences.len() - rest.len();
                 continue;
             }
-            // The next keys have the same symbol at this offset, or a still higher one.
+            // Skip the following keys, which have the same or an even higher symbol at this offset.
             while let [next, after @ ..] = rest
                 && next.offset >= difference.offset
             {
@@ -104,7 +107,8 @@ impl<'a> KeyBytes<'a> {
         nearest
     }
 
-    /// The index of this key, or where it belongs, given the `nearest` key and its index `at`.
+    /// Returns the index of this key, or its insertion point if it is not present. `nearest` is the
+    /// key at index `at`, as found by `Self::nearest`.
     pub(super) fn place(
         self,
         differences: &[Difference],
@@ -112,7 +116,8 @@ impl<'a> KeyBytes<'a> {
         nearest: Self,
     ) -> Result<usize, usize> {
         let common = self.common_length(nearest);
-        // Neighbours that have more in common with the nearest key lie on the same side of this one.
+        // Neighbours that share a longer prefix with the nearest key are on the same side of the
+        // search key.
         let is_alike = |it: &&Difference| usize::from(it.offset) > common;
         let (before, after) = differences.split_at(at);
         match self.symbol(common).cmp(&nearest.symbol(common)) {

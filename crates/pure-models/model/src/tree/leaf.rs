@@ -1,4 +1,5 @@
-//! The edits of one leaf. Each reports what the nodes above must know: the change of the weight, and a split.
+//! Edits to a single leaf. Each edit reports the change in weight and any split, so that the parent
+//! nodes can be updated.
 
 use super::item::{Edit, Item, Visit};
 use super::node::{EditResult, NODE_MAX, Split};
@@ -35,7 +36,8 @@ fn insert<T: Item>(items: &mut Sorted<T>, at: usize, new: T) -> Option<Split<T>>
         items.insert(at, new);
         return None;
     }
-    // More appends are likely after an append, so the left leaf stays full and the right one gets all its room.
+    // An append is usually followed by more appends, so keep the left leaf full and allocate the
+    // right leaf at full capacity.
     let mut right = if at == NODE_MAX {
         Vec::with_capacity(NODE_MAX).into()
     } else {
@@ -48,7 +50,8 @@ fn insert<T: Item>(items: &mut Sorted<T>, at: usize, new: T) -> Option<Split<T>>
     Split::leaf(right)
 }
 
-/// Visits the items from `key` on. The output is where the walk continues: at `end`, unless `visit` stopped it.
+/// Visits the items starting at `key`. The output is the key at which the walk continues, which is
+/// `end` unless `visit` stopped the walk.
 pub(super) fn walk<T: Item>(
     items: &mut Sorted<T>,
     key: &T::Key,
@@ -75,7 +78,7 @@ pub(super) fn walk<T: Item>(
     EditResult { output: end.cloned(), grown, split: None }
 }
 
-/// Puts a leaf with the items `new` after the last leaf, or in its place if the tree is empty.
+/// Appends a new leaf with the items in `new`, or fills the existing leaf if the tree is empty.
 pub(super) fn append<T: Item>(last: &mut Sorted<T>, new: Vec<T>) -> EditResult<T, ()> {
     let grown = new.iter().map(T::weight).sum();
     if last.is_empty() {

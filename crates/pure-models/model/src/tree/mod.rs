@@ -1,10 +1,12 @@
 //! A persistent ordered tree with constant-time clones and logarithmic range counts.
 //!
-//! It is a copy-on-write B+tree (Comer, "The ubiquitous B-tree", 1979). A clone shares the root. A write copies the
-//! shared nodes on its path and modifies the others in place. Each branch stores the weight of its subtree, so the
-//! weight of a range is the difference of two prefix sums.
+//! This is a copy-on-write B+tree (Comer, "The ubiquitous B-tree", 1979). Clones share the root. A
+//! write copies any shared nodes on its path, and modifies unshared nodes in place. Each branch
+//! stores the weight of its subtree, so the weight of a range can be computed as the difference of
+//! two prefix sums.
 //!
-//! A search for a key with [`KeyBytes`] reads one key in each node, however long the common prefixes are.
+//! If the key type provides [`KeyBytes`], a search reads only one key per node, regardless of how
+//! long the common prefixes are.
 
 mod build;
 mod item;
@@ -27,7 +29,7 @@ pub use key_bytes::KeyBytes;
 use node::TreeNode;
 pub use visits::{count_searches, count_visits};
 
-/// A persistent ordered set of items, each under its own key.
+/// A persistent set of items, ordered by their unique keys.
 #[derive(Clone, Debug)]
 pub struct Tree<T: Item> {
     root: Arc<TreeNode<T>>,
@@ -46,27 +48,27 @@ impl<T: Item> From<Builder<T>> for Tree<T> {
 }
 
 impl<T: Item> Tree<T> {
-    /// The item with this key.
+    /// Returns the item with the given key.
     pub fn get(&self, key: &T::Key) -> Option<&T> {
         visits::on_visit();
         visits::on_search();
         self.root.get(key)
     }
 
-    /// The last item whose key is not above this one.
+    /// Returns the last item whose key is less than or equal to `key`.
     pub fn floor(&self, key: &T::Key) -> Option<&T> {
         visits::on_visit();
         visits::on_search();
         self.root.floor(key)
     }
 
-    /// The first item.
+    /// Returns the first item.
     pub fn first(&self) -> Option<&T> {
         visits::on_visit();
         self.root.first()
     }
 
-    /// Looks up `key` once and lets `change` keep, set or remove its item.
+    /// Looks up `key` and calls `change` to keep, set or remove its item, using a single traversal.
     pub fn alter<R>(
         &mut self,
         key: &T::Key,
@@ -80,7 +82,8 @@ impl<T: Item> Tree<T> {
         done.output
     }
 
-    /// Lets `visit` change or remove the items at or above `key`, in order, until it stops the walk.
+    /// Calls `visit` on each item in order, starting at `key`, until it stops the walk. It can
+    /// modify or remove the items.
     pub fn edit_from(&mut self, key: &T::Key, mut visit: impl FnMut(&mut T) -> Visit) {
         visits::on_search();
         let root = Arc::make_mut(&mut self.root);
@@ -102,12 +105,13 @@ impl<T: Item> Tree<T> {
         self.alter(fence.borrow(), |_| (Edit::Set(item), ()));
     }
 
-    /// Removes the item with this key and returns whether it existed.
+    /// Removes the item with the given key. Returns true if it existed.
     pub fn remove(&mut self, key: &T::Key) -> bool {
         self.alter(key, |item| (Edit::Remove, item.is_some()))
     }
 
-    /// Removes the items below `key`, by whole nodes. It takes time to free those that no clone shares.
+    /// Removes all items with keys less than `key`, dropping entire nodes at a time. Freeing the
+    /// nodes that are not shared with a clone can still be slow.
     pub fn forget_below(&mut self, key: &T::Key) {
         visits::on_search();
         let root = Arc::make_mut(&mut self.root);
@@ -115,23 +119,23 @@ impl<T: Item> Tree<T> {
         root.adjust_height(None);
     }
 
-    /// All items in order.
+    /// Iterates over all items in order.
     pub fn iter(&self) -> Iter<'_, T> {
         Iter::from_start(&self.root)
     }
 
-    /// The items whose keys are at or above `key`, in order.
+    /// Iterates over the items in order, starting at `key`.
     pub fn iter_from(&self, key: &T::Key) -> Iter<'_, T> {
         visits::on_search();
         Iter::from(&self.root, key)
     }
 
-    /// The weight of all items.
+    /// Returns the total weight of all items.
     pub fn weight(&self) -> u64 {
         self.root.weight()
     }
 
-    /// The weight of the items between the bounds; zero if they are crossed.
+    /// Returns the total weight of the items in a range, or zero if the bounds are inverted.
     pub fn weight_of(&self, range: (Bound<&T::Key>, Bound<&T::Key>)) -> u64 {
         let (from, to) = range;
         let start = match from {

@@ -1,4 +1,4 @@
-//! The nodes of a tree: how they are searched, split and joined.
+//! Tree nodes, and the operations that search, split and merge them.
 
 use super::item::Item;
 use super::key_bytes::KeyBytes;
@@ -7,25 +7,28 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 
-/// The items of a leaf, or the branches of an inner node. A write under a snapshot copies all of them.
+/// The maximum number of items in a leaf, or branches in an inner node. A write to a node that is
+/// shared with a snapshot copies all of them.
 pub(super) const NODE_MAX: usize = 32;
 
-/// A node of a tree. Only the root may be empty, and then it is a leaf.
+/// A tree node. Only the root may be empty, in which case it is a leaf.
 #[derive(Clone, Debug)]
 pub(super) enum TreeNode<T: Item> {
     Leaf(Sorted<T>),
     Inner(Inner<T>),
 }
 
-/// Subtrees in order.
+/// An inner node, which holds an ordered list of subtrees.
 #[derive(Clone, Debug)]
 pub(super) struct Inner<T: Item> {
-    /// One between each branch and the next. Few writes change them, so the copies of a node share them.
+    /// The separator keys between adjacent branches. They rarely change, so copies of a node share
+    /// them.
     fences: Arc<Sorted<Fence<T>>>,
     pub(super) branches: Vec<Branch<T>>,
 }
 
-/// A key above every key of the branch before it, and at or below every key of the branch after it.
+/// A separator key. It is greater than all keys in the branch to its left, and less than or equal
+/// to all keys in the branch to its right.
 #[derive(Clone, Debug)]
 struct Fence<T: Item>(T::Fence);
 
@@ -36,7 +39,7 @@ pub(super) struct Branch<T: Item> {
     pub(super) node: Arc<TreeNode<T>>,
 }
 
-/// A new right sibling of a node.
+/// The new right sibling created by splitting a node.
 pub(super) struct Split<T: Item> {
     fence: Fence<T>,
     branch: Branch<T>,
@@ -45,7 +48,7 @@ pub(super) struct Split<T: Item> {
 /// The result of editing a subtree.
 pub(super) struct EditResult<T: Item, R> {
     pub(super) output: R,
-    /// By how much the weight grew, modulo 2^64. The weight of `split` still counts.
+    /// The change in weight, modulo 2^64. This still includes the weight that moved to `split`.
     pub(super) grown: u64,
     pub(super) split: Option<Split<T>>,
 }
@@ -74,7 +77,7 @@ impl<T: Item> Branch<T> {
 }
 
 impl<T: Item> Split<T> {
-    /// A leaf with these items, if there are any.
+    /// Creates a leaf with the given items, or returns `None` if there are no items.
     pub(super) fn leaf(items: Sorted<T>) -> Option<Self> {
         let fence = Fence(items.first()?.fence());
         Some(Self { fence, branch: Branch::to(TreeNode::Leaf(items)) })
@@ -88,7 +91,7 @@ impl<T: Item> Default for TreeNode<T> {
 }
 
 impl<T: Item> TreeNode<T> {
-    /// Adds a level to a root that was split, or removes the levels that have fewer than two branches.
+    /// Adds a level if the root was split, or removes top levels that have fewer than two branches.
     pub(super) fn adjust_height(&mut self, split: Option<Split<T>>) {
         if let Some(Split { fence, branch }) = split {
             let branches = Vec::from([Branch::to(core::mem::take(self)), branch]);
@@ -118,7 +121,8 @@ impl<T: Item> TreeNode<T> {
     pub(super) fn floor(&self, key: &T::Key) -> Option<&T> {
         match self {
             Self::Leaf(items) => items.get(items.count_before(key, true).checked_sub(1)?),
-            // The nearest branch may have lost its first items: then it is the last item of the one before.
+            // If the first items of the covering branch were removed, the result is the last item
+            // of the previous branch.
             Self::Inner(inner) => {
                 let near = inner.branches.get(..=inner.index_of(key))?;
                 near.iter().rev().find_map(|branch| branch.node.floor(key))
@@ -133,7 +137,7 @@ impl<T: Item> TreeNode<T> {
         }
     }
 
-    /// The weight of the items below `key`, including the item at `key` if `with` is set.
+    /// Returns the weight of the items before `key`, including the item at `key` if `with` is true.
     pub(super) fn weight_before(&self, key: &T::Key, with: bool) -> u64 {
         match self {
             Self::Leaf(items) => {
@@ -147,7 +151,8 @@ impl<T: Item> TreeNode<T> {
         }
     }
 
-    /// Gives `edit` the leaf that covers `key`, and the fence after that leaf. `end` is the fence after this node.
+    /// Calls `edit` with the leaf that covers `key` and the fence that follows that leaf. `end` is
+    /// the fence that follows this node.
     pub(super) fn edit_leaf<R>(
         &mut self,
         key: &T::Key,
@@ -175,7 +180,7 @@ impl<T: Item> TreeNode<T> {
         done
     }
 
-    /// Drops the items below `key`.
+    /// Drops all items with keys less than `key`.
     pub(super) fn forget_below(&mut self, key: &T::Key) {
         match self {
             Self::Leaf(items) => *items = items.split_off(items.count_before(key, false)),
@@ -199,7 +204,7 @@ impl<T: Item> TreeNode<T> {
         }
     }
 
-    /// Appends the right sibling, which `fence` divides from this node.
+    /// Merges the right sibling into this node. `fence` is the separator between the two.
     fn join(&mut self, fence: Fence<T>, right: &Self) {
         match (self, right) {
             (Self::Leaf(items), Self::Leaf(more)) => items.extend(more),
@@ -209,7 +214,7 @@ impl<T: Item> TreeNode<T> {
                 fences.extend(&more.fences);
                 inner.branches.extend_from_slice(&more.branches);
             }
-            _ => base::invariant!(I68, false, "leaves at two depths"),
+            _ => base::invariant!(I68, false, "leaves are at different depths"),
         }
     }
 
@@ -227,7 +232,7 @@ impl<T: Item> TreeNode<T> {
 }
 
 impl<T: Item> Inner<T> {
-    /// The index of the branch that covers `key`.
+    /// Returns the index of the branch that covers `key`.
     pub(super) fn index_of(&self, key: &T::Key) -> usize {
         self.fences.count_before(key, true)
     }
@@ -236,12 +241,14 @@ impl<T: Item> Inner<T> {
     fn insert_after(&mut self, at: usize, new: Split<T>) -> Option<Split<T>> {
         Arc::make_mut(&mut self.fences).insert(at, new.fence);
         self.branches.insert(at + 1, new.branch);
-        // Descending keys after a full leaf all look like appends, and would get a leaf each.
+        // Descending inserts after a full leaf all look like appends. Without this merge, each key
+        // would get its own leaf.
         self.maybe_join(at + 1);
         if self.branches.len() <= NODE_MAX {
             return None;
         }
-        // An append leaves this node nearly full. The two siblings stay together, for the join above.
+        // After an append, leave this node nearly full. Keep the two siblings in the same node so
+        // that they can still be merged above.
         let middle = if at + 1 == NODE_MAX { at } else { NODE_MAX / 2 };
         let left = Arc::make_mut(&mut self.fences);
         let fences = Arc::new(left.split_off(middle));
@@ -257,7 +264,7 @@ impl<T: Item> Inner<T> {
         }
     }
 
-    /// Drops the branch at `at` if it is empty, or tries to join it with a sibling.
+    /// Drops the branch at `at` if it is empty, and otherwise tries to merge it with a sibling.
     fn shrink(&mut self, at: usize) {
         if self.branches.get(at).is_some_and(|branch| branch.node.len() == 0) {
             self.remove(at);
@@ -266,7 +273,7 @@ impl<T: Item> Inner<T> {
         }
     }
 
-    /// Joins the branch at `at` with the next one, if together they fill at most half a node.
+    /// Merges the branch at `at` with the next one if together they fill at most half a node.
     fn maybe_join(&mut self, at: usize) -> bool {
         let Some([left, right, ..]) = self.branches.get_mut(at..) else { return false };
         if left.node.len() + right.node.len() > NODE_MAX / 2 {

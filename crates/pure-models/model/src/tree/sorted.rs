@@ -1,18 +1,20 @@
-//! The items of a leaf or the fences of an inner node, with the differences by which they are searched.
+//! A sorted list of leaf items or fences, along with the key differences used to search it.
 
 use super::item::Item;
 use super::key_bytes::Difference;
 use alloc::vec::Vec;
 use core::ops::Deref;
 
-/// The room grows by this many items at a time. After a split a node is half full, and may stay so for ever.
+/// The number of items by which capacity grows. The step is small because a node is half full after
+/// a split, and may stay that way forever.
 const GROWTH: usize = 8;
 
-/// A few items in order.
+/// A short, sorted list of items.
 #[derive(Clone, Debug)]
 pub(super) struct Sorted<T> {
     items: Vec<T>,
-    /// One between each item and the next, or none if the keys have no bytes (I68).
+    /// The differences between adjacent items, or empty if the key type has no byte representation
+    /// (I68).
     differences: Vec<Difference>,
 }
 
@@ -37,7 +39,7 @@ impl<T: Item> From<Vec<T>> for Sorted<T> {
 }
 
 impl<T: Item> Sorted<T> {
-    /// The index of `key`, or where it belongs.
+    /// Returns the index of `key`, or its insertion point if it is not present.
     pub(super) fn search(&self, key: &T::Key) -> Result<usize, usize> {
         if let Some(bytes) = T::key_bytes(key)
             && bytes.is_short()
@@ -47,14 +49,14 @@ impl<T: Item> Sorted<T> {
                 return bytes.place(&self.differences, at, nearest);
             }
         }
-        // Revisions, ids and times mostly ascend.
+        // Fast path for appends, since revisions, IDs and timestamps are mostly ascending.
         if self.items.last().is_some_and(|last| last.key() < key) {
             return Err(self.items.len());
         }
         self.items.binary_search_by(|item| item.key().cmp(key))
     }
 
-    /// The number of items below `key`, including the item at `key` if `with` is set.
+    /// Returns the number of items before `key`, including the item at `key` if `with` is true.
     pub(super) fn count_before(&self, key: &T::Key, with: bool) -> usize {
         match self.search(key) {
             Ok(at) => at + usize::from(with),
@@ -62,7 +64,7 @@ impl<T: Item> Sorted<T> {
         }
     }
 
-    /// The caller must not change the item's key.
+    /// Returns the item at `at`. The caller must not change its key.
     pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
         self.items.get_mut(at)
     }
@@ -93,7 +95,7 @@ impl<T: Item> Sorted<T> {
         self.items.remove(at)
     }
 
-    /// Removes the items from `at` on and returns them.
+    /// Removes and returns the items starting at index `at`.
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         let items = self.items.split_off(at);
         let differences = self.differences.split_off(at.min(self.differences.len()));
@@ -103,14 +105,15 @@ impl<T: Item> Sorted<T> {
         Self { items, differences }
     }
 
-    /// Appends items whose keys are above all others.
+    /// Appends items whose keys are greater than all existing keys.
     pub(super) fn extend(&mut self, more: &[T]) {
         for item in more {
             self.insert(self.len(), item.clone());
         }
     }
 
-    /// Checks the differences, and that the keys ascend from `low` to below `high`.
+    /// Checks that the differences are correct, and that the keys are sorted and within
+    /// `low..high`.
     pub(super) fn validate(&self, low: Option<&T::Key>, high: Option<&T::Key>) {
         base::invariant!(I68, self.is_sorted_by(|one, next| one.key() < next.key()));
         base::invariant!(I68, self.first().zip(low).is_none_or(|(it, low)| low <= it.key()));
@@ -127,7 +130,7 @@ fn differences<T: Item>(items: &[T]) -> impl Iterator<Item = Difference> {
 
 fn insert_sparingly<E>(all: &mut Vec<E>, at: usize, new: E) {
     if all.len() == all.capacity() {
-        // A million small trees have one item each.
+        // Start small, since there can be a million trees with a single item each.
         all.reserve_exact(all.len().clamp(1, GROWTH - all.len() % GROWTH));
     }
     all.insert(at, new);

@@ -1,4 +1,5 @@
-//! Compares trees and their clones with the standard map, and counts what searches and copies touch.
+//! Tests trees and their clones against `BTreeMap`, and checks how many items searches and copies
+//! touch.
 
 use super::node::{NODE_MAX, TreeNode};
 use super::{Builder, Edit, Item, KeyBytes, Tree, Visit};
@@ -14,12 +15,12 @@ thread_local! {
     static KEYS_CLONED: Cell<usize> = const { Cell::new(0) };
 }
 
-/// It sorts by its directory, and then by its name.
+/// A key that sorts by directory and then by name.
 #[derive(PartialEq, Eq, Debug)]
 struct Key {
     bytes: Rc<[u8]>,
     name_at: usize,
-    /// Whether the tree is told the bytes.
+    /// Whether `key_bytes` exposes the bytes to the tree.
     has_bytes: bool,
 }
 
@@ -78,7 +79,8 @@ fn number(number: usize) -> Key {
     flat(&number.to_be_bytes())
 }
 
-/// Few keys have the same namespace, so the keys of a leaf differ at places that are far apart.
+/// Generates a Kubernetes pod key. Few keys share a namespace, so the keys in a leaf differ at
+/// widely separated offsets.
 fn pod(prng: &mut Prng) -> Key {
     let namespace = prng.below(400);
     let name = prng.below(100_000);
@@ -88,7 +90,8 @@ fn pod(prng: &mut Prng) -> Key {
     )
 }
 
-/// These keys are often empty or prefixes of each other, and have the lowest and the highest byte.
+/// Generates adversarial keys, which are often empty or prefixes of each other, and contain the
+/// lowest and highest byte values.
 fn hostile(prng: &mut Prng) -> Key {
     let mut bytes = vec![0; 7 * prng.below(3) as usize];
     for _ in 0..prng.below(9) {
@@ -120,7 +123,7 @@ fn leaves(node: &TreeNode<Pair>) -> usize {
     }
 }
 
-/// A tree, and the map that it must equal.
+/// A tree, and a reference map that must have the same contents.
 #[derive(Clone, Default)]
 struct Both {
     tree: Tree<Pair>,
@@ -158,7 +161,7 @@ impl Both {
         self.map = self.map.split_off(key);
     }
 
-    /// Changes `count` items, and keeps one in `period` of them.
+    /// Modifies `count` items, removing all but one in every `period`.
     fn walk(&mut self, from: &Key, count: usize, period: usize) {
         let expected: Vec<_> = self.map.range(from..).take(count).map(|it| it.0.clone()).collect();
         let mut seen = Vec::new();
@@ -178,7 +181,7 @@ impl Both {
         assert_eq!(seen, expected);
     }
 
-    /// Does one thing to many neighbours, so that nodes split and join.
+    /// Applies a random operation to a run of adjacent keys, causing nodes to split and merge.
     fn act(&mut self, prng: &mut Prng, keys: &[Key]) {
         let rest = &keys[prng.below(keys.len() as u64) as usize..];
         let count = 1 << prng.below(12);
@@ -311,7 +314,7 @@ fn sequential_inserts_produce_full_leaves() {
     assert_eq!(leaves(&both.tree.root), 100);
 }
 
-/// Each of these keys once got a leaf of its own, with room for a full one.
+/// Regression test: each of these keys used to get its own leaf, allocated at full capacity.
 #[test]
 fn descending_inserts_after_a_full_leaf_share_leaves() {
     for full in [1, NODE_MAX] {
@@ -323,7 +326,7 @@ fn descending_inserts_after_a_full_leaf_share_leaves() {
 }
 
 #[test]
-fn a_walk_joins_the_leaves_that_it_has_thinned() {
+fn walk_merges_sparse_leaves() {
     let mut both = Both::built((0..200 * NODE_MAX).map(number));
     both.walk(&number(0), usize::MAX, NODE_MAX);
     both.check(&[]);

@@ -1,9 +1,9 @@
-//! Counts what all trees of the process do, for the tests that bound the work of a request.
+//! Process-wide counters of tree operations, used by tests that check the cost of a request.
 
 use core::sync::atomic::AtomicU64;
 use core::sync::atomic::Ordering::Relaxed;
 
-/// 0 while nothing is counted, and otherwise the count plus one.
+/// Holds 0 while counting is disabled, and the count plus one otherwise.
 struct Counter(AtomicU64);
 
 static VISITS: Counter = Counter(AtomicU64::new(0));
@@ -34,12 +34,14 @@ pub(super) fn on_search() {
     SEARCHES.add();
 }
 
-/// The number of lookups, changes and steps of iterators in `work`. No other thread may use a tree meanwhile.
+/// Runs `work` and returns the number of lookups, edits and iterator steps it performed. No other
+/// thread may use a tree during the call.
 pub fn count_visits(work: impl FnOnce()) -> u64 {
     VISITS.during(work)
 }
 
-/// The number of keys that `work` asks trees to find. No other thread may use a tree meanwhile.
+/// Runs `work` and returns the number of key searches it performed. No other thread may use a tree
+/// during the call.
 pub fn count_searches(work: impl FnOnce()) -> u64 {
     SEARCHES.during(work)
 }

@@ -1,4 +1,5 @@
-//! Builds a state from the znodes of a ZooKeeper, and lists them for one.
+//! Builds a state from the znodes of a ZooKeeper ensemble, and lists znodes for export to
+//! ZooKeeper.
 
 use super::snapshot::ZXID_MAX;
 use super::write::CONTAINER_GRACE_MS;
@@ -14,16 +15,16 @@ use base::limits::{ENTRY_BYTES_MAX, STATE_BYTES_MAX};
 use bytes::Bytes;
 
 impl StoredZnode {
-    /// Checks what does not depend on other znodes.
+    /// Validates this znode in isolation from the rest of the tree.
     ///
     /// # Errors
-    /// Why no state can hold it at this path, as the rest of a sentence that begins with the path.
+    /// Returns the reason why the znode cannot be stored, phrased to follow its path in a sentence.
     pub fn check(&self, path: &Path) -> Result<(), &'static str> {
         let data_bytes = self.data.as_ref().map_or(0, Bytes::len);
         if !path.is_legal() {
-            Err("has an illegal path")
+            Err("has an invalid path")
         } else if path.bytes().len() + data_bytes + acl::bytes_of(&self.acls) > ENTRY_BYTES_MAX {
-            Err("is larger than a log entry")
+            Err("exceeds the maximum log entry size")
         } else {
             Ok(())
         }
@@ -31,7 +32,8 @@ impl StoredZnode {
 }
 
 impl Data {
-    /// All znodes as [`Self::import`] takes them, parents first.
+    /// Iterates over all znodes in the form that [`Self::import`] accepts, with parents before
+    /// their children.
     pub fn znodes(&self) -> impl Iterator<Item = (Path, StoredZnode)> {
         self.znodes.iter_from(&"".into()).map(|znode| {
             let stored = StoredZnode {
@@ -44,24 +46,27 @@ impl Data {
         })
     }
 
-    /// The state at `zxid` with these znodes, parents first, and without sessions.
+    /// Builds a state at `zxid` from the given znodes, with no sessions. Parents must come before
+    /// their children.
     ///
-    /// Ephemeral znodes count as deleted at `zxid`. Every TTL starts again. `/zookeeper/config` keeps only its ACL.
+    /// Ephemeral znodes are treated as deleted at `zxid`, and all TTLs are restarted. For
+    /// `/zookeeper/config`, only the ACL is imported.
     ///
     /// # Errors
-    /// The path of a znode that cannot be stored, and why.
+    /// Returns the path of a znode that cannot be stored, along with the reason.
     pub fn import(
         zxid: Revision,
         znodes: impl IntoIterator<Item = (Path, StoredZnode)>,
     ) -> Result<Self, (Path, &'static str)> {
         if zxid > ZXID_MAX {
-            return Err(("/".into(), "is at a zxid that is too high"));
+            return Err(("/".into(), "has a zxid that is too high"));
         }
         let mut data = Self { znodes: Self::default().znodes, ..Self::empty(zxid) };
         let mut of_quotas = Vec::new();
         for (path, mut znode) in znodes {
             if path.bytes() == CONFIG {
-                // Each member writes the rest outside the log, and the new cluster lists its own members.
+                // ZooKeeper servers write this znode outside of the log, and the new cluster will
+                // list its own members in it.
                 znode.data = Some(Bytes::new());
                 znode.mode = Mode::Persistent;
                 znode.stat = Stat { cversion: znode.stat.cversion, ..Stat::default() };
@@ -69,16 +74,18 @@ impl Data {
             data.import_znode(&path, &znode).map_err(|why| (path.clone(), why))?;
             of_quotas.extend(path.bytes().starts_with(QUOTAS.as_bytes()).then_some(path));
         }
-        // ZooKeeper does not log the usage of a quota, so each member's snapshot has that of another time.
+        // ZooKeeper does not log quota usage, so the stored values differ between servers'
+        // snapshots. Recompute them.
         for path in of_quotas {
             if let Some((text, old)) = data.usage_text(&path).zip(data.znodes.get(&path).cloned()) {
                 data.znodes.insert(old.with_data(Some(&text)));
             }
         }
         match data.find_invalid_znode() {
-            Some(znode) => {
-                Err((znode.path.clone(), "has a stat that contradicts the tree or its zxid"))
-            }
+            Some(znode) => Err((
+                znode.path.clone(),
+                "has a stat that is inconsistent with the tree or its zxid",
+            )),
             None => Ok(data),
         }
     }
@@ -88,7 +95,7 @@ impl Data {
         let mode = if path.is_root() { &Mode::Persistent } else { mode };
         stored.check(path)?;
         if self.znodes.bytes > STATE_BYTES_MAX {
-            return Err("does not fit, because the tree is larger than a shard");
+            return Err("does not fit because the tree exceeds the maximum shard size");
         }
         let mut parent = self.znodes.get(&path.parent()).ok_or("has no parent")?.clone();
         if *mode == Mode::Ephemeral {
@@ -113,7 +120,8 @@ impl Data {
         Ok(())
     }
 
-    /// The version that clients see counts creations and deletions, and each missing child was deleted.
+    /// Stores an imported znode. The client-visible `cversion` counts both creations and deletions,
+    /// and every child that was created but no longer exists must have been deleted.
     fn set_imported(&mut self, mut znode: Znode) {
         znode.stat.cversion = znode.created.wrapping_mul(2).wrapping_sub(znode.stat.num_children);
         self.znodes.insert(znode);

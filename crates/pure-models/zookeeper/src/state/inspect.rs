@@ -10,21 +10,22 @@ use model::Meter;
 
 const CHILDREN_MAX: usize = 100;
 
-/// A page has no further name or path once it has so many bytes of them.
+/// The size limit for the names or paths in one page. No more are added once it is reached.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 impl Data {
-    /// Whether the ACL of some znode denies something.
+    /// Returns true if any znode has a restrictive ACL.
     pub(crate) const fn has_acls(&self) -> bool {
         self.znodes.protected > 0
     }
 
-    /// Whether a client without an identity may change the list of servers, or give itself that right.
+    /// Returns true if an unauthenticated client can change the server list, or grant itself
+    /// permission to do so.
     pub(crate) fn lets_anybody_reconfigure(&self) -> bool {
         [WRITE, ADMIN].into_iter().any(|it| self.find(&crate::CONFIG.into(), &[], it).is_ok())
     }
 
-    /// The children of a znode whose names are not before `from`.
+    /// Returns a page of a znode's children, starting at the name `from`.
     pub(super) fn child_page(
         &self,
         path: &Path,
@@ -53,7 +54,7 @@ impl Data {
         Ok(Outcome::ChildPage { children, next: None })
     }
 
-    /// Answers [`crate::Query::Sessions`].
+    /// Evaluates [`crate::Query::Sessions`].
     pub(super) fn session_page(
         &self,
         from: i64,

@@ -1,4 +1,4 @@
-//! The replicated state, and the commands that begin and end sessions.
+//! The replicated state, and the commands that create and end sessions.
 
 mod import;
 mod inspect;
@@ -34,49 +34,57 @@ use znodes::{Znode, Znodes};
 /// These znodes always exist.
 const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
 
-/// One log entry deletes at most so many znodes that no request names. [`Command::Clean`] deletes the others.
+/// The maximum number of znodes that one log entry deletes automatically. Any remaining ones are
+/// deleted by [`Command::Clean`].
 pub const EPHEMERALS_PER_ENTRY_MAX: usize = 10_000;
 
-/// A transaction runs no further operation once its changes take more than this. They share a zxid, so a node that polls
-/// for them gets them in one response.
+/// The size limit for the changes in one transaction. Once it is exceeded, further operations fail.
+/// All of these changes share a zxid, so a node that polls for them receives them in a single
+/// response.
 const TRANSACTION_BYTES_MAX: u64 = 6 << 20;
-const _: () = assert!(TRANSACTION_BYTES_MAX < HISTORY_BYTES_MAX, "the history holds a transaction");
+const _: () = assert!(
+    TRANSACTION_BYTES_MAX < HISTORY_BYTES_MAX,
+    "the history must be able to hold a whole transaction"
+);
 
-/// The accounted memory of a change beside its path and ACL. It decides where a transaction ends, so it must not depend
-/// on the build.
+/// The accounted memory of a change in bytes, excluding its path and ACL. It determines when a
+/// transaction hits its size limit, so it must not depend on the build.
 const CHANGE_COST: usize = 80;
 
-/// The most that a session outlives its timeout, to allow for the time that a response needs to reach its client.
+/// The maximum grace period added to a session timeout, to allow for the time it takes a response
+/// to reach the client.
 const GRACE_MS_MAX: u64 = 1000;
 
-/// The owner of a session that no connection may write with. No connection has it, because a session begins at a higher zxid.
+/// The `owner` of a session that no connection is allowed to write with. It never matches a
+/// connection, because sessions are always created at a higher zxid.
 const NO_OWNER: Revision = Revision::ZERO;
 
-/// What a session has beside its timer.
+/// The state of a session, other than its timer.
 #[derive(Clone, Debug)]
 struct Session {
     id: i64,
-    /// The zxid at which a connection last took it up, or [`NO_OWNER`] if its shard was sealed since.
+    /// The zxid at which a connection last attached to the session, or [`NO_OWNER`] if the shard
+    /// has been sealed since.
     owner: Revision,
     timeout_ms: u64,
     secret: Bytes,
-    /// That of the connection that began it.
+    /// The source address of the connection that created the session.
     source: u64,
 }
 
 record!(Session { id, owner, timeout_ms, secret, source });
 
-/// The state of a keyspace.
+/// The replicated state of a ZooKeeper keyspace.
 #[derive(Clone, Debug)]
 pub struct Data {
     pub(crate) zxid: Revision,
     znodes: Znodes,
-    /// It has the same ids as `sessions`.
+    /// The session timers. This has the same IDs as `sessions`.
     pub(crate) timers: Sessions,
     sessions: Tree<Session>,
     sessions_digest: u64,
     sources: Sources,
-    /// The sessions that have ended and still have ephemeral znodes.
+    /// The sessions that have ended but still have ephemeral znodes.
     ended: BTreeSet<i64>,
     pub(crate) history: History<Change>,
 }
@@ -108,7 +116,8 @@ impl Default for Data {
             let permissions = if path == CONFIG { permission::READ } else { permission::ALL };
             let mut znode =
                 Znode::new(&path.into(), &[Acl::world(permissions)], None).with_data(Some(&[]));
-            // ZooKeeper does not count these as created, and derives the version from both numbers.
+            // ZooKeeper does not count these children as created, and derives `cversion` from the
+            // created and current counts.
             znode.stat.num_children = num_children;
             znode.stat.cversion = -num_children;
             data.znodes.insert(znode);
@@ -151,7 +160,8 @@ impl Data {
                     authorizes_quotas,
                 };
                 let reply = |ops: &Vec<_>| {
-                    // Whether a transaction shares its entry with others must not decide its outcome.
+                    // Give each transaction the full allowance, so that its outcome does not depend
+                    // on how it was batched.
                     let allowance = meter.allowance();
                     let outcomes = self.transact(&context, ops, meter);
                     meter.restore(allowance);
@@ -190,14 +200,14 @@ impl Data {
         Response::of(self.commit(), Vec::from([result.unwrap_or_else(Outcome::from)]))
     }
 
-    /// Ends a transaction. It takes the next zxid if it has changed anything.
+    /// Ends a transaction, assigning it the next zxid if it made any changes.
     fn commit(&mut self) -> Revision {
         invariant!(I186, self.history.newest() <= self.zxid.next());
         self.zxid = self.history.newest().max(self.zxid);
         self.zxid
     }
 
-    /// The zxid of the running transaction.
+    /// Returns the zxid of the current transaction.
     const fn next_zxid(&self) -> i64 {
         self.zxid.0.cast_signed() + 1
     }
@@ -212,7 +222,8 @@ impl Data {
         log_time: u64,
     ) -> Result<Outcome, Code> {
         let known = self.sessions.get(&id).filter(|it| it.secret == secret).cloned();
-        // After a reset, a client with an old session must learn that it has expired, whatever it has seen.
+        // Check this first. After a reset, a client with an old session must be told that it has
+        // expired, no matter which zxid it has seen.
         if id != 0 && known.is_none() {
             return Err(Code::SessionExpired);
         }
@@ -229,7 +240,7 @@ impl Data {
         } else {
             let ttl_ms = timeout_ms.max(1).saturating_add((timeout_ms / 8).min(GRACE_MS_MAX));
             let is_new = self.timers.grant(self.next_zxid(), ttl_ms, log_time);
-            invariant!(I185, is_new, "the session {} exists", self.next_zxid());
+            invariant!(I185, is_new, "session {} already exists", self.next_zxid());
             Session {
                 id: self.next_zxid(),
                 owner,
@@ -245,8 +256,8 @@ impl Data {
         Ok(Outcome::Connected { id, timeout_ms })
     }
 
-    /// Lets another connection read with a session that has no owner. That changes nothing: no earlier connection can write, and
-    /// this one cannot either.
+    /// Lets a new connection use an ownerless session for reads. This does not need to change the
+    /// state, since neither this connection nor any earlier one can write.
     pub(crate) fn connect_detached(&self, id: i64, secret: &Bytes, seen: i64) -> Option<Outcome> {
         let session = self.sessions.get(&id)?;
         let is_allowed =
@@ -275,7 +286,11 @@ impl Data {
 
     fn end_session(&mut self, id: i64, event: Event) {
         let had_timer = self.timers.end(id).is_some();
-        invariant!(I185, had_timer && self.sessions.get(&id).is_some(), "the session {id} ends");
+        invariant!(
+            I185,
+            had_timer && self.sessions.get(&id).is_some(),
+            "ended session {id} does not exist"
+        );
         self.set_session(id, None);
         self.record(event, &"/".into());
         let deletes = mutant!(EphemeralOutlivesSession, true, event == Event::Other);
@@ -285,7 +300,8 @@ impl Data {
         }
     }
 
-    /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
+    /// Deletes the ephemeral znodes of ended sessions. Sessions are processed round-robin, so one
+    /// with many znodes does not delay the others.
     fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
         let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         let mut last = i64::MIN;
@@ -324,15 +340,16 @@ impl Data {
         Outcome::Done
     }
 
-    /// Adds a change of an existing znode to the running transaction.
+    /// Records a change to an existing znode in the current transaction.
     fn record(&mut self, event: Event, path: &Path) {
         if let Some(znode) = self.znodes.get(path) {
             self.history.push(znode.change(self.zxid.next(), event));
         }
     }
 
-    /// Skips zxids, forgets the history and ends all sessions. A client that kept its session would not learn that
-    /// writes were lost, and would trust its watches and its locks.
+    /// Skips ahead by `by` zxids, discards the history and ends all sessions. A client that kept
+    /// its session would not notice that writes were lost, and would continue to trust its watches
+    /// and locks.
     pub(crate) fn skip(&mut self, by: u64) {
         for id in self.sessions.iter().map(|it| it.id).collect::<Vec<_>>() {
             self.end_session(id, Event::Other);
@@ -342,7 +359,7 @@ impl Data {
         self.history = History::after(self.zxid);
     }
 
-    /// The log time from which [`Command::Clean`] has work.
+    /// Returns the log time at which [`Command::Clean`] will have work to do.
     pub(crate) fn cleaning_due(&self) -> Option<u64> {
         self.ended.first().map(|_| 0).or_else(|| Some(self.znodes.next_due()?.0))
     }
@@ -358,7 +375,7 @@ impl Data {
 }
 
 impl Change {
-    /// Its accounted memory.
+    /// Returns the accounted memory of this change in bytes.
     pub(crate) fn cost(&self) -> usize {
         CHANGE_COST + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
     }

@@ -1,6 +1,7 @@
-//! Quotas of subtrees (ZooKeeper Quota's Guide). Clients set them as ordinary znodes below `/zookeeper/quota`.
+//! Subtree quotas (see the ZooKeeper Quota's Guide). Clients set them by writing ordinary znodes
+//! under `/zookeeper/quota`.
 //!
-//! Hard limits are always enforced. Soft limits are only stored.
+//! Hard limits are always enforced. Soft limits are stored but have no effect.
 
 use super::Data;
 use super::work::work_of_lookup;
@@ -16,14 +17,17 @@ use bytes::Bytes;
 use model::Meter;
 
 impl Data {
-    /// Rejects a write under `/zookeeper/quota` unless the caller administers the subtree that it describes.
+    /// Rejects a write under `/zookeeper/quota` unless the caller is an administrator of the
+    /// subtree that the quota applies to.
     ///
-    /// `/zookeeper/quota` is open by default, so its own ACLs would let anybody block the writes to a protected subtree. They
-    /// still apply, which lets an operator impose a quota that the subtree's owner cannot lift.
+    /// `/zookeeper/quota` is open by default, so relying on its ACLs alone would let anyone block
+    /// writes to a protected subtree. Those ACLs still apply as well, which lets an operator impose
+    /// a quota that the subtree's owner cannot lift.
     ///
-    /// Every such write needs `ADMIN` on the root of the subtree, or on its nearest ancestor if it does not exist yet. ACLs are
-    /// not inherited, so writing the limits also needs `ADMIN` on every descendant: a limit on an open parent would
-    /// otherwise block its protected children.
+    /// Every such write requires `ADMIN` permission on the root of the subtree, or on its nearest
+    /// ancestor if it does not exist yet. Since ACLs are not inherited, writing the limits also
+    /// requires `ADMIN` on every descendant. Otherwise, a limit on an open parent could block
+    /// writes to its protected children.
     pub(super) fn authorize_quota_change(
         &self,
         op: &Op,
@@ -32,7 +36,8 @@ impl Data {
     ) -> Result<(), Code> {
         let (Some(path), Some(top)) = (op.path(), op.quota_subtree()) else { return Ok(()) };
         let exists = self.znodes.get(path).is_some();
-        // The operation fails anyway, and clients rely on its usual error: `setquota` ignores `NodeExists` for each parent.
+        // If the operation is going to fail anyway, let it return its usual error, which clients
+        // rely on. For example, `setquota` ignores `NodeExists` for each parent.
         let is_futile = match op {
             Op::Create { is_sequential, .. } => exists && !is_sequential,
             _ => !exists,
@@ -45,7 +50,8 @@ impl Data {
             meter.check().map_err(|_| Code::MarshallingError)?;
             permitted(Some(znode), caller, ADMIN).map(drop)
         };
-        // A znode can only be created under an existing one, which also bounds the depth of the search below.
+        // A znode can only be created under an existing parent. Checking this first also bounds the
+        // depth of the search below.
         self.znodes.get(&path.parent()).ok_or(Code::NoNode)?;
         top.ancestors()
             .find_map(|it| self.znodes.get(&it))
@@ -60,7 +66,8 @@ impl Data {
         Ok(())
     }
 
-    /// Refuses to add so many znodes and bytes at `path` if that exceeds a hard limit above it.
+    /// Returns an error if adding `count` znodes and `bytes` bytes at `path` would exceed the hard
+    /// limit of an enclosing subtree.
     pub(super) fn check_quota(&self, path: &Path, count: u64, bytes: usize) -> Result<(), Code> {
         if (count, bytes) == (0, 0) || !self.znodes.has_quotas {
             return Ok(());
@@ -83,21 +90,22 @@ impl Data {
         Ok(())
     }
 
-    /// The data of a `zookeeper_stats` znode, which is computed when it is read.
+    /// Returns the data of a `zookeeper_stats` znode, which is computed on read.
     pub(super) fn usage_text(&self, path: &Path) -> Option<Bytes> {
         let top = path.bytes().strip_prefix(QUOTAS.as_bytes())?.strip_suffix(USAGE)?;
         let (count, bytes) = self.usage(&Bytes::copy_from_slice(top).into());
         Some(format!("count={count},bytes={bytes}").into())
     }
 
-    /// The znodes and the bytes of data of a subtree, with its top.
+    /// Returns the number of znodes and data bytes in a subtree, including its root.
     fn usage(&self, top: &Path) -> (u64, u64) {
         let (count, bytes) = self.znodes.below(top);
         self.znodes.get(top).map_or((0, 0), |it| (count + 1, bytes + it.length() as u64))
     }
 }
 
-/// A limit in `count=N,bytes=M=;byteHardLimit=H;countHardLimit=K`; `None` if it is missing or -1.
+/// Parses the named limit from a string like `count=N,bytes=M=;byteHardLimit=H;countHardLimit=K`.
+/// Returns `None` if it is missing or -1.
 fn limit(text: &[u8], name: &str) -> Option<u64> {
     let mut pairs = str::from_utf8(text.get(..256).unwrap_or(text)).ok()?.split([',', ';']);
     pairs.find_map(|it| it.strip_prefix(name)?.strip_prefix('='))?.parse().ok()

@@ -1,4 +1,4 @@
-//! Answers queries.
+//! Evaluates queries.
 
 use super::write::permitted;
 use super::znodes::Znode;
@@ -23,7 +23,7 @@ impl Data {
             Query::Read { session, credentials, reads } => {
                 self.read_all(*session, credentials, reads, meter)
             }
-            // Only the leader's timers can answer it.
+            // This query is served by the leader's timers.
             Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
             Query::Sessions { from, sessions_max, paths_max, credentials } => {
                 let sessions = self.sessions.weight().min(*sessions_max);
@@ -63,7 +63,7 @@ impl Data {
         let mut read = |read| {
             meter.check()?;
             let outcome = self.read(session, caller, read, meter).unwrap_or_else(Outcome::from);
-            // The names of a list were charged one by one.
+            // The names in a list have already been charged individually.
             let is_list = matches!(outcome, Outcome::Children { .. } | Outcome::Paths { .. });
             meter.respond(if is_list { OUTCOME_COST } else { outcome.bytes() } as u64)?;
             Ok::<_, Code>(outcome)
@@ -111,7 +111,7 @@ impl Data {
                 Some(event) => Outcome::Missed { path: path.clone(), event },
                 None => Outcome::Done,
             },
-            // The node that has the connection answers it.
+            // This is handled by the node that holds the connection.
             Read::FindWatch { .. } => Outcome::Done,
             Read::Configuration => {
                 let Znode { data, stat, .. } = znode(WRITE)?;
@@ -122,7 +122,7 @@ impl Data {
     }
 }
 
-/// What a one-shot watch has missed after the zxid `since`.
+/// Returns the event that would have triggered a one-shot watch since zxid `since`, if any.
 fn missed(znode: Result<&Znode, Code>, kind: WatchKind, since: i64) -> Option<Event> {
     match (kind, znode) {
         (WatchKind::Data | WatchKind::Children, Err(Code::NoNode)) => Some(Event::Deleted),
@@ -133,7 +133,7 @@ fn missed(znode: Result<&Znode, Code>, kind: WatchKind, since: i64) -> Option<Ev
     }
 }
 
-/// Collects the names that have this prefix, unless they exceed a response.
+/// Collects the names with the given prefix. Fails if they exceed the response size limit.
 fn list(
     names: impl Iterator<Item = Bytes>,
     prefix: &[u8],
@@ -150,7 +150,7 @@ fn list(
     Ok(listed)
 }
 
-/// Hides the hash of a password, which could be guessed offline.
+/// Redacts the password hash, which could otherwise be brute-forced offline.
 fn without_digest(acl: &Acl) -> Acl {
     let mut acl = acl.clone();
     if acl.identity.scheme == Scheme::Digest {

@@ -1,5 +1,6 @@
-//! Writes the state as chunks and reads it back: first the sessions by id, then the znodes by path. A parent sorts
-//! before its children. A rebuild copies them in the same order.
+//! Serializes the state into chunks and restores it from them. Sessions come first, ordered by ID,
+//! followed by znodes ordered by path, with parents before their children. Rebuilds copy them in
+//! the same order.
 
 use super::znodes::{Znode, own_acls};
 use super::{Data, FIXED, NO_OWNER, Session};
@@ -21,10 +22,10 @@ use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, Transf
 const SESSIONS: u8 = FIRST_KIND;
 const ZNODES: u8 = FIRST_KIND + 1;
 
-/// The highest zxid that is accepted as input. It leaves room for all later transactions.
+/// The highest zxid accepted from external input. This leaves headroom for later transactions.
 pub(super) const ZXID_MAX: Revision = Revision(i64::MAX as u64 / 4 * 3);
 
-/// Where the next chunk starts.
+/// The position at which the next chunk starts.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     session: Option<i64>,
@@ -37,7 +38,7 @@ impl Default for Cursor {
     }
 }
 
-/// A state that is being restored, and the last znode's path and ACL.
+/// A partially restored state, along with the path and ACL of the last restored znode.
 #[derive(Debug)]
 pub struct Partial(Data, Option<(Path, Acls)>);
 
@@ -105,9 +106,12 @@ impl Checkpoint for Data {
 
     fn finish(Partial(data, _): Partial) -> Result<Self, SnapshotError> {
         let is_missing = |path: &'static str| data.znodes.get(&path.into()).is_none();
-        refuse_if(FIXED.into_iter().any(is_missing), "a fixed znode is missing")?;
+        refuse_if(FIXED.into_iter().any(is_missing), "a built-in znode is missing")?;
 
-        refuse_if(!data.znodes.get(&"/".into()).is_some_and(is_lasting), "the root can expire")?;
+        refuse_if(
+            !data.znodes.get(&"/".into()).is_some_and(is_lasting),
+            "the root znode is not persistent",
+        )?;
         Ok(data)
     }
 }
@@ -121,7 +125,7 @@ impl Transfer for Data {
         })
     }
 
-    /// There is one shard, so the path need not be the home of its item.
+    /// A ZooKeeper keyspace has only one shard, so items do not need a routing key.
     fn export_keys(&self, from: &Bytes, page: &mut PageBuilder) {
         self.znodes.iter_from(&from.clone().into()).all(|znode| {
             let cursor = || TransferCursor::Key(znode.path.bytes().clone());
@@ -137,7 +141,10 @@ impl Transfer for Data {
     fn import(&mut self, item: &TransferItem, _: u64) -> Result<(), SnapshotError> {
         if matches!(item.home, ItemHome::Key(_)) {
             let znode: Znode = decode(&item.body)?;
-            refuse_if(znode.path.is_root() && !is_lasting(&znode), "the root can expire")?;
+            refuse_if(
+                znode.path.is_root() && !is_lasting(&znode),
+                "the root znode is not persistent",
+            )?;
             let parent = self.znodes.get(&znode.path.parent()).map(|it| it.acls.clone());
             return self.add_znode(&znode, parent.as_ref()).map(drop);
         }
@@ -152,7 +159,8 @@ impl Transfer for Data {
 
     fn restart_sessions(&mut self, log_time: u64) {
         self.timers.renew_all(log_time);
-        // The nodes close these connections, so that their clients take the sessions up again and can write.
+        // These events make the nodes close the affected connections, so that clients reattach to
+        // their sessions and can write again.
         let detached = self.sessions.iter().filter(|it| it.owner == NO_OWNER);
         for id in detached.map(|it| it.id).collect::<Vec<_>>() {
             self.record(Event::Detached { id }, &"/".into());
@@ -192,8 +200,9 @@ impl Partial {
 }
 
 impl Data {
-    /// Gives every session an owner, as cluster version 1 requires. When a shard opens, release 0.1 records
-    /// no event for a session without one, so its replicas would differ from the others.
+    /// Assigns an owner to every session, as required by cluster version 1. Release 0.1 does not
+    /// record an event for ownerless sessions when a shard opens, so its replicas would otherwise
+    /// diverge from newer ones.
     pub fn attach_sessions(&mut self) {
         let owner = self.zxid;
         for session in self.sessions.clone().iter().filter(|it| it.owner == NO_OWNER) {
@@ -203,13 +212,14 @@ impl Data {
 
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
         let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.next_zxid();
-        refuse_if(!is_valid || !self.timers.restore(time), "a session is invalid or repeated")?;
+        refuse_if(!is_valid || !self.timers.restore(time), "a session is invalid or duplicated")?;
         let secret = Bytes::copy_from_slice(&session.secret);
         self.set_session(time.id, Some(Session { secret, ..session }));
         Ok(())
     }
 
-    /// Stores a copy of a decoded znode, which shares the ACL `like` if that is equal. Returns its path and its ACL.
+    /// Stores a copy of a decoded znode, sharing the ACL `like` if the two are equal. Returns the
+    /// stored path and ACL.
     fn add_znode(
         &mut self,
         read: &Znode,
@@ -217,7 +227,7 @@ impl Data {
     ) -> Result<(Path, Acls), SnapshotError> {
         let path = read.path.detached();
         let has_parent = path.is_root() || self.znodes.get(&path.parent()).is_some();
-        refuse_if(!path.is_legal() || !has_parent, "a znode has an illegal path or no parent")?;
+        refuse_if(!path.is_legal() || !has_parent, "a znode has an invalid path or no parent")?;
         let acls = own_acls(&read.acls, like);
         if read.mode == Mode::Ephemeral && !self.timers.holds(read.stat.ephemeral_owner) {
             self.ended.insert(read.stat.ephemeral_owner);

@@ -1,16 +1,17 @@
-//! Bounds the sessions of a keyspace, and the share of one source. A session begins before its client can log in, and
-//! outlives its connection, so neither permissions nor the limits on connections do that.
+//! Limits the number of sessions in a keyspace, both in total and per source address. A session is
+//! created before its client can authenticate, and outlives its connection, so neither permissions
+//! nor connection limits can do this.
 
 use alloc::collections::BTreeMap;
 
 const SESSIONS_MAX: u64 = 128 << 10;
 const SESSIONS_PER_SOURCE_MAX: u64 = SESSIONS_MAX / 4;
 
-/// The last eighth of the sessions is only for sources with fewer than this, so that a few machines cannot lock out the
-/// others.
+/// The last eighth of the session limit is reserved for sources with fewer than this many sessions,
+/// so that a few machines cannot lock out all others.
 const RESERVE_PER_SOURCE: u64 = 64;
 
-/// How many sessions each source has begun that have not ended.
+/// The number of open sessions created by each source.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Sources {
     counts: BTreeMap<u64, u64>,
@@ -18,7 +19,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Whether a source may begin another session.
+    /// Returns true if the source may create another session.
     pub(super) fn admits(&self, source: u64) -> bool {
         let own = self.counts.get(&source).copied().unwrap_or(0);
         let reserve = if own < RESERVE_PER_SOURCE { 0 } else { SESSIONS_MAX / 8 };

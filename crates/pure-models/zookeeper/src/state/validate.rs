@@ -1,4 +1,4 @@
-//! Checks the invariants of the whole state.
+//! Checks the invariants of the entire state.
 
 use super::znodes::Znode;
 use super::{Data, FIXED, NO_OWNER, Session};
@@ -7,7 +7,7 @@ use alloc::collections::BTreeSet;
 use base::invariant;
 
 impl Data {
-    /// Stops the process on a violation.
+    /// Stops the process if an invariant is violated.
     pub(crate) fn check_invariants(&self) {
         self.znodes.validate();
         invariant!(I183, FIXED.into_iter().all(|it| self.znodes.get(&it.into()).is_some()));
@@ -19,12 +19,17 @@ impl Data {
             let owner = znode.stat.ephemeral_owner;
             ended.extend((owner != 0 && self.sessions.get(&owner).is_none()).then_some(owner));
         }
-        invariant!(I184, ended == self.ended, "{ended:?} have ended, not {:?}", self.ended);
+        invariant!(
+            I184,
+            ended == self.ended,
+            "the ended sessions should be {ended:?}, but are {:?}",
+            self.ended
+        );
         self.validate_sessions();
         invariant!(I186, self.history.newest() == self.zxid);
     }
 
-    /// The first znode that breaks one of those rules, in a tree that was imported.
+    /// Returns the first znode that violates an invariant. Used to validate imported trees.
     pub(super) fn find_invalid_znode(&self) -> Option<&Znode> {
         let is_valid =
             |it| self.fits_in_tree(it) && has_valid_owner(it) && self.has_valid_zxids(it);
@@ -43,7 +48,8 @@ impl Data {
         past.contains(&stat.mzxid) && past.contains(&stat.pzxid)
     }
 
-    /// Whether a session was created, and last taken up, in the past.
+    /// Returns true if the zxids at which a session was created and last attached are both in the
+    /// past.
     fn is_in_past(&self, session: &Session) -> bool {
         let last =
             if session.owner == NO_OWNER { session.id } else { session.owner.0.cast_signed() };

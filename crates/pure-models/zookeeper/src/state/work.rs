@@ -1,4 +1,4 @@
-//! Computes what operations and reads cost, in the units of [`Meter`].
+//! Computes the cost of operations and reads, in [`Meter`] units.
 
 use super::Data;
 use super::znodes::Znode;
@@ -7,7 +7,8 @@ use crate::path::Path;
 use crate::request::{Op, Read};
 use model::Meter;
 
-/// The most that an operation costs. `guard` is the znode whose ACL decides: for a creation or a deletion, the parent.
+/// Returns the maximum cost of an operation. `guard` is the znode whose ACL is checked, which is
+/// the parent for creations and deletions.
 pub(super) fn work_of(
     op: &Op,
     guard: Option<&Znode>,
@@ -17,14 +18,14 @@ pub(super) fn work_of(
     let Some(path) = op.path() else { return Meter::STEP };
     let acl_bytes = guard.map_or(0, |it| acl::bytes_of(&it.acls));
     let write = Meter::WRITE + (op.stored_bytes() + acl_bytes) as u64;
-    // The limits of every ancestor are looked up.
+    // Checking quotas looks up the limits of every ancestor.
     let lookup = |top: Path| 2 * Meter::STEP + top.bytes().len() as u64;
     let quotas = || if has_quotas { path.ancestors().map(lookup).sum() } else { 0 };
     let change = match op {
         Op::Create { .. } => Meter::WRITE + write + quotas(),
         Op::Delete { .. } => Meter::WRITE + write,
         Op::SetData { .. } => write + quotas(),
-        // The data is hashed again.
+        // Changing the ACL rehashes the data.
         Op::SetAcl { .. } => write + guard.map_or(0, Znode::length) as u64,
         Op::Check { .. } | Op::Fail { .. } => 0,
     };
@@ -32,7 +33,8 @@ pub(super) fn work_of(
 }
 
 impl Data {
-    /// Finds the znode that a read is about, and charges what the read costs beside its response.
+    /// Looks up the znode targeted by a read, and charges for everything except building the
+    /// response.
     pub(super) fn look_up(
         &self,
         read: &Read,
@@ -59,7 +61,8 @@ impl Data {
     }
 }
 
-/// Finding a znode, and comparing each entry of its ACL with each of the caller's identities.
+/// Returns the cost of looking up a znode and comparing each of its ACL entries with each of the
+/// caller's identities.
 pub(super) fn work_of_lookup(path: &Path, znode: Option<&Znode>, caller: &[Identity]) -> u64 {
     let comparisons = znode.map_or(0, |it| it.acls.len()) * caller.len();
     Meter::VISIT + path.bytes().len() as u64 + Meter::STEP * comparisons as u64

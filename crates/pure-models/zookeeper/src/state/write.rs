@@ -1,4 +1,5 @@
-//! Runs transactions. Each operation makes its checks in ZooKeeper's order, because clients see which one fails first.
+//! Executes transactions. Each operation performs its checks in the same order as ZooKeeper,
+//! because clients can observe which check fails first.
 
 use super::work::work_of;
 use super::znodes::{Znode, own_acls};
@@ -15,10 +16,11 @@ use base::limits::ENTRY_BYTES_MAX;
 use base::{invariant, mutant};
 use model::Meter;
 
-/// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
+/// The time for which an empty container is kept, so that a frequently acquired lock does not keep
+/// losing its parent znode.
 pub(super) const CONTAINER_GRACE_MS: u64 = 10_000;
 
-/// Who writes, and when.
+/// The caller and timestamp of a write.
 pub(super) struct Context<'a> {
     pub(super) session: Attachment,
     pub(super) credentials: &'a [Identity],
@@ -29,7 +31,7 @@ pub(super) struct Context<'a> {
 }
 
 impl Data {
-    /// Runs all operations or none.
+    /// Executes the operations atomically.
     pub(super) fn transact(
         &mut self,
         context: &Context<'_>,
@@ -75,7 +77,7 @@ impl Data {
         outcomes
     }
 
-    /// The bytes that an operation can add.
+    /// Returns the number of bytes that an operation can add.
     pub(crate) fn growth_of(&self, op: &Op) -> usize {
         let replaced = |path, bytes: fn(&Znode) -> usize| {
             op.stored_bytes().saturating_sub(self.znodes.get(path).map_or(0, bytes))
@@ -88,7 +90,8 @@ impl Data {
         }
     }
 
-    /// Runs one operation. It first calls `charge` with the znode whose ACL decides, so that one search serves both.
+    /// Executes one operation. It first calls `charge` with the znode whose ACL is checked, so that
+    /// metering does not need a separate lookup.
     fn run(
         &mut self,
         context: &Context<'_>,
@@ -119,7 +122,8 @@ impl Data {
                 Ok(Outcome::Done)
             }
             Op::SetData { path, data, version } => {
-                // The quotas of a deep path are costly, so only a caller that may write has them checked.
+                // Checking the quotas of a deep path is expensive, so only do it for callers with
+                // write permission.
                 let old = self.znodes.has_quotas.then(|| self.find(path, caller, WRITE).ok());
                 let old = old.flatten();
                 let growth = old.map_or(0, |it| op.stored_bytes().saturating_sub(it.length()));
@@ -158,7 +162,7 @@ impl Data {
         }
     }
 
-    /// A znode on which the caller has one of the `wanted` permissions.
+    /// Looks up a znode, and checks that the caller has one of the `wanted` permissions on it.
     pub(super) fn find(
         &self,
         path: &Path,
@@ -195,7 +199,7 @@ impl Data {
         Ok(Outcome::Created { path: path.bytes().clone(), stat })
     }
 
-    /// Deletes a znode that has no children.
+    /// Deletes a znode, which must not have children.
     pub(super) fn remove(&mut self, path: &Path, log_time: u64) {
         _ = self.write(path, Event::Deleted, |_| Ok(None));
         self.count_child(path, -1, log_time);
@@ -221,7 +225,8 @@ impl Data {
         });
     }
 
-    /// Puts at `path` what `edit` returns, and records the event. Returns the last stat of the znode.
+    /// Replaces the znode at `path` with the result of `edit`, and records the event. Returns the
+    /// znode's new stat, or its last stat if it was deleted.
     fn write(
         &mut self,
         path: &Path,
@@ -241,10 +246,11 @@ impl Data {
 }
 
 impl Znode {
-    /// A new child without data.
+    /// Creates a child znode without data.
     fn child(&self, path: &Path, is_sequential: bool, acls: &Acls) -> Result<Self, Code> {
         let path = if is_sequential {
-            // ZooKeeper goes on with negative numbers, which sort first and break every lock.
+            // ZooKeeper wraps around to negative numbers here, but those sort first and would break
+            // every lock.
             refuse_if(self.created == i32::MAX, Code::BadArguments)?;
             &Path::from([path.bytes(), format!("{:010}", self.created).as_bytes()].concat())
         } else {
@@ -254,7 +260,8 @@ impl Znode {
         Ok(Self::new(path, acls, Some(&self.acls)))
     }
 
-    /// A znode must fit in a chunk. Its data and its ACL come from different entries, or from an import.
+    /// Checks that the znode fits in a chunk. The entry size limit does not guarantee this, since
+    /// the data and ACL can come from different entries or from an import.
     fn check_size(self) -> Result<Self, Code> {
         let bytes = self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls);
         refuse_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError).map(|()| self)
@@ -267,7 +274,7 @@ impl Znode {
     }
 }
 
-/// The znode, if it exists and the caller has one of the `wanted` permissions on it.
+/// Returns the znode if it exists and the caller has one of the `wanted` permissions on it.
 pub(super) fn permitted<'a>(
     znode: Option<&'a Znode>,
     caller: &[Identity],
@@ -277,7 +284,8 @@ pub(super) fn permitted<'a>(
     acl::allows(&znode.acls, caller, wanted).then_some(znode).ok_or(Code::NoAuth)
 }
 
-/// The same for an operation on `path`. The path of a znode that exists is legal (I183).
+/// Like `permitted`, but also validates `path`. That is only necessary if the znode is missing,
+/// since existing znodes always have valid paths (I183).
 fn target<'a>(
     path: &Path,
     znode: Option<&'a Znode>,
@@ -292,7 +300,8 @@ const fn refuse_if(wrong: bool, code: Code) -> Result<(), Code> {
     if wrong { Err(code) } else { Ok(()) }
 }
 
-/// The version after a change that expects `expected`. It wraps around, and skips -1, which matches any.
+/// Checks the `expected` version and returns the next one. Versions wrap around but skip -1, which
+/// matches any version.
 const fn next_version(current: i32, expected: i32) -> Result<i32, Code> {
     if expected != -1 && expected != current {
         return Err(Code::BadVersion);
@@ -352,7 +361,7 @@ mod tests {
         assert_eq!((stat.version, stat.aversion, stat.cversion), (i32::MIN, 0, i32::MIN + 1));
     }
 
-    /// Only an import makes a znode of this size.
+    /// A znode of this size can only be created by an import.
     #[test]
     fn a_znode_cannot_outgrow_a_chunk() {
         let mut data = Data::default();

@@ -1,4 +1,4 @@
-//! The tree of znodes, and its indexes of those that are deleted without a request.
+//! The znode tree, along with indexes of the znodes that are deleted automatically.
 
 use crate::acl::{self, Acl, Acls, Scheme, permission};
 use crate::path::{CONFIG, Path, QUOTAS};
@@ -14,29 +14,29 @@ use core::ops::Bound::Excluded;
 use model::digest::digest;
 use model::tree::{Edit, Item, KeyBytes, Tree};
 
-/// A znode as ZooKeeper stores it.
+/// A znode in the form that ZooKeeper stores it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredZnode {
-    /// `None` is null.
+    /// The znode's data, or `None` for null.
     pub data: Option<Bytes>,
-    /// Its access control list.
+    /// The znode's access control list.
     pub acls: Acls,
-    /// What deletes it.
+    /// The znode's lifetime.
     pub mode: Mode,
-    /// Here `cversion` counts only the children that were created. `data_length`, `num_children` and `ephemeral_owner`
-    /// are ignored.
+    /// The znode's metadata. Here, `cversion` only counts child creations. `data_length`,
+    /// `num_children` and `ephemeral_owner` are ignored.
     pub stat: Stat,
 }
 
-/// The accounted memory of a znode beside its path, data and ACL.
+/// The accounted memory of a znode in bytes, excluding its path, data and ACL.
 pub(crate) const ZNODE_COST: usize = 256;
 
-/// The weight of a znode counts it in the high bits and its data in the low ones, so that one lookup gives both for a
-/// subtree.
+/// A znode's tree weight holds a count of one in the high bits and its data size in the low bits,
+/// so that a single lookup returns both totals for a subtree.
 const COUNT_SHIFT: u32 = 36;
 const _: () = assert!(base::limits::STATE_BYTES_MAX < 1 << COUNT_SHIFT);
 
-/// One znode. Its bytes are its own: they keep no log entry alive.
+/// A znode. It owns its bytes, so it never keeps a log entry alive.
 #[derive(Clone, Debug)]
 pub(crate) struct Znode {
     pub(super) path: Path,
@@ -44,46 +44,49 @@ pub(crate) struct Znode {
     pub(super) acls: Acls,
     pub(super) mode: Mode,
     pub(super) stat: Stat,
-    /// How many children it has ever had. It names the next sequential one.
+    /// The number of children ever created, which is used to name the next sequential child.
     pub(super) created: i32,
-    /// The log time after which a container or a znode with a TTL is deleted, if it has no children.
+    /// The log time after which a container or TTL znode is deleted, provided that it has no
+    /// children.
     pub(super) due: u64,
-    /// A hash of `path`, `data` and `acls`, so that a change of a child does not read them.
+    /// A cached hash of `path`, `data` and `acls`, so that they do not have to be rehashed when a
+    /// child changes.
     pub(super) content: u64,
 }
 
 record!(Znode { path, data, acls, mode, stat, created, due, content });
 
-/// A znode in the tree, which copies its leaves.
+/// A reference-counted znode, which is cheap to clone when the tree copies a leaf.
 #[derive(Clone, Debug)]
 struct Shared(Arc<Znode>);
 
-/// An entry of an index: a session or a log time, and a path.
+/// An index entry, consisting of a session ID or log time and a path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Indexed((i64, Path));
 
-/// How to take back one write.
+/// An undo record for a single write.
 #[derive(Clone, Debug)]
 enum Undo {
     Restore(Arc<Znode>),
     Remove(Path),
 }
 
-/// All znodes. A clone is cheap.
+/// The set of all znodes. Cloning is cheap.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Znodes {
     tree: Tree<Shared>,
     ephemerals: Tree<Indexed>,
     expiring: Tree<Indexed>,
     pub(super) digest: u64,
-    /// The accounted memory.
+    /// The accounted memory in bytes.
     pub(super) bytes: u64,
-    /// How many have an ACL that denies something.
+    /// The number of znodes with a restrictive ACL.
     pub(super) protected: u64,
-    /// Whether [`QUOTAS`] has children. Every write asks for it.
+    /// Whether [`QUOTAS`] has any children. This is cached because every write checks it.
     pub(super) has_quotas: bool,
-    /// One item for each write since [`Znodes::begin`]. Versions of a znode share what a request does not replace, so the
-    /// size of the request bounds its memory.
+    /// One undo record for each write since [`Znodes::begin`]. Old and new versions of a znode
+    /// share all fields that the request did not replace, so the memory used is bounded by the size
+    /// of the request.
     undo: Option<Vec<Undo>>,
 }
 
@@ -124,7 +127,7 @@ impl Item for Indexed {
 }
 
 impl Znode {
-    /// A znode without data. `like` is an ACL that it shares if the two are equal.
+    /// Creates a znode without data. If `like` is equal to `acls`, it is shared instead of copied.
     pub(super) fn new(path: &Path, acls: &[Acl], like: Option<&Acls>) -> Self {
         let path = path.detached();
         let acls = own_acls(acls, like);
@@ -141,7 +144,8 @@ impl Znode {
         }
     }
 
-    /// A copy for [`Znode::with_data`]. A clone would allocate a reference count for the data that is then replaced.
+    /// Copies everything but the data, in preparation for [`Znode::with_data`]. A full clone would
+    /// allocate a reference count for data that is about to be replaced.
     pub(super) fn without_data(&self) -> Self {
         Self { path: self.path.clone(), data: None, acls: self.acls.clone(), ..*self }
     }
@@ -159,7 +163,7 @@ impl Znode {
         digest(&[hash64(self.path.bytes()), self.data.as_deref().map_or(0, hash64), hash64(&acls)])
     }
 
-    /// What the history keeps of an event of this znode.
+    /// Builds the history record for an event on this znode.
     pub(super) fn change(&self, zxid: Revision, event: Event) -> Change {
         let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
         let acls = if is_watched { self.acls.clone() } else { Acls::default() };
@@ -170,7 +174,8 @@ impl Znode {
         self.data.as_ref().map_or(0, Bytes::len)
     }
 
-    /// The list of members is read-only from the start.
+    /// Returns true if the ACL restricts access. The config znode is read-only by default, so that
+    /// does not count.
     fn is_protected(&self) -> bool {
         let of_world = self.acls.iter().filter(|it| it.identity.scheme == Scheme::World);
         let granted = of_world.fold(0, |all, it| all | it.permissions) & permission::ALL;
@@ -201,7 +206,8 @@ impl Znode {
     }
 }
 
-/// A list that keeps no larger buffer alive.
+/// Returns a deep copy of an ACL, which does not keep a larger buffer alive. Shares `like` instead
+/// if it is equal.
 pub(super) fn own_acls(acls: &[Acl], like: Option<&Acls>) -> Acls {
     let copy = |acl: &Acl| {
         let mut acl = acl.clone();
@@ -223,13 +229,14 @@ impl Znodes {
         self.tree.get(path).map(|it| &*it.0)
     }
 
-    /// Adds a znode, or replaces the one at its path.
+    /// Inserts a znode, replacing any existing znode at its path.
     pub(super) fn insert(&mut self, new: impl Into<Arc<Znode>>) {
         let new = new.into();
         _ = self.alter(&new.path.clone(), |_| Ok(Some(new)));
     }
 
-    /// Searches for `path` once, and puts there what `edit` returns. If that fails, nothing changes.
+    /// Replaces the znode at `path` with the result of `edit`, using a single lookup. If `edit`
+    /// fails, nothing is changed.
     pub(super) fn alter(
         &mut self,
         path: &Path,
@@ -275,18 +282,19 @@ impl Znodes {
         update_index(expiring, old.and_then(Znode::as_expiring), new.and_then(Znode::as_expiring));
     }
 
-    /// Begins a transaction of so many operations. A clone would make each write copy the nodes on its path.
+    /// Begins a transaction with the given number of operations. It uses an undo log, because
+    /// cloning the tree would force each write to copy the nodes on its path.
     pub(super) fn begin(&mut self, ops: usize) {
-        // An operation that fails has changed nothing.
+        // A single operation does not need an undo log, since it changes nothing if it fails.
         self.undo = (ops > 1).then(|| Vec::with_capacity(ops));
     }
 
-    /// Ends the transaction and keeps its writes.
+    /// Commits the transaction.
     pub(super) fn commit(&mut self) {
         self.undo = None;
     }
 
-    /// Ends the transaction and takes back its writes.
+    /// Rolls back the transaction.
     pub(super) fn roll_back(&mut self) {
         let Some(undo) = self.undo.take() else { return };
         base::sometimes!(MultiUndone);
@@ -298,7 +306,7 @@ impl Znodes {
         }
     }
 
-    /// The znodes from this path on, in the order of [`Path`].
+    /// Iterates over the znodes in [`Path`] order, starting at `path`.
     pub(super) fn iter_from(&self, path: &Path) -> impl Iterator<Item = &Znode> + use<'_> {
         self.tree.iter_from(path).map(|it| &*it.0)
     }
@@ -309,7 +317,7 @@ impl Znodes {
         all.take_while(move |it| it.path.parts().0 == start.parts().0)
     }
 
-    /// The number of descendants, and the bytes of their data.
+    /// Returns the number of descendants of a znode, and the total size of their data.
     pub(super) fn below(&self, path: &Path) -> (u64, u64) {
         let (start, end) = path.descendants();
         let weight = self.tree.weight_of((Excluded(&start), Excluded(&end)));
@@ -334,7 +342,7 @@ impl Znodes {
         all.take_while(move |it| it.0.0 == session).map(|it| &it.0.1)
     }
 
-    /// Stops the process unless the totals and the indexes match the znodes.
+    /// Asserts that the totals and indexes match the znodes.
     pub(super) fn validate(&self) {
         self.tree.validate();
         let all = || self.tree.iter().map(|it| &*it.0);
@@ -355,7 +363,7 @@ impl Znodes {
         compare(&self.expiring, Znode::as_expiring);
     }
 
-    /// The childless znode that is due first, and that log time.
+    /// Returns the expiry time and path of the childless znode that expires first.
     pub(super) fn next_due(&self) -> Option<(u64, &Path)> {
         self.expiring.first().map(|Indexed((due, path))| (due.cast_unsigned(), path))
     }

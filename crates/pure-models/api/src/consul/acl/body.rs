@@ -1,4 +1,5 @@
-//! Reads tokens, roles and policies from the bodies of requests. It refuses each field that it would not honour.
+//! Parses tokens, roles and policies from request bodies. Unsupported fields are rejected rather
+//! than ignored.
 
 use super::rules;
 use crate::consul::input::{Fields, Request, millis};
@@ -10,28 +11,30 @@ use consul::{AclPolicy, AclRole, Secret, SecretText, Token, Uuid};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Shown in place of a secret that the caller may not see, or that was not stored.
+/// The placeholder for a secret that the caller is not allowed to see, or that was not stored.
 pub(super) const HIDDEN: &str = "<hidden>";
 
-/// The limit on each list of a token or a role. The state limits their sum: see [`consul::TOKEN_LINKS_MAX`].
+/// The maximum length of each list in a token or role. The state machine also limits their combined
+/// length (see [`consul::TOKEN_LINKS_MAX`]).
 const LIST_MAX: usize = 64;
 
-/// The limit on the name of a policy or a role.
+/// The maximum length of a policy or role name.
 const NAME_BYTES_MAX: usize = 128;
 
-/// The server sets these. Clients send them back with an update, and Consul ignores them too.
+/// Fields that are set by the server. Clients send them back in updates, so they are ignored, as in
+/// Consul.
 const READ_ONLY: [&str; 4] = ["CreateIndex", "ModifyIndex", "CreateTime", "Hash"];
 
-/// These may be `default`.
+/// Fields that are only accepted if they are empty or `default`.
 const TENANCY: [&str; 2] = ["Namespace", "Partition"];
 
-/// The lists that both tokens and roles have.
+/// The list fields shared by tokens and roles.
 const LISTS: [&str; 3] = ["Policies", "ServiceIdentities", "NodeIdentities"];
 
-/// What Go's clients send for a time that is not set.
+/// The value that Go clients send for an unset time.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// A token, and the text of its secret or [`HIDDEN`].
+/// A token, along with its plaintext secret or [`HIDDEN`].
 pub(super) struct SentToken {
     pub(super) token: Token,
     pub(super) secret: String,
@@ -41,13 +44,13 @@ pub(super) fn id_in(text: &str) -> Checked<Uuid> {
     Uuid::parse(text).ok_or_else(|| bad(format!("Invalid ID {text:?}: it must be a UUID")))
 }
 
-/// A token without rights that is made now, with the secret that was `given` or else a new one. A secret must be a UUID,
-/// so that nobody chooses a word.
+/// Creates a token without any permissions, using the `given` secret or a random one if that is
+/// empty. Secrets must be UUIDs, which keeps users from choosing weak ones.
 pub(super) fn new_token(request: &Request, given: String) -> Checked<SentToken> {
     let random = || Uuid((request.context.random)());
     let secret = if given.is_empty() { random().to_string() } else { given };
     if Uuid::parse(&secret).is_none() {
-        return Err(bad("The secret of a token must be a UUID"));
+        return Err(bad("Invalid token secret: it must be a UUID"));
     }
     let token = Token {
         accessor: random(),
@@ -111,8 +114,9 @@ pub(super) fn policy(request: &Request) -> Checked<AclPolicy> {
     Ok(AclPolicy { id: id_or_new(request, &fields)?, name, description, text, rules })
 }
 
-/// The body, which is `what`. It may have the fields that all three kinds have, the `known` ones, and the `unsupported`
-/// ones as long as they are empty.
+/// Parses the request body, which error messages refer to as `what`. It may contain the fields
+/// common to tokens, roles and policies, the `known` fields, and any `unsupported` fields that are
+/// empty.
 fn fields<'a>(
     request: &'a Request,
     what: &str,
@@ -124,18 +128,18 @@ fn fields<'a>(
         .allow_only(&[known, unsupported, &["Description"], &READ_ONLY, &TENANCY].concat(), what)?;
     fields.refuse(&TENANCY, "namespaces and partitions")?;
     match unsupported.iter().find(|name| fields.is_set(name)) {
-        Some(name) => Err(left_out(&format!("the field {name} of {what}"))),
+        Some(name) => Err(left_out(&format!("the {name} field in {what}"))),
         None => Ok(fields),
     }
 }
 
-/// The id in the path or in this field.
+/// Returns the ID given in the path or in the named field. If both are present, they must match.
 fn given_id(request: &Request, fields: &Fields, name: &str) -> Checked<Option<Uuid>> {
     let read = |text: &str| (!text.is_empty()).then(|| id_in(text)).transpose();
     match (read(request.name)?, read(&fields.text(name)?)?) {
-        (Some(in_path), Some(in_body)) if in_path != in_body => {
-            Err(bad(format!("The {name} in the body differs from the one in the path")))
-        }
+        (Some(in_path), Some(in_body)) if in_path != in_body => Err(bad(format!(
+            "The {name} in the request body does not match the one in the URL path"
+        ))),
         (in_path, in_body) => Ok(in_path.or(in_body)),
     }
 }
@@ -150,13 +154,15 @@ fn name(fields: &Fields, kind: &str) -> Checked<String> {
         || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
     {
         return Err(bad(format!(
-            "Invalid {kind}: its Name must have 1 to {NAME_BYTES_MAX} letters, digits, dashes and underscores"
+            "Invalid {kind}: Name must consist of 1 to {NAME_BYTES_MAX} letters, digits, dashes \
+             or underscores"
         )));
     }
     Ok(name)
 }
 
-/// What `read` takes from each object of a list, which must not be empty. The objects may have the `known` fields.
+/// Extracts a non-empty name from each object in a list, using `read`. The objects may only contain
+/// the `known` fields.
 fn names_in(
     fields: &Fields,
     list: &str,
@@ -165,17 +171,17 @@ fn names_in(
 ) -> Checked<Vec<String>> {
     let items = fields.objects(list)?;
     if items.len() > LIST_MAX {
-        return Err(bad(format!("A token or a role can have at most {LIST_MAX} {list}")));
+        return Err(bad(format!("A token or role can have at most {LIST_MAX} {list}")));
     }
     let name_of = |item: &Fields| {
         item.allow_only(known, list)?;
         let name = Some(read(item)?).filter(|it| !it.is_empty());
-        name.ok_or_else(|| bad(format!("An item of {list} has no name")))
+        name.ok_or_else(|| bad(format!("An entry in {list} has no name")))
     };
     items.iter().map(name_of).collect()
 }
 
-/// The ids or names of policies or roles.
+/// Parses a list of policy or role links into their IDs or names.
 fn links(fields: &Fields, list: &str) -> Checked<Vec<String>> {
     names_in(fields, list, &["ID", "Name"], |it| it.name(&["ID", "Name"]))
 }
@@ -194,16 +200,17 @@ fn node_identities(request: &Request, fields: &Fields) -> Checked<Vec<String>> {
     })
 }
 
-/// Rights that are meant only for other datacenters must not hold here. No name means all datacenters.
+/// Rejects permissions that are scoped to other datacenters only, since they must not take effect
+/// here. An empty list means all datacenters.
 fn require_own_datacenter(request: &Request, names: &[String]) -> Checked<()> {
     if names.is_empty() || names.iter().any(|it| request.require_datacenter(it).is_ok()) {
         return Ok(());
     }
     let own = &request.context.settings.datacenter;
-    Err(left_out(&format!("rights that hold only in other datacenters than {own}")))
+    Err(left_out(&format!("permissions that only apply to datacenters other than {own}")))
 }
 
-/// The time from `now_ms` until the token expires; 0 is never.
+/// Returns the time from `now_ms` until the token expires, or 0 if it never expires.
 fn ttl_ms(fields: &Fields, now_ms: u64) -> Checked<u64> {
     let ttl = fields.duration("ExpirationTTL")?;
     let time = fields.text("ExpirationTime")?;
@@ -213,8 +220,9 @@ fn ttl_ms(fields: &Fields, now_ms: u64) -> Checked<u64> {
     if !ttl.is_zero() {
         return Err(bad("A token cannot have both ExpirationTTL and ExpirationTime"));
     }
-    let end = OffsetDateTime::parse(&time, &Rfc3339)
-        .map_err(|_| bad("ExpirationTime must be a time such as \"2030-01-31T12:00:00Z\""))?;
+    let end = OffsetDateTime::parse(&time, &Rfc3339).map_err(|_| {
+        bad("ExpirationTime must be an RFC 3339 timestamp such as \"2030-01-31T12:00:00Z\"")
+    })?;
     let left = u64::try_from(end.unix_timestamp_nanos() / 1_000_000 - i128::from(now_ms));
     left.ok().filter(|it| *it > 0).ok_or_else(|| bad("ExpirationTime must be in the future"))
 }

@@ -1,4 +1,4 @@
-//! The JSON of tokens, roles and policies.
+//! Renders tokens, roles and policies as JSON.
 
 use crate::consul::format as shape;
 use alloc::collections::BTreeMap;
@@ -9,9 +9,10 @@ use consul::{AclPolicy, Row};
 use serde_json::{Value as Json, json};
 use time::OffsetDateTime;
 
-/// Writes the tokens and roles of one response, which also has the policies and roles that they name.
+/// Renders the tokens and roles in a response. The response also contains the policies and roles
+/// that they refer to.
 pub(super) struct Entries<'a> {
-    /// The names by id.
+    /// Policy and role names, by ID.
     policies: BTreeMap<String, &'a str>,
     roles: BTreeMap<String, &'a str>,
     datacenter: &'a str,
@@ -31,7 +32,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// Shows `secret` unless the row has the stored one.
+    /// Renders a token. `secret` is shown if the row does not contain the stored secret.
     pub(super) fn token(&self, row: &Row, secret: &str) -> Option<Json> {
         let token = row.token()?;
         let secret = token.secret_text.as_ref().map_or(secret, |it| &it.0);
@@ -70,7 +71,7 @@ pub(super) fn policy(row: &Row) -> Option<Json> {
     ))
 }
 
-/// Leaves out what was deleted.
+/// Renders a list of policy or role links, omitting any that have been deleted.
 fn links(names: &BTreeMap<String, &str>, ids: &[String]) -> Json {
     ids.iter()
         .filter_map(|id| names.get(id).map(|name| json!({ "ID": id, "Name": name })))
@@ -81,7 +82,7 @@ fn services(names: &[String]) -> Json {
     names.iter().map(|it| json!({ "ServiceName": it })).collect()
 }
 
-/// RFC 3339.
+/// Formats a timestamp according to RFC 3339.
 fn timestamp(unix_ms: u64) -> String {
     let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed())
         .unwrap_or(OffsetDateTime::UNIX_EPOCH);

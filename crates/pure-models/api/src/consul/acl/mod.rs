@@ -1,5 +1,7 @@
-//! `/v1/acl`: tokens, roles, policies and the default policy. `body` reads them, with `rules` for the text of a policy, and
-//! `entries` writes them. `setup` compares them with a member's configuration.
+//! The `/v1/acl` endpoints for tokens, roles, policies and the default policy.
+//!
+//! `body` parses requests, using `rules` for the policy language, and `entries` renders responses.
+//! `setup` reconciles the stored ACLs with a member's configuration.
 
 mod body;
 mod entries;
@@ -19,13 +21,14 @@ use entries::Entries;
 use serde_json::json;
 use setup::default_policy_in;
 
-/// Installers look for this text.
+/// Returns the error for a repeated bootstrap. Installers depend on its wording.
 pub(super) fn already_bootstrapped() -> Reply {
     Reply::error(403, "Permission denied: ACL bootstrap no longer allowed")
 }
 
-/// The warning for a member whose setting is not the default policy that holds. `response` is that to
-/// [`Read::DefaultPolicy`], or to [`Read::OwnToken`] with any valid token.
+/// Returns a warning if this member's configured default policy differs from the one in effect.
+/// `response` is the response to [`Read::DefaultPolicy`], or to [`Read::OwnToken`] with any valid
+/// token.
 #[must_use]
 pub fn default_policy_warning(settings: &Settings, response: &Response) -> Option<String> {
     let wanted = settings.acl_default_policy?;
@@ -37,15 +40,17 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
     let stored = default_policy_in(response).filter(|it| *it != wanted)?.name();
     let wanted = wanted.name();
     Some(format!(
-        "the default ACL policy is set to {wanted}, but the cluster has stored {stored}, which holds; change the setting, \
-         or send {{\"DefaultPolicy\":\"{wanted}\"}} to PUT /v1/acl/default-policy"
+        "the default ACL policy is configured as {wanted}, but the policy stored in the cluster \
+         is {stored} and takes precedence; change the setting, or send \
+         {{\"DefaultPolicy\":\"{wanted}\"}} to PUT /v1/acl/default-policy"
     ))
 }
 
-/// Shows a token that the request has created.
+/// Renders a token that was created by this request.
 ///
-/// A repeated write gets the response of the first one. Before cluster version 3, no node has kept the random secret of that one,
-/// and a success would make a script store a placeholder as the secret.
+/// A retried write gets the cached response of the first attempt. Before cluster version 3, that
+/// attempt's random secret is not stored anywhere. This is reported as an error, since a script
+/// would otherwise save the placeholder as the secret.
 fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
     let hash = Secret::of(&secret);
     let show = one_token(request, secret);
@@ -53,8 +58,9 @@ fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Rep
         Some(token) if token.secret != hash && token.secret_text.is_none() => {
             let accessor = token.accessor;
             let why = format!(
-                "The token {accessor} was created, but the response with its secret was lost; try: create another one, \
-                 and delete this one. After a bootstrap, do that through a server's administration socket"
+                "Token {accessor} was created, but the response containing its secret was lost; \
+                 try: create a new token and delete this one. If this was the bootstrap token, \
+                 use a server's admin socket to do so"
             );
             Reply::error(500, why)
         }
@@ -62,7 +68,7 @@ fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Rep
     }
 }
 
-/// Shows `secret` only if it is the token's.
+/// Renders the token in a response, showing `secret` only if it belongs to that token.
 fn one_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
     let settings = Arc::clone(&request.context.settings);
     move |response| {
@@ -82,14 +88,15 @@ fn found_or_404(entry: Option<serde_json::Value>, kind: &str) -> Reply {
     }
 }
 
-/// Whether it is the policy or the role with this id or name.
+/// Returns true if the row is the policy or role with the given ID or name.
 fn is_named(row: &Row, id_or_name: &str) -> bool {
     row.id_and_name().is_some_and(|(id, name)| {
         name.eq_ignore_ascii_case(id_or_name) || Some(id) == Uuid::parse(id_or_name)
     })
 }
 
-/// A test for whether a list has the value of this parameter. Without the parameter, every list passes.
+/// Returns a predicate that tests whether a list contains the value of the named parameter. If the
+/// parameter is absent, every list matches.
 fn selector(request: &Request, name: &'static str) -> impl Fn(&[String]) -> bool + use<> {
     let wanted = request.params.get(name).map(String::from);
     move |list| wanted.as_ref().is_none_or(|it| list.iter().any(|own| own.eq_ignore_ascii_case(it)))
@@ -125,11 +132,11 @@ pub(super) fn set_default_policy(request: &Request) -> Checked<Call> {
     fields.allow_only(&["DefaultPolicy"], "the body")?;
     let policy = DefaultPolicy::parse(&fields.text("DefaultPolicy")?)
         .ok_or_else(|| bad("DefaultPolicy must be \"allow\" or \"deny\""))?;
-    // This member would store `deny` again before its next request.
+    // This member would just reset the policy to `deny` before serving its next request.
     if policy == DefaultPolicy::Allow
         && request.context.settings.acl_default_policy == Some(DefaultPolicy::Deny)
     {
-        let why = "Permission denied: this server is configured with the default policy deny";
+        let why = "Permission denied: this server is configured with the default policy `deny`";
         return Err(Reply::error(403, why));
     }
     request.write_and_confirm(Action::SetDefaultPolicy(policy))
@@ -155,7 +162,7 @@ pub(super) fn update_or_clone_token(request: &Request) -> Checked<Call> {
 
 fn clone_token(request: &Request, original: Uuid) -> Checked<Call> {
     let fields = request.fields()?;
-    fields.allow_only(&["Description"], "a clone, which can differ only in its Description")?;
+    fields.allow_only(&["Description"], "a clone request, which only accepts Description")?;
     let SentToken { token, secret } = body::new_token(request, String::new())?;
     let token = Token { description: fields.name(&["Description"])?, ..token }.into();
     let show = created_token(request, secret);
@@ -213,7 +220,7 @@ pub(super) fn set_policy(request: &Request) -> Checked<Call> {
     })
 }
 
-/// By its id or its name.
+/// Reads a policy by ID or name.
 pub(super) fn policy(request: &Request) -> Checked<Call> {
     let name = request.required_name("policy")?;
     request.read(Read::Policies, move |response| {
@@ -242,7 +249,7 @@ pub(super) fn set_role(request: &Request) -> Checked<Call> {
     })
 }
 
-/// By its id or its name.
+/// Reads a role by ID or name.
 pub(super) fn role(request: &Request) -> Checked<Call> {
     let name = request.required_name("role")?;
     let settings = Arc::clone(&request.context.settings);

@@ -1,6 +1,8 @@
-//! Reads the rules of a policy, from JSON or from the part of HCL that they use: blocks, labels and strings.
+//! Parses policy rules from JSON or from the subset of HCL that they use: blocks, labels and
+//! strings.
 //!
-//! The text is read before its author is authorized, so the reader has no expressions and does not recurse.
+//! Rules are parsed before the caller is authorized, so the parser does not evaluate expressions
+//! and does not recurse.
 
 use alloc::format;
 use alloc::string::String;
@@ -18,21 +20,21 @@ const RESOURCES: [(&str, Resource); 8] = [
     ("operator", Resource::Operator),
 ];
 
-/// Rules about these allow and forbid nothing here, because the things do not exist.
+/// Resource types that do not exist in Trimaran. Rules for them are accepted and ignored.
 const ABSENT: [&str; 5] = ["query", "keyring", "mesh", "peering", "identity"];
 
-/// The longest path is `key`, its name, `policy`.
+/// The maximum nesting depth, as in `key`, the key name, and `policy`.
 const DEPTH_MAX: usize = 3;
 
-/// The rules, or what is wrong with them.
+/// Parses the rules of a policy, or returns a description of the error.
 pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
     let mut rules = Vec::new();
     let mut bytes = 0;
     read(text, &mut |path, value| {
-        // Each value of a block gets a copy of the block's name.
+        // Each value in a block gets a copy of the block's name, so limit the total size.
         bytes += path.get(1).map_or(0, String::len);
         if bytes > 2 * text.len() {
-            return Err("a block repeats its fields".into());
+            return Err("a block contains duplicate fields".into());
         }
         rule(path, value).map(|it| rules.extend(it))
     })?;
@@ -64,10 +66,10 @@ fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
     Ok(Some(Rule { resource, is_prefix, name, grant }))
 }
 
-/// Calls `add` for each value, with the names that lead to it. JSON has the same structure as HCL, and a name may be
-/// repeated in both.
+/// Calls `add` with each value and the path of names leading to it. JSON and HCL have the same
+/// structure, and both allow repeated names.
 fn read(mut text: &str, add: &mut Add) -> Result<(), String> {
-    // The words so far, and for each open block how many of them lead to it.
+    // The names read so far, and the length of the path at each open block.
     let mut path = Vec::new();
     let mut blocks = Vec::new();
     let mut expects_value = false;
@@ -118,7 +120,7 @@ fn skip_blanks(mut text: &str) -> &str {
     }
 }
 
-/// A name or a quoted string, and the text after it.
+/// Reads an identifier or quoted string, and returns it along with the remaining text.
 fn word(text: &str) -> Option<(String, &str)> {
     if text.starts_with('"') {
         let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();

@@ -1,5 +1,8 @@
-//! Decides what a member does until the stored ACLs are as strict as its configuration and as the cluster's memory of them,
-//! and who may bootstrap them. It never loosens them: neither one member's configuration nor a backup must open a cluster.
+//! Decides how a member behaves until the stored ACLs are at least as strict as both its
+//! configuration and the metadata group's record of them, and who is allowed to bootstrap them.
+//!
+//! This never relaxes the ACLs. Neither a single member's configuration nor a restored backup may
+//! open up a cluster.
 
 use crate::consul::reply::Reply;
 use alloc::format;
@@ -7,75 +10,80 @@ use base::{GroupId, Index};
 use consul::{DefaultPolicy, Refusal, Response, Secret};
 use model::acl_memory::{AclMemory, SeenAcls};
 
-/// What a member's configuration asks of the ACLs.
+/// The ACL settings in a member's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct AclSetup {
-    /// The default policy, if it is set.
+    /// The configured default policy, if any.
     pub default_policy: Option<DefaultPolicy>,
-    /// The management token with which the member bootstraps them.
+    /// The management token that the member uses to bootstrap ACLs, if any.
     pub initial_management: Option<Secret>,
 }
 
-/// The ACLs in one state of the keyspace, and the memory that was read after it.
+/// The ACLs observed in the keyspace, along with the metadata group's record, which is read
+/// afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AclState {
-    /// The group of that state.
+    /// The group in which the ACLs were observed.
     pub group: GroupId,
-    /// The last entry that it had applied.
+    /// The group's applied index at the time.
     pub index: Index,
-    /// Its default policy; `None` if it has no ACLs.
+    /// The stored default policy, or `None` if ACLs are not enabled.
     pub stored: Option<DefaultPolicy>,
-    /// What the metadata remembers.
+    /// The metadata group's record of the ACLs.
     pub memory: AclMemory,
 }
 
-/// The states of the keyspace that may judge tokens.
+/// Identifies the keyspace states that are recent enough to authorize tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CheckedStates {
-    /// Their group.
+    /// The group that the states belong to.
     pub group: GroupId,
-    /// A replica that has not applied this entry may have weaker ACLs.
+    /// The minimum applied index. A replica that has not applied this entry may have weaker ACLs.
     pub since: Index,
 }
 
-/// What a member must do before it serves.
+/// The action that a member must take before it can serve requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AclStep {
-    /// Nothing.
+    /// No action is needed.
     Serve(CheckedStates),
-    /// Bootstrap the ACLs with this management token.
+    /// Bootstrap the ACLs with the given management token.
     Bootstrap(Secret),
-    /// Store the default policy `deny`.
+    /// Set the stored default policy to `deny`.
     StoreDeny,
-    /// Refuse requests until the first bootstrap, which needs no credentials.
+    /// Reject requests until the first bootstrap, which does not require credentials.
     AwaitBootstrap,
-    /// Refuse requests until an administrator has bootstrapped the ACLs.
+    /// Reject requests until an administrator has bootstrapped the ACLs.
     AwaitAdministrator,
 }
 
-/// A request to bootstrap the ACLs.
+/// The context needed to authorize an ACL bootstrap request.
 #[derive(Clone, Copy, Debug)]
 pub struct BootstrapCheck {
-    /// Whether its caller is a user or has come through the socket. The lane then requires root's rights.
+    /// Whether the caller is a Trimaran user or connected through the admin socket. If so, the lane
+    /// requires root permissions.
     pub is_by_user: bool,
-    /// Whether the cluster is open although no operator has asked for that. Its backups would bypass the ACLs.
+    /// Whether the cluster is open by default rather than by an operator's choice. In that case,
+    /// backups could be used to bypass the ACLs.
     pub is_open_by_default: bool,
 }
 
 impl AclSetup {
-    /// Whether the member may serve only with ACLs. With `allow` alone, a bootstrap would deny nothing either.
+    /// Returns true if the member must not serve requests until ACLs are enabled. Setting only the
+    /// `allow` policy does not require this, since bootstrapping would not deny anything either.
     #[must_use]
     pub fn requires_acls(&self) -> bool {
         self.denies() || self.initial_management.is_some()
     }
 
-    /// Whether the member undoes a change to `allow`, and so must look at the ACLs for each request.
+    /// Returns true if the member is configured with `deny`. It then reverts any change to `allow`,
+    /// so it has to check the ACLs on every request.
     #[must_use]
     pub fn denies(&self) -> bool {
         self.default_policy == Some(DefaultPolicy::Deny)
     }
 
-    /// The step that is due in this state.
+    /// Returns the action required in the given state.
     #[must_use]
     pub fn step(&self, state: &AclState) -> AclStep {
         let AclState { group, index, memory, .. } = *state;
@@ -98,14 +106,14 @@ impl AclSetup {
 }
 
 impl AclState {
-    /// The stored ACLs, if there are any.
+    /// Returns the stored ACLs, if any.
     #[must_use]
     pub fn seen(&self) -> Option<SeenAcls> {
         let denies = self.stored? == DefaultPolicy::Deny;
         Some(SeenAcls { group: self.group, index: self.index, denies })
     }
 
-    /// The same, if the metadata has yet to learn of them.
+    /// Returns the stored ACLs if they still have to be recorded in the metadata group.
     #[must_use]
     pub fn unremembered(&self) -> Option<SeenAcls> {
         let seen = self.seen()?;
@@ -114,7 +122,8 @@ impl AclState {
         (after != self.memory && self.remembered_at().is_none()).then_some(seen)
     }
 
-    /// The index at which the metadata has seen the same policy in the same group.
+    /// Returns the index at which the metadata group recorded the same policy for the same group,
+    /// if it did.
     fn remembered_at(&self) -> Option<Index> {
         let AclMemory::Seen(old) = self.memory else { return None };
         (old.group == self.group && old.denies == self.seen()?.denies).then_some(old.index)
@@ -122,26 +131,31 @@ impl AclState {
 }
 
 impl BootstrapCheck {
-    /// The reply, unless the request may go to the group of this state. `socket` is the path of the member's socket.
+    /// Returns an error response, unless the bootstrap request may be sent to this state's group.
+    /// `socket` is the path of the member's admin socket.
     #[must_use]
     pub fn refusal(self, state: &AclState, socket: &str) -> Option<Reply> {
-        // The state refuses a second bootstrap itself, and recognizes the retry of the first.
+        // The state machine rejects a second bootstrap itself, and recognizes retries of the first
+        // one.
         if state.stored.is_some() {
             return None;
         }
         if !self.is_by_user && state.memory != AclMemory::Never {
             return AclStep::AwaitAdministrator.refusal(socket);
         }
-        let disabled = "ACL support disabled: restart the servers with acl.enabled or --consul-acl-default-policy, \
-                        which close the cluster, or with --open or TRIMARAN_OPEN=true";
-        // After a restore the refusal above sends the administrator here, and the bootstrap closes the cluster.
+        let disabled = "ACL support disabled: restart the servers with acl.enabled or \
+             --consul-acl-default-policy to close the cluster, or with --open or \
+             TRIMARAN_OPEN=true to keep it open";
+        // After a restore, the error above directs the administrator here, and bootstrapping closes
+        // the cluster.
         (self.is_open_by_default && state.memory == AclMemory::Never)
             .then(|| Reply::error(401, disabled))
     }
 }
 
 impl AclStep {
-    /// The reply to requests while this step is due; `None` if they are served. `socket` is the path of the member's socket.
+    /// Returns the error response for requests received during this step, or `None` if they can be
+    /// served. `socket` is the path of the member's admin socket.
     #[must_use]
     pub fn refusal(self, socket: &str) -> Option<Reply> {
         match self {
@@ -154,15 +168,17 @@ impl AclStep {
             Self::AwaitAdministrator => Some(Reply::error(
                 403,
                 format!(
-                    "Permission denied: the data was restored or removed, and only an administrator can bootstrap its ACLs; \
-                     on this server, run `curl -X PUT --unix-socket '{socket}' http://localhost/v1/acl/bootstrap`"
+                    "Permission denied: the data was restored or removed, so only an \
+                     administrator can bootstrap ACLs; on this server, run `curl -X PUT \
+                     --unix-socket '{socket}' http://localhost/v1/acl/bootstrap`"
                 ),
             )),
         }
     }
 }
 
-/// The default policy in a response that ends with it, as that to [`consul::Read::DefaultPolicy`] does.
+/// Extracts the default policy from the last row of a response, such as the response to
+/// [`consul::Read::DefaultPolicy`].
 #[must_use]
 pub fn default_policy_in(response: &Response) -> Option<DefaultPolicy> {
     response.rows.last()?.default_policy().copied()
@@ -173,7 +189,7 @@ mod tests {
     use super::*;
     use DefaultPolicy::{Allow, Deny};
 
-    /// The metadata has seen `deny` at entry 10 of group 2.
+    /// Builds a state in which the metadata group has recorded `deny` at index 10 of group 2.
     fn state(group: u64, index: u64, stored: Option<DefaultPolicy>) -> AclState {
         let seen = SeenAcls { group: GroupId(2), index: Index(10), denies: true };
         AclState {
@@ -185,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_state_of_the_same_group_replaces_a_remembered_deny() {
+    fn only_a_later_state_of_the_same_group_replaces_a_recorded_deny() {
         let later = state(2, 11, Some(Allow));
         assert_eq!(later.unremembered(), later.seen());
         let restored = AclState { memory: later.memory.inherited(true), ..later };

@@ -1,5 +1,8 @@
-//! Carries the calls of an agent to a server, as `PUT` [`PATH`]. The body is an [`agent::Call`] and that of the reply a
-//! [`Response`], both in the encoding of the log. A call is input like any other: it is checked here, and authorized by its token.
+//! The protocol for calls from an agent to a server, which are sent as `PUT` requests to [`PATH`].
+//!
+//! The request body is an [`agent::Call`] and the response body is a [`Response`], both in the
+//! binary log encoding. Calls are untrusted like any other input: they are validated here and
+//! authorized using their token.
 
 use crate::consul::call::{Call, Cluster, Render, Settings};
 use crate::consul::definition::{self, OUTPUT_BYTES_MAX};
@@ -20,24 +23,26 @@ use consul::{
 };
 use model::Consistency;
 
-/// The number at its end changes with the encoding.
+/// The path for agent calls. The trailing number is the version of the encoding.
 pub const PATH: &str = "/v1/internal/agent/1";
-/// The limit on the body: a service of the largest size with the most checks.
+/// The maximum body size, which fits the largest possible service with the maximum number of
+/// checks.
 pub const BODY_BYTES_MAX: usize = 2 << 20;
-/// The limit on a name, and on an output, to which an agent may have added a few words.
+/// The maximum sizes of a name and of a check output, allowing for a few words added by the agent.
 const LABEL_BYTES_MAX: usize = 2048;
 const REPORTED_BYTES_MAX: usize = OUTPUT_BYTES_MAX + 128;
 
-/// The client URLs of the members, by their ids.
+/// The client URLs of each member, by member ID.
 pub type Servers = BTreeMap<u64, Vec<String>>;
 
-/// The path and query of a call. A server of another datacenter refuses it.
+/// Returns the path and query string for a call. It includes the datacenter, so that servers in
+/// other datacenters reject the call.
 #[must_use]
 pub fn target(settings: &Settings) -> String {
     format!("{PATH}?dc={}", settings.datacenter)
 }
 
-/// The query parameters of a call, to be appended to its [`target`]. Only a heartbeat has any.
+/// Returns the query parameters to append to a call's [`target`]. Only heartbeats have any.
 #[must_use]
 pub fn parameters(call: &agent::Call) -> String {
     let agent::Call::Heartbeat { context: Some(context), .. } = call else { return String::new() };
@@ -48,10 +53,11 @@ pub fn parameters(call: &agent::Call) -> String {
     }
 }
 
-/// The inverse of [`parameters`].
+/// Parses the parameters produced by [`parameters`].
 fn heartbeat_context(request: &Request) -> Checked<Option<HeartbeatContext>> {
     let Some(seen) = request.params.number("seen")? else { return Ok(None) };
-    // Replicas would fail to decode an entry with a revision that is out of range.
+    // Validate the revision, since replicas would fail to decode an entry with one that is out of
+    // range.
     let seen_revision = whole(Bytes::copy_from_slice(&seen.to_le_bytes()));
     let seen_revision: Revision = seen_revision.ok_or_else(|| bad("Invalid revision"))?;
     let boot_id = match request.params.get("boot") {
@@ -61,7 +67,7 @@ fn heartbeat_context(request: &Request) -> Checked<Option<HeartbeatContext>> {
     Ok(Some(HeartbeatContext { boot_id, seen_revision }))
 }
 
-/// The body of a call.
+/// Encodes the body of a call.
 #[must_use]
 pub fn encode(call: &agent::Call) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -69,15 +75,15 @@ pub fn encode(call: &agent::Call) -> Vec<u8> {
     bytes
 }
 
-/// The result in a reply with this status: a [`Response`], or [`Servers`].
+/// Decodes the result of a call, which is either a [`Response`] or [`Servers`].
 ///
 /// # Errors
-/// The call has failed.
+/// Fails if the status code indicates an error or the body is malformed.
 pub fn decode<T: Codec>(status: u16, body: Bytes) -> Result<T, CallError> {
     let text = || format!("{:.300}", String::from_utf8_lossy(body.trim_ascii()));
     match status {
         200 => whole(body.clone())
-            .ok_or_else(|| CallError::Unavailable("the reply is malformed".into())),
+            .ok_or_else(|| CallError::Unavailable("received a malformed response".into())),
         401 | 403 => Err(CallError::Denied(text())),
         400 | 404 | 413 | 422 | 501 | 507 => Err(CallError::Refused(text())),
         _ => Err(CallError::Unavailable(text())),
@@ -90,8 +96,7 @@ fn whole<T: Codec>(bytes: Bytes) -> Option<T> {
 }
 
 pub(in crate::consul) fn serve(request: &Request) -> Checked<Call> {
-    let mut call =
-        whole(request.body.clone()).ok_or_else(|| bad("The call of the agent is malformed"))?;
+    let mut call = whole(request.body.clone()).ok_or_else(|| bad("Malformed agent request"))?;
     if let agent::Call::Heartbeat { context, .. } = &mut call {
         *context = heartbeat_context(request)?;
     }
@@ -99,10 +104,10 @@ pub(in crate::consul) fn serve(request: &Request) -> Checked<Call> {
     translate(call, token, &request.context.settings)
 }
 
-/// What a node must do for a call with this token.
+/// Translates an agent's call into the operation that the node must perform, using the given token.
 ///
 /// # Errors
-/// The reply to a call that is beyond a limit.
+/// Returns the error response for a call that exceeds a limit.
 pub fn translate(
     call: agent::Call,
     token: Option<Secret>,
@@ -149,7 +154,8 @@ pub fn translate(
     Ok(Call::Write { command: Command { token, action }, render })
 }
 
-/// A heartbeat is sent every second, so its rows are left out. A stale one gets the revision with which to repeat it.
+/// Renders a heartbeat response. Rows are omitted because heartbeats are sent every second. The
+/// response to a stale heartbeat carries the revision to use when retrying.
 fn reply_to_heartbeat(response: &Response) -> Reply {
     let response = Response { rows: Vec::new(), ..response.clone() };
     if response.refusal() == Some(&Refusal::Stale) { binary(&response) } else { reply(&response) }
@@ -170,7 +176,7 @@ fn binary(content: &impl Codec) -> Reply {
 }
 
 fn require(holds: bool, what: &str) -> Checked<()> {
-    holds.then_some(()).ok_or_else(|| bad(format!("The call of the agent has an invalid {what}")))
+    holds.then_some(()).ok_or_else(|| bad(format!("Agent request has an invalid {what}")))
 }
 
 fn validate_id(id: &str) -> Checked<()> {

@@ -1,5 +1,5 @@
-//! The endpoints below `/v1/agent` that a host's agent serves by itself. `registration` reads their definitions, and `link`
-//! carries the agent's own calls to the servers.
+//! The `/v1/agent` endpoints that a host's agent serves locally. `registration` parses service and
+//! check definitions, and `link` carries the agent's own calls to the servers.
 
 pub mod link;
 pub(super) mod permits;
@@ -22,55 +22,57 @@ use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
 
-/// What the agent must do for a request. The reply to all but a view and a description is [`Reply::done`].
+/// The action that an agent must perform for a request. Except for `View` and `Describe`, the
+/// response is [`Reply::done`].
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Local {
     Change(Change),
-    /// An update of a check with a TTL.
+    /// Updates the status of a TTL check.
     Update {
         id: String,
         outcome: Outcome,
     },
     View(LocalView),
-    /// It needs no right: many clients cannot start without it.
+    /// Describes the agent. This requires no permissions, because many clients cannot start without
+    /// it.
     Describe(Render<Description>),
-    /// It needs the right to write the agent.
+    /// Controls the agent process. This requires write permission on the agent.
     Control(Control),
 }
 
-/// A read of the agent's services and checks.
+/// A query for the agent's services and checks.
 pub struct LocalView {
-    /// The services that `render` needs.
+    /// Selects the services that `render` needs.
     pub wanted: Box<dyn Fn(&Service) -> bool + Send + Sync>,
-    /// Makes the reply.
+    /// Renders the response.
     pub render: Render<View>,
-    /// The hash of the client's result, and for how long it waits for another.
+    /// For a blocking query, the hash of the client's current result and the maximum wait time.
     blocking: Option<(u64, Duration)>,
 }
 
-/// A request about the agent's process.
+/// A request that controls the agent process.
 #[derive(Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the words of Consul's API")]
+#[allow(missing_docs, reason = "the names match the Consul API")]
 pub enum Control {
     Reload,
     Leave,
-    /// With `HOST` or `HOST:PORT`.
+    /// Joins the given address, in the form `HOST` or `HOST:PORT`.
     Join(String),
     SetDefaultToken(String),
     SetAgentToken(String),
 }
 
-/// What `/v1/agent/self` shows.
+/// The information returned by `/v1/agent/self`.
 #[derive(Clone, Debug)]
 pub struct Description {
     /// The agent's node.
     pub node: Node,
-    /// What a server knows of its cluster; `None` for an agent alone.
+    /// The cluster information on a server, or `None` on a client agent.
     pub cluster: Option<Cluster>,
 }
 
 impl Local {
-    /// Whether its caller must be allowed to write something.
+    /// Returns true if the request requires some write permission.
     #[must_use]
     pub const fn writes(&self) -> bool {
         !matches!(self, Self::View(_) | Self::Describe(_))
@@ -87,7 +89,8 @@ impl Local {
 }
 
 impl LocalView {
-    /// For how long to wait for a change instead of sending this reply, from the beginning of the request.
+    /// If the query should block instead of sending `reply`, returns the maximum wait time,
+    /// measured from the start of the request.
     #[must_use]
     pub fn wait_after(&self, reply: &Reply) -> Option<Duration> {
         self.blocking.filter(|(known, _)| reply.tag == Some(*known)).map(|(_, wait)| wait)
@@ -121,7 +124,7 @@ fn service_entry(service: &Service, datacenter: &str) -> Json {
     shape::with(shape::service(service), [("Datacenter", datacenter.into())])
 }
 
-/// An agent's checks have no indexes.
+/// Renders an agent's check. Local checks have no indexes, so they are reported as 0.
 fn check_entry(check: &Check) -> Json {
     shape::with(shape::check(check), [("CreateIndex", 0.into()), ("ModifyIndex", 0.into())])
 }
@@ -142,7 +145,8 @@ pub(super) fn checks(request: &Request) -> Checked<Local> {
     Ok(Local::View(view(|_| true, render)))
 }
 
-/// It blocks by a hash of its content.
+/// Reads a single service. Blocking queries on this endpoint use a content hash rather than an
+/// index.
 pub(super) fn service(request: &Request) -> Checked<Local> {
     let id = request.required_name("service ID")?;
     let missing = Reply { tag: Some(0), ..Reply::error(404, unknown("service", &id)) };
@@ -202,7 +206,7 @@ fn set_status(request: &Request, status: Health, output: String) -> Checked<Loca
     Ok(Local::Update { id: request.required_name("check ID")?, outcome })
 }
 
-/// `pass`, `warn` and `fail`, whose output is the parameter `note`.
+/// Handles `pass`, `warn` and `fail`, which take the check output from the `note` parameter.
 pub(super) fn mark(request: &Request, status: Health) -> Checked<Local> {
     set_status(request, status, request.params.get("note").unwrap_or_default().into())
 }
@@ -225,10 +229,10 @@ pub(super) fn join(request: &Request) -> Checked<Local> {
 }
 
 impl Cluster {
-    /// Answers [`Control::Join`] at a server, which has its cluster already.
+    /// Handles [`Control::Join`] on a server, which is already part of a cluster.
     ///
     /// # Errors
-    /// The address is not that of a member.
+    /// Fails if the address does not belong to a member.
     pub fn confirm_join(&self, address: &str) -> Result<(), Reply> {
         for member in &self.members {
             let has_url =
@@ -238,7 +242,8 @@ impl Cluster {
             }
         }
         Err(left_out(
-            "adding other hosts at a server; run `consul join` at the client, or give the new server retry_join",
+            "joining other hosts from a server; run `consul join` on the client agent, or set \
+             retry_join on the new server",
         ))
     }
 }
@@ -248,7 +253,11 @@ pub(super) fn set_token(request: &Request) -> Checked<Local> {
     Ok(Local::Control(match request.name {
         "default" | "acl_token" => Control::SetDefaultToken(secret),
         "agent" | "acl_agent_token" => Control::SetAgentToken(secret),
-        _ => return Err(left_out("setting this token at run time; put it into the configuration")),
+        _ => {
+            return Err(left_out(
+                "setting this token at runtime; set it in the configuration instead",
+            ));
+        }
     }))
 }
 
@@ -260,7 +269,8 @@ pub(super) fn health_by_name(request: &Request) -> Checked<Local> {
     health(request, false)
 }
 
-/// The status code tells the worst status, so that a load balancer can use it.
+/// Reports the health of local services. The HTTP status code reflects the worst status, so that
+/// load balancers can use this endpoint.
 fn health(request: &Request, is_id: bool) -> Checked<Local> {
     let name = request.required_name("service")?;
     let datacenter = request.context.settings.datacenter.clone();

@@ -1,4 +1,4 @@
-//! What an agent has learned from the servers about the rights of its callers.
+//! An agent's cache of its callers' permissions, as reported by the servers.
 
 use crate::consul::reply::Reply;
 use agent::CallError;
@@ -10,34 +10,37 @@ use consul::{Permit, Refusal, Response, Row, Secret};
 use core::time::Duration;
 use model::{RequestError, Unavailable};
 
-/// For how long the rights of a token are used before the servers are asked again.
+/// How long a token's permissions are cached before they are fetched again.
 const AGE_MAX: Duration = Duration::from_secs(5);
-/// While no server answers, rights hold on that were confirmed at most so long before the last heartbeat.
+/// The maximum age of cached permissions that can still be used while the servers are unreachable,
+/// measured at the last successful heartbeat.
 const FALLBACK_AGE_MAX: Duration = Duration::from_secs(120);
-/// The bound on the tokens that are remembered.
+/// The maximum number of cached tokens.
 const TOKENS_MAX: usize = 1024;
 
-/// One question about a caller: [`consul::Read::OwnRights`] with its token.
+/// A permission lookup for one caller, which is resolved by sending [`consul::Read::OwnRights`]
+/// with its token.
 #[derive(Clone, Copy, Debug)]
 pub struct PermitCheck {
-    /// Its token.
+    /// The caller's token.
     pub secret: Secret,
-    /// Whether its request changes something.
+    /// Whether the request is a write.
     pub writes: bool,
-    /// The agent's time.
+    /// The agent's current time.
     pub now: Time,
-    /// When the servers have last taken its heartbeat.
+    /// The time of the last heartbeat that the servers accepted.
     pub last_heard: Time,
-    /// The Unix time in milliseconds, by which tokens expire.
+    /// The current Unix time in milliseconds, used to check token expiry.
     pub wall_ms: u64,
 }
 
-/// The rights of the tokens that an agent has seen. While no server answers they hold on, as with Consul's
-/// `extend-cache`. A token that it has not seen lately then has no rights.
+/// The cached permissions of the tokens that an agent has seen. While the servers are unreachable,
+/// cached entries remain valid, like with Consul's `extend-cache` policy. Tokens that have not been
+/// seen recently get no permissions during that time.
 #[derive(Default, Debug)]
 pub struct Permits {
     known: BTreeMap<([u8; 32], bool), Known>,
-    /// Whether the cluster has neither ACLs nor users, for all that the agent knows.
+    /// Whether the cluster has neither ACLs nor users, as far as the agent knows.
     is_open: bool,
 }
 
@@ -49,30 +52,33 @@ struct Known {
 }
 
 impl Permits {
-    /// As in Consul, an agent that has no token and was told of no ACLs enforces none, but here only until a server says otherwise.
+    /// Creates an empty cache. As in Consul, an agent without a token or any ACL configuration does
+    /// not enforce ACLs. Unlike in Consul, it starts enforcing them once a server reports that they
+    /// are enabled.
     #[must_use]
     pub const fn new(expects_acls: bool) -> Self {
         Self { known: BTreeMap::new(), is_open: !expects_acls }
     }
 
-    /// The permit, unless the servers must be asked; then [`Self::on_result`].
+    /// Returns the cached permit if it is fresh. Otherwise, the caller must query the servers and
+    /// pass the result to [`Self::on_result`].
     #[must_use]
     pub fn recent(&self, check: &PermitCheck) -> Option<Result<Permit, Reply>> {
         let known = self.known.get(&(check.secret.0, check.writes))?;
         (check.now.since(known.asked) < AGE_MAX).then(|| known.permit(check))
     }
 
-    /// Whether there is a permit to fall back on.
+    /// Returns true if there is a permit to fall back on when the servers are unreachable.
     #[must_use]
     pub fn knows(&self, check: &PermitCheck) -> bool {
         let known = self.known.get(&(check.secret.0, check.writes));
         self.is_open || known.is_some_and(|it| it.may_stand_in(check))
     }
 
-    /// Takes the answer of the servers.
+    /// Handles the servers' response to a permission lookup.
     ///
     /// # Errors
-    /// The reply to a caller whose token is refused, or about which nothing is known.
+    /// Returns the error response if the token was rejected, or if its permissions are unknown.
     pub fn on_result(
         &mut self,
         check: &PermitCheck,
@@ -83,7 +89,7 @@ impl Permits {
             Ok(response) if response.rows.is_empty() => {
                 self.is_open |= check.secret == Secret::of("")
             }
-            // What was learned without ACLs allows everything.
+            // Entries cached while ACLs were disabled allow everything, so they must be dropped.
             Ok(_) | Err(CallError::Denied(_)) => {
                 if core::mem::take(&mut self.is_open) || result.is_ok() {
                     self.known.retain(|_, it| !it.rows.is_empty());

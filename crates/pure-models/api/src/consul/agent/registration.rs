@@ -1,4 +1,5 @@
-//! Reads the services and checks that an agent is to hold, from a request or from a file.
+//! Parses the service and check definitions registered with an agent, from either a request or a
+//! configuration file.
 
 use crate::consul::call::tags_of;
 use crate::consul::definition::{self, OUTPUT_BYTES_MAX, TARGET_BYTES_MAX};
@@ -12,14 +13,16 @@ use consul::{CHECKS_MAX, Check, Endpoint, Monitor};
 use core::time::Duration;
 use serde_json::Value as Json;
 
-/// A shorter interval is raised to this one, as in Consul.
+/// The minimum check interval. As in Consul, shorter intervals are raised to this value.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for `DeregisterCriticalServiceAfter`: a new check needs time for its first result.
+/// The minimum for `DeregisterCriticalServiceAfter`, which gives a new check time to produce its
+/// first result.
 const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 
-/// The fields that are read or refused, and those of a reply that clients send back.
+/// The known fields. These include fields that are explicitly rejected, and response fields that
+/// clients send back.
 const SERVICE_FIELDS: &str = "ID Name Service Tags Address Port TaggedAddresses Meta Weights EnableTagOverride Check Checks \
     Token Kind Proxy Connect Namespace Partition SocketPath Locality Ports Datacenter ContentHash CreateIndex ModifyIndex";
 const CHECK_FIELDS: &str = "ID CheckID Name Notes ServiceID Status Interval Timeout TTL HTTP Method Header Body \
@@ -27,21 +30,21 @@ const CHECK_FIELDS: &str = "ID CheckID Name Notes ServiceID Status Interval Time
     DeregisterCriticalServiceAfter SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical OutputMaxSize Token \
     Script Shell DockerContainerID H2PING H2PingUseTLS UDP OSService Namespace Partition";
 
-/// Where a definition comes from.
+/// The origin of a definition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Source {
     /// A caller on another host.
     Remote,
     /// A caller on the agent's host.
     Loopback,
-    /// A file of that host.
+    /// A configuration file on the agent's host.
     File {
-        /// Whether its checks may be scripts.
+        /// Whether script checks are allowed.
         allows_scripts: bool,
     },
 }
 
-/// A definition in a file, with the secret of its token, which may be empty.
+/// A definition from a configuration file, along with its token secret, which may be empty.
 #[derive(Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "described above")]
 pub struct FileRegistration {
@@ -54,18 +57,18 @@ impl Source {
         if request.context.is_remote { Self::Remote } else { Self::Loopback }
     }
 
-    /// Reads a service with its checks.
+    /// Parses a service and its checks.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a description of the problem if the definition is invalid.
     pub fn service(self, json: &Json) -> Result<FileRegistration, String> {
         self.read(json, service)
     }
 
-    /// Reads a check.
+    /// Parses a check.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a description of the problem if the definition is invalid.
     pub fn check(self, json: &Json) -> Result<FileRegistration, String> {
         self.read(json, lone_check)
     }
@@ -139,11 +142,12 @@ fn check(fields: &Fields, id: String, source: Source) -> Checked<CheckDefinition
     if is_script && source != (Source::File { allows_scripts: true }) {
         return Err(Reply::error(
             403,
-            "Scripts are disabled on this agent. Only its own files can define them, with enable_local_script_checks",
+            "Scripts are disabled on this agent. Script checks can only be defined in its \
+             configuration files, with enable_local_script_checks set",
         ));
     }
     let left_out = ["Script", "DockerContainerID", "H2PING", "UDP", "OSService"];
-    fields.refuse(&left_out, "this kind of check")?;
+    fields.refuse(&left_out, "this check type")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
     let runner = runner(fields, source)?;
     let after = Some(fields.duration("DeregisterCriticalServiceAfter")?).filter(|it| !it.is_zero());
@@ -175,13 +179,15 @@ fn runner(fields: &Fields, source: Source) -> Checked<Runner> {
         },
         _ => {
             return Err(bad(
-                "Invalid check: it needs a TTL, or an alias, or else an Interval and one of HTTP, TCP, GRPC and Args",
+                "Invalid check: it must specify a TTL, an alias, or an Interval together with \
+                 one of HTTP, TCP, GRPC or Args",
             ));
         }
     })
 }
 
-/// What the catalog shows of it. That is not the target of a probe, which may hold credentials.
+/// Returns the description of a check to store in the catalog. It omits the probe target, which may
+/// contain credentials.
 fn monitor(runner: &Runner) -> Monitor {
     let of_kind = |kind: &str| Monitor { kind: kind.into(), ..Monitor::default() };
     let (probe, interval_ms) = match runner {
@@ -203,7 +209,8 @@ fn target(fields: &Fields) -> Checked<Option<ProbeTarget>> {
     if parts.iter().map(|name| fields.get(name).to_string().len()).sum::<usize>() > TARGET_BYTES_MAX
     {
         return Err(bad(format!(
-            "The URL, headers, body and arguments of a check can have at most {TARGET_BYTES_MAX} bytes"
+            "The URL, headers, body and arguments of a check must not exceed {TARGET_BYTES_MAX} \
+             bytes in total"
         )));
     }
     let args = [fields.texts("Args")?, fields.texts("ScriptArgs")?].concat();
@@ -226,7 +233,9 @@ fn target(fields: &Fields) -> Checked<Option<ProbeTarget>> {
         },
         [false, false, false, true] => ProbeTarget::Script { args },
         [false, false, false, false] => return Ok(None),
-        _ => return Err(bad("Invalid check: it can have only one of HTTP, TCP, GRPC and Args")),
+        _ => {
+            return Err(bad("Invalid check: only one of HTTP, TCP, GRPC or Args may be specified"));
+        }
     }))
 }
 

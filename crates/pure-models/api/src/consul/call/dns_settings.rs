@@ -1,31 +1,32 @@
-//! The settings that shape DNS answers.
+//! Settings for DNS responses.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-/// Consul's `dns_config`. All times are in seconds.
+/// The equivalent of Consul's `dns_config`. All times are in seconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DnsSettings {
-    /// Whether instances with a warning are left out too.
+    /// Whether to exclude instances with a warning status, in addition to critical ones.
     pub only_passing: bool,
-    /// The most A or AAAA records for one name.
+    /// The maximum number of A or AAAA records returned for one name.
     pub addresses_max: usize,
-    /// The TTL of the records of nodes, addresses and name servers.
+    /// The TTL for node, address and name server records.
     pub node_ttl: u32,
-    /// The TTLs by the name of a service, in lower case. A key that ends with `*` is a prefix.
+    /// The TTLs for services, by lowercase service name. A key that ends with `*` matches by
+    /// prefix.
     pub service_ttls: BTreeMap<String, u32>,
-    /// For how long resolvers may remember that a name or a record does not exist (RFC 2308).
+    /// How long resolvers may cache the absence of a name or record (RFC 2308).
     pub negative_ttl: u32,
-    /// The SOA record's `REFRESH`.
+    /// The `REFRESH` field of the SOA record.
     pub soa_refresh: i32,
-    /// Its `RETRY`.
+    /// The `RETRY` field of the SOA record.
     pub soa_retry: i32,
-    /// Its `EXPIRE`.
+    /// The `EXPIRE` field of the SOA record.
     pub soa_expire: i32,
 }
 
 impl Default for DnsSettings {
-    /// Nothing may be cached, because health can change at any moment.
+    /// Caching is disabled by default, because health can change at any time.
     fn default() -> Self {
         Self {
             only_passing: false,
@@ -41,7 +42,8 @@ impl Default for DnsSettings {
 }
 
 impl DnsSettings {
-    /// The TTL for exactly this name, or else for its longest prefix.
+    /// Returns the TTL for a service, using an exact match if there is one and the longest matching
+    /// prefix otherwise.
     pub(crate) fn service_ttl(&self, name: &str) -> u32 {
         if let Some(ttl) = self.service_ttls.get(name) {
             return *ttl;

@@ -1,7 +1,8 @@
-//! The steps from a [`Call`] to its reply: retries, renewals, blocking queries, and the headers about freshness.
+//! The state machine that drives a [`Call`] to completion. It handles retries, renewals, blocking
+//! queries and the consistency headers.
 //!
-//! A driver performs each [`Step`] and passes the result to the method that the step names. The server and the simulator
-//! both do that.
+//! A driver performs each [`Step`] and passes the result to the method named in that step's
+//! documentation. The server and the simulator each implement a driver.
 
 use super::{Blocking, Call, Cluster, ClusterRender, NamedServer, Render};
 use crate::consul::reply::Reply;
@@ -17,86 +18,90 @@ use core::mem::take;
 use core::time::Duration;
 use model::{BadRequest, Consistency, RequestError, Unavailable, UnknownOutcome};
 
-/// How often a read is sent whose response was lost with a leader or a connection.
+/// The maximum number of attempts for a read whose response was lost to a leader change or a broken
+/// connection.
 const ATTEMPTS_MAX: usize = 4;
 
-/// The pause after a read that did not end a blocking query. It bounds the work that changes of something else can cause.
+/// The pause after a read that did not complete a blocking query. It limits the load caused by
+/// unrelated changes.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What `X-Consul-LastContact` says if the time is not known: the greatest one.
+/// The value reported in `X-Consul-LastContact` when the time is unknown, which is the maximum
+/// possible value.
 const NO_CONTACT: Duration = Duration::from_millis(u32::MAX as u64);
 
-/// What the driver does next.
+/// The next action for the driver to perform.
 #[derive(Debug)]
 pub enum Step {
-    /// Read the keyspace; then [`Exchange::on_result`].
+    /// Read from the keyspace, then call [`Exchange::on_result`].
     Read {
-        /// What to read.
+        /// The query to execute.
         query: Query,
-        /// How current it must be.
+        /// The required consistency level.
         level: Consistency,
     },
-    /// Write; then [`Exchange::on_result`].
+    /// Execute a write, then call [`Exchange::on_result`].
     Write(Box<Command>),
-    /// Wait for a change; then [`Exchange::on_wait_ended`].
+    /// Wait for a change, then call [`Exchange::on_wait_ended`].
     Wait(Wait),
-    /// Describe the cluster; then [`Exchange::on_cluster`].
+    /// Fetch the cluster description, then call [`Exchange::on_cluster`].
     DescribeCluster,
-    /// Remove a server; then [`Exchange::on_removed`].
+    /// Remove a server, then call [`Exchange::on_removed`].
     RemoveServer(NamedServer),
-    /// Ask the node what it knows of the keyspace's leader; then [`Exchange::on_contact`].
+    /// Query the node's last contact with the keyspace leader, then call [`Exchange::on_contact`].
     FindContact,
-    /// Send this. The exchange is over.
+    /// Send this response. This completes the exchange.
     Reply(Reply),
 }
 
-/// A wait for the first change that may concern a blocking query.
+/// The parameters for waiting on the next change that may affect a blocking query.
 #[derive(Clone, Debug)]
 pub struct Wait {
-    /// The time before the watch is opened.
+    /// The delay before opening the watch.
     pub pause: Duration,
-    /// What to watch.
+    /// The changes to watch for.
     pub filter: WatchFilter,
-    /// The watch begins after this revision.
+    /// The revision after which the watch starts.
     pub after: Revision,
 }
 
-/// Why a [`Wait`] has ended.
+/// The reason why a [`Wait`] ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WaitEnd {
-    /// The state at this revision has a matching change.
+    /// A matching change was made at the given revision.
     Change(Revision),
-    /// [`Exchange::time_limit`] has passed.
+    /// The [`Exchange::time_limit`] was reached.
     Deadline,
-    /// The watch has failed, or the node has lost its leader. The holder of a lock must learn that its node is cut off.
+    /// The watch failed, or the node lost its leader. This ends the wait so that a lock holder
+    /// finds out that its node is partitioned.
     Interrupted,
-    /// The node stops.
+    /// The node is shutting down.
     Shutdown,
 }
 
-/// The result of a read or a write.
+/// The result of a read or write.
 #[derive(Clone, Debug)]
 pub struct Served {
     /// The keyspace's response.
     pub response: Response,
-    /// How current it is.
+    /// How up to date the response is.
     pub freshness: Freshness,
 }
 
-/// What a node knows of the leader of the keyspace.
+/// A node's view of the keyspace leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Contact {
-    /// Whether there is one.
+    /// Whether a leader is known.
     pub has_leader: bool,
-    /// The time since the node has heard of one.
+    /// The time since the node last had contact with a leader.
     pub age: Duration,
 }
 
-/// A call that is being served. The default one is over.
+/// A call in progress. The default value is a completed exchange.
 #[derive(Default)]
 pub struct Exchange {
     stage: Stage,
-    /// The read in flight, if there is one.
+    /// The in-flight read, if any.
     attempt: Option<Attempt>,
 }
 
@@ -106,52 +111,54 @@ struct Attempt {
     number: usize,
 }
 
-/// What the next result is for.
+/// The state of an exchange, which determines how the next result is handled.
 #[derive(Default)]
 enum Stage {
-    /// It becomes the reply to a read.
+    /// Waiting for a read, whose result becomes the response.
     Reading(Render),
-    /// It becomes the reply, without the headers of a read.
+    /// Waiting for a result that becomes the response, without the read headers.
     Final(Render),
-    /// It shows the timer to renew.
+    /// Waiting for the lookup of the timer to renew.
     Lookup { token: Option<Secret>, otherwise: Option<Box<Command>>, render: Render },
-    /// It says whether the timer of `found` was renewed.
+    /// Waiting for the renewal of the timer in `found`.
     Renewal { found: Response, otherwise: Option<Box<Command>>, render: Render },
-    /// It becomes the reply, unless the cluster's version is too low for the command. `fallback` is then written instead.
+    /// Waiting for a write. If the cluster version is too low for the command, `fallback` is
+    /// written instead.
     Trying { fallback: Box<Command>, render: Render },
-    /// It belongs to a blocking query.
+    /// Running a blocking query.
     Held(Box<Held>),
-    /// It describes the cluster.
+    /// Waiting for the cluster description.
     Cluster { query: Option<Query>, render: ClusterRender },
-    /// It shows the rights of the caller, and then whether the server was removed.
+    /// Waiting for the caller's permissions, and then for the server's removal.
     Removal { server: NamedServer, command: Option<Box<Command>> },
-    /// It completes the headers of this reply.
+    /// Waiting for the leader contact, which is needed to complete the headers of this response.
     Contact(Reply),
     #[default]
     Over,
 }
 
-/// A blocking query.
+/// The state of a blocking query.
 struct Held {
     query: Query,
     level: Consistency,
     render: Render,
     blocking: Blocking,
-    /// The next wait.
+    /// The parameters for the next wait.
     wait: Wait,
     /// Whether the last result was linearizable.
     was_linearizable: bool,
     purpose: Purpose,
 }
 
-/// Why a blocking query reads.
+/// The reason why a blocking query is reading.
 #[derive(Clone, Copy)]
 enum Purpose {
-    /// To compare, at the level of the query.
+    /// To check for a changed result, at the query's consistency level.
     Compare,
-    /// To compare the local state, if that has this change.
+    /// To check for a changed result using the local state, provided that it includes the given
+    /// revision.
     CompareLocally(Revision),
-    /// The time has passed.
+    /// To produce the final result after the wait time has elapsed.
     End,
 }
 
@@ -162,14 +169,15 @@ impl core::fmt::Debug for Exchange {
 }
 
 impl Exchange {
-    /// Returns the exchange and its first step.
+    /// Starts an exchange, and returns it along with its first step.
     #[must_use]
     pub fn begin(call: Call) -> (Self, Step) {
         let mut exchange = Self::default();
         let step = match call {
             Call::Write { command, render } => exchange.write(command.into(), render),
             Call::Renew { lookup, otherwise, render } => {
-                // An old copy of an agent's row has a timer that has ended, or else leads to a write. Both are decided by the leader.
+                // A stale read is safe for heartbeats. An outdated agent row either has an expired
+                // timer or results in a write, and the leader has the final say in both cases.
                 let level = if otherwise.is_some() {
                     Consistency::EVENTUAL
                 } else {
@@ -213,19 +221,23 @@ impl Exchange {
         (exchange, step)
     }
 
-    /// For how long, from its beginning, a blocking query may wait. `None` for all other calls.
+    /// Returns the maximum wait time of a blocking query, measured from its start. Returns `None`
+    /// for all other calls.
     #[must_use]
     pub fn time_limit(&self) -> Option<Duration> {
         if let Stage::Held(held) = &self.stage { Some(held.blocking.wait) } else { None }
     }
 
-    /// The [`Reply::fingerprint`] of its client's result, if a blocking query has seen that. It then ends only with another one.
+    /// Returns the [`Reply::fingerprint`] of the result that the client already has, once a
+    /// blocking query has observed it. From then on, the query only completes early with a
+    /// different result.
     #[must_use]
     pub fn result_of_client(&self) -> Option<u64> {
         if let Stage::Held(held) = &self.stage { held.blocking.content } else { None }
     }
 
-    /// The size of the reply that is ready, as this step or behind it.
+    /// Returns the size of the rendered response, whether it is in `step` or still held by the
+    /// exchange.
     #[must_use]
     pub fn reply_bytes(&self, step: &Step) -> usize {
         match (step, &self.stage) {
@@ -234,13 +246,13 @@ impl Exchange {
         }
     }
 
-    /// Takes the result of a [`Step::Read`] or a [`Step::Write`].
+    /// Handles the result of a [`Step::Read`] or [`Step::Write`].
     pub fn on_result(&mut self, result: Result<Served, RequestError>) -> Step {
         let result = match (self.attempt.take(), result) {
             (Some(attempt), Err(why)) if is_retryable(why) && attempt.number < ATTEMPTS_MAX => {
                 return self.send(Attempt { number: attempt.number + 1, ..attempt });
             }
-            // A read has no effect, so its outcome is never unknown.
+            // Reads have no side effects, so their outcome is never reported as unknown.
             (Some(_), Err(RequestError::Unknown(_))) => Err(Unavailable::NoLeader.into()),
             (_, result) => result,
         };
@@ -287,7 +299,8 @@ impl Exchange {
                 }
                 let permit = Permit::of(response.rows);
                 if !permit.writes(Resource::Operator, "") {
-                    // The state denies the command too, and that is audited.
+                    // Submit the command anyway. The state machine denies it too, and the denial is
+                    // audited.
                     return match command {
                         Some(command) => self.write(command, Box::new(|_| Refusal::Denied.into())),
                         None => Step::Reply(Refusal::Denied.into()),
@@ -302,15 +315,15 @@ impl Exchange {
         }
     }
 
-    /// Takes the end of a [`Step::Wait`].
+    /// Handles the end of a [`Step::Wait`].
     pub fn on_wait_ended(&mut self, end: WaitEnd) -> Step {
         let Stage::Held(mut held) = take(&mut self.stage) else { return out_of_turn() };
         held.wait.pause = PAUSE;
         match end {
             WaitEnd::Change(revision) => {
-                // A replica that is behind may report a revision before the wait.
+                // A lagging replica may report a revision from before the wait started.
                 let revision = revision.max(held.wait.after.next());
-                // No state before that of the client ends its query.
+                // Keep waiting, since a state older than the client's cannot complete its query.
                 if held.blocking.is_ahead_of(revision) {
                     return self.wait(held, revision);
                 }
@@ -322,7 +335,7 @@ impl Exchange {
         }
     }
 
-    /// Takes the result of a [`Step::DescribeCluster`].
+    /// Handles the result of a [`Step::DescribeCluster`].
     pub fn on_cluster(&mut self, cluster: Result<Cluster, RequestError>) -> Step {
         let Stage::Cluster { query, render } = take(&mut self.stage) else { return out_of_turn() };
         match (cluster, query) {
@@ -338,7 +351,7 @@ impl Exchange {
         }
     }
 
-    /// Takes the result of a [`Step::RemoveServer`]: whether there was such a server.
+    /// Handles the result of a [`Step::RemoveServer`], which indicates whether the server existed.
     pub fn on_removed(&mut self, was_server: Result<bool, Reply>) -> Step {
         let Stage::Removal { server, command } = take(&mut self.stage) else {
             return out_of_turn();
@@ -357,7 +370,7 @@ impl Exchange {
         self.write(command, Box::new(render))
     }
 
-    /// Takes the result of a [`Step::FindContact`]; `None` if the node cannot tell.
+    /// Handles the result of a [`Step::FindContact`]. Pass `None` if the node has no information.
     pub fn on_contact(&mut self, contact: Option<Contact>) -> Step {
         let Stage::Contact(reply) = take(&mut self.stage) else { return out_of_turn() };
         let contact = contact.unwrap_or(Contact { has_leader: false, age: NO_CONTACT });
@@ -370,7 +383,8 @@ impl Exchange {
         result: Result<Served, RequestError>,
     ) -> Step {
         let (response, is_linearizable) = match (held.purpose, result) {
-            // The change was committed after the last read, so a local read of it is as current as that one was.
+            // The change was committed after the previous read, so a local read that includes it is
+            // at least as fresh.
             (Purpose::CompareLocally(change), Ok(it))
                 if it.response.revision >= change
                     && (held.was_linearizable || held.level == Consistency::EVENTUAL) =>
@@ -382,8 +396,9 @@ impl Exchange {
             (_, Err(why)) => return Step::Reply(why.into()),
         };
         let is_end = matches!(held.purpose, Purpose::End);
-        // A replica that is behind the client would give a lower index, so the leader is asked in its place. A node
-        // without a replica may get each read from another one, so only this last read tells.
+        // A replica that is behind the client would return a lower index, so query the leader
+        // instead. A node without a replica may use a different replica for each read, so only this
+        // final read can be checked.
         if is_end && !is_linearizable && held.blocking.is_ahead_of(response.revision) {
             return self.read(Stage::Reading(held.render), held.query, Consistency::LINEARIZABLE);
         }
@@ -431,7 +446,7 @@ impl Exchange {
         Step::Write(command)
     }
 
-    /// Before cluster version 3, a heartbeat is served as release 0.2 serves it.
+    /// Handles a heartbeat the way release 0.2 did, for clusters below version 3.
     fn look_up_without_context(&mut self, heartbeat: Command, render: Render) -> Step {
         let Command { token, action: Action::Heartbeat { enrollment, .. } } = heartbeat else {
             return out_of_turn();
@@ -441,7 +456,8 @@ impl Exchange {
         self.read(Stage::Lookup { token, otherwise, render }, lookup, Consistency::EVENTUAL)
     }
 
-    /// Writes the `otherwise` of a renewal. A heartbeat may replace the agent that the lookup has `found`.
+    /// Writes a renewal's `otherwise` command. A heartbeat may replace the agent that was `found`
+    /// by the lookup.
     fn write_instead(&mut self, otherwise: Box<Command>, found: &Response, render: Render) -> Step {
         let old = found.rows.first().and_then(|row| row.presence());
         match &otherwise.action {
@@ -465,7 +481,7 @@ impl Exchange {
     }
 }
 
-/// Whether a read may succeed at once if it is sent again.
+/// Returns true if a failed read may succeed when retried immediately.
 const fn is_retryable(why: RequestError) -> bool {
     match why {
         RequestError::Unknown(UnknownOutcome::TimedOut | UnknownOutcome::Stopped) => false,
@@ -476,7 +492,7 @@ const fn is_retryable(why: RequestError) -> bool {
 }
 
 fn out_of_turn() -> Step {
-    Step::Reply(Reply::error(500, "Internal error: a result belongs to no step"))
+    Step::Reply(Reply::error(500, "Internal error: received a result for an unexpected step"))
 }
 
 fn with_freshness(mut reply: Reply, contact: Contact, level: &str) -> Reply {
@@ -488,7 +504,8 @@ fn with_freshness(mut reply: Reply, contact: Contact, level: &str) -> Reply {
     reply
 }
 
-/// The timer that a renewal has to restart. `None` if there is none, or if the heartbeat of an agent changes some row.
+/// Returns the timer that a renewal must restart. Returns `None` if there is no timer, or if an
+/// agent's heartbeat would change a row.
 fn timer_in(found: &Response, otherwise: Option<&Command>) -> Option<i64> {
     let (heartbeat, boot_id) = match otherwise.map(|it| &it.action) {
         Some(Action::Heartbeat { enrollment, context }) => (enrollment, context.boot_id),

@@ -1,5 +1,8 @@
-//! What a request asks the node to do, and the rule by which a blocking query ends. `tokens` finds out who calls, and
-//! `exchange` leads from a call to its reply. `tokenless` remembers the agents that call without a token.
+//! The operations that a request can ask a node to perform, and the rule that decides when a
+//! blocking query completes.
+//!
+//! `tokens` identifies the caller, `exchange` drives a call to completion, and `tokenless` tracks
+//! the agents that send requests without a token.
 
 pub(super) mod dns_settings;
 pub(super) mod exchange;
@@ -22,53 +25,55 @@ use dns_settings::DnsSettings;
 use model::Consistency;
 use tokenless::TokenlessAgents;
 
-/// What all of a node's listeners for Consul's clients share. It should be the same on every node.
+/// The settings shared by all of a node's Consul listeners. They should be the same on every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// The name of the only datacenter.
+    /// The datacenter name. Only a single datacenter is supported.
     pub datacenter: String,
-    /// The DNS domain, without dots at its ends.
+    /// The DNS domain, without leading or trailing dots.
     pub domain: String,
-    /// What shapes DNS answers.
+    /// The settings for DNS responses.
     pub dns: DnsSettings,
-    /// The shortest TTL that a session may have.
+    /// The minimum session TTL.
     pub session_ttl_min: Duration,
-    /// The limit on the body of a request, and so on a value.
+    /// The maximum size of a request body in bytes, which also limits the size of a value.
     pub value_bytes_max: usize,
-    /// The time between the heartbeats of an agent. Only the simulator changes it.
+    /// The interval between agent heartbeats. Only the simulator changes this.
     pub heartbeat_interval: Duration,
-    /// The default policy that the bootstrap of ACLs stores; `None` stores `deny`. Later only `deny` has an effect: see
-    /// [`crate::consul::AclSetup`].
+    /// The default policy to store when ACLs are bootstrapped, where `None` means `deny`. After the
+    /// bootstrap, this only has an effect if it is `deny` (see [`crate::consul::AclSetup`]).
     pub acl_default_policy: Option<DefaultPolicy>,
 }
 
-/// What a request does not say by itself.
+/// The context needed to handle a request.
 #[derive(Clone, Debug)]
 pub struct Context {
     /// The node's settings.
     pub settings: Arc<Settings>,
-    /// The name of the node of the caller's agent.
+    /// The node name of the caller's agent.
     pub node: String,
-    /// Whether the caller is on another host than the one that serves the request.
+    /// Whether the caller is on a different host than the one serving the request.
     pub is_remote: bool,
-    /// The secret of the caller's token, which is empty for the anonymous one. `None` for a user of Trimaran.
+    /// The secret of the caller's token. It is empty for the anonymous token, and `None` for a
+    /// Trimaran user.
     pub secret: Option<String>,
-    /// Returns an unpredictable number, for an id or a secret.
+    /// Returns an unpredictable number, for use in IDs and secrets.
     pub random: fn() -> u128,
-    /// The Unix time in milliseconds.
+    /// The current Unix time in milliseconds.
     pub wall_ms: u64,
 }
 
-/// Makes the reply from the result of a call.
+/// Renders the result of a call as an HTTP response.
 pub type Render<T = Response> = Box<dyn Fn(&T) -> Reply + Send + Sync>;
 
-/// Makes the reply from the cluster and from the result of a query.
+/// Renders the cluster description and a query result as an HTTP response.
 pub type ClusterRender = Box<dyn Fn(&Cluster, &Response) -> Reply + Send + Sync>;
 
-/// What the node must do for a request.
+/// The operation that a node must perform to serve a request.
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Call {
-    /// Read, and if `blocking` says so again after each change, until it is over or its time has passed.
+    /// Executes a read. If `blocking` is set, the read is repeated after each change until the
+    /// result differs or the wait time elapses.
     Read {
         query: Query,
         level: Consistency,
@@ -79,19 +84,22 @@ pub enum Call {
         command: Command,
         render: Render,
     },
-    /// Read `lookup`, and renew the timer of the session or the agent in the response. If it has none, or the timer has
-    /// ended, write `otherwise` if there is one. Render the last response, but in place of a renewal's that of `lookup`.
+    /// Reads `lookup`, and renews the timer of the session or agent that it returns. If there is no
+    /// timer or it has ended, writes `otherwise` if that is set. After a successful renewal the
+    /// lookup's response is rendered, and otherwise the last response.
     Renew {
         lookup: Query,
         otherwise: Option<Command>,
         render: Render,
     },
-    /// Describe the cluster, and then read `query` if there is one. Its refusal is the reply.
+    /// Fetches the cluster description, and then reads `query` if it is set. If the query is
+    /// rejected, that error is the response.
     Cluster {
         query: Option<Query>,
         render: ClusterRender,
     },
-    /// Read the caller's `rights`, and remove the server if they have `operator:write`. Then write `command` if there is one.
+    /// Reads the caller's `rights`, and removes the server if they include `operator:write`. Then
+    /// writes `command` if it is set.
     Remove {
         rights: Query,
         server: NamedServer,
@@ -99,14 +107,14 @@ pub enum Call {
     },
 }
 
-/// How a request names the server that it removes.
+/// Identifies the server that a request removes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NamedServer {
-    /// By its name. It must not be alive.
+    /// The server's name. The server must not be alive.
     Failed(String),
-    /// By its `ID` in the Raft configuration.
+    /// The server's `ID` in the Raft configuration.
     Id(String),
-    /// By its `Address` there.
+    /// The server's `Address` in the Raft configuration.
     Address(String),
 }
 
@@ -121,81 +129,87 @@ impl NamedServer {
     }
 }
 
-/// A blocking query. It ends when its result differs from the one that its client has.
+/// The state of a blocking query, which completes when its result differs from the one that the
+/// client already has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Blocking {
-    /// How long it may be held.
+    /// The maximum wait time.
     wait: Duration,
-    /// The index or the hash of the client's result.
+    /// The index or hash of the client's result.
     known: u64,
-    /// The hash of that result, once this node has seen it.
+    /// The hash of the client's result, once this node has observed it.
     content: Option<u64>,
-    /// Whether `known` has turned out to be an index.
+    /// Whether `known` has been determined to be an index rather than a hash.
     is_index: bool,
 }
 
-/// What a node knows of its cluster.
+/// A node's view of its cluster.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Cluster {
-    /// All members that have started once.
+    /// All members that have started at least once.
     pub members: Vec<ClusterMember>,
-    /// The id of the keyspace's leader, if one is known.
+    /// The ID of the keyspace leader, if known.
     pub leader: Option<u64>,
-    /// The replication groups that the servers need: that of the keyspace, the metadata group and `default`. Empty if
-    /// they are unknown.
+    /// The consensus groups that the servers depend on: the keyspace's group, the metadata group
+    /// and `default`. Empty if they are unknown.
     pub groups: Vec<placement::tolerance::Group>,
-    /// The agents that this node hears without a token, under the default policy `allow`.
+    /// The agents that send heartbeats to this node without a token while the default policy is
+    /// `allow`.
     pub tokenless: TokenlessAgents,
 }
 
-/// A member, which Consul calls a server.
+/// A cluster member, which Consul calls a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterMember {
-    /// Its id.
+    /// The member ID.
     pub id: u64,
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// The host of its peer URL, without brackets.
+    /// The host in the member's peer URL, without brackets.
     pub host: String,
-    /// The port of its peer URL.
+    /// The port in the member's peer URL.
     pub port: u16,
-    /// Its URLs for clients.
+    /// The member's client URLs.
     pub client_urls: Vec<String>,
-    /// Whether it votes in the group of the keyspace.
+    /// Whether the member is a voter in the keyspace's group.
     pub is_voter: bool,
-    /// Whether the other members hear it.
+    /// Whether the member is reachable from the other members.
     pub is_present: bool,
-    /// Whether it votes in every group in which it should.
+    /// Whether the member is a voter in every group where it should be one.
     pub is_ready: bool,
-    /// Whether it has left the group of the keyspace, and other groups still need its vote. It is listed as a voter.
+    /// Whether the member has left the keyspace's group but is still needed as a voter in other
+    /// groups. It is listed as a voter.
     pub is_drained_voter: bool,
-    /// Whether it is dead, and another server has its vote. Consul would have removed it from its peers.
+    /// Whether the member is dead and another server has taken over its vote. Consul would have
+    /// removed it from the peer list.
     pub is_replaced: bool,
 }
 
 impl Cluster {
-    /// The commands that make the members the instances of the service `consul`, at their present addresses. A cluster
-    /// at version 1 refuses the first.
+    /// Returns the commands that register the members as instances of the `consul` service, at
+    /// their current addresses. Clusters at version 1 reject the first command.
     #[must_use]
     pub fn registration(&self) -> [Action; 2] {
         let nodes = self.instances().map(|(node, _)| node).collect();
         [Action::MoveAgents(nodes), Action::Members(self.instances().collect())]
     }
 
-    /// Reads the members that are registered.
+    /// Returns a query for the currently registered members.
     #[must_use]
     pub fn registered() -> Read {
         Read::InstancesWithoutChecks("consul".into())
     }
 
-    /// Whether the response to [`Self::registered`] shows that [`Self::registration`] would change nothing.
+    /// Returns true if the response to [`Self::registered`] is up to date, so that
+    /// [`Self::registration`] would have no effect.
     #[must_use]
     pub fn is_registered(&self, response: &Response) -> bool {
         let listed: Vec<_> = response.instances().filter(|it| it.service.id == "consul").collect();
         let is_listed = |(node, port): (Node, u64)| {
             listed.iter().any(|it| {
                 it.node.name.eq_ignore_ascii_case(&node.name)
-                    // Another id is that of an agent, which keeps its own address.
+                    // A different ID means that the node belongs to an agent, which manages its own
+                    // address.
 && (it.node.address == node.address || it.node.id != node.id)
                     && it.service.port == port
             })
@@ -210,7 +224,7 @@ impl Cluster {
 }
 
 impl Default for Settings {
-    /// Consul's defaults.
+    /// Returns the same defaults as Consul.
     fn default() -> Self {
         Self {
             datacenter: "dc1".into(),
@@ -224,7 +238,8 @@ impl Default for Settings {
     }
 }
 
-/// A node with this address. Its id follows from its name, so that every member makes the same.
+/// Creates a catalog node with the given address. Its ID is derived from its name, so that every
+/// member generates the same one.
 #[must_use]
 pub fn node_at(name: &str, address: &str) -> Node {
     let id = Secret::of(name).0.first_chunk().map_or(0, |half| u128::from_be_bytes(*half));
@@ -242,18 +257,20 @@ pub fn node_at(name: &str, address: &str) -> Node {
     }
 }
 
-/// The tags under which an agent also lists an address. A host name has none.
+/// Returns the tags under which an agent additionally lists an IP address. Hostnames have no such
+/// tags.
 pub(super) fn tags_of(address: &str) -> impl Iterator<Item = &'static str> {
     let tags =
         |it: IpAddr| if it.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
     address.parse().into_iter().flat_map(tags)
 }
 
-/// A node serves the heartbeats of agents so many times in their interval.
+/// The number of batches in which a node processes agent heartbeats during each heartbeat interval.
 const HEARTBEAT_BATCHES: u32 = 20;
 
 impl Call {
-    /// The node of the agent, if this is a heartbeat that has no token while the default policy is `allow`.
+    /// Returns the agent's node name if this call is a heartbeat without a token and the default
+    /// policy is `allow`.
     #[must_use]
     pub fn tokenless_agent(&self, policy: Option<DefaultPolicy>) -> Option<&str> {
         let Self::Renew { lookup: Query { token, read }, .. } = self else { return None };
@@ -262,8 +279,8 @@ impl Call {
             .then_some(node.as_str())
     }
 
-    /// The node of the session that this call creates, if that session would end when the node's host fails or reboots.
-    /// The agent of that node must have enrolled first: see [`agent::Agent::has_enrolled`].
+    /// If this call creates a session that ends when its node's host fails or reboots, returns that
+    /// node's name. The node's agent must have enrolled first (see [`agent::Agent::has_enrolled`]).
     #[must_use]
     pub fn node_of_new_session(&self) -> Option<&str> {
         let Self::Write { command, .. } = self else { return None };
@@ -271,8 +288,9 @@ impl Call {
         session.checks().any(|id| id == consul::NODE_CHECK).then_some(session.node.as_str())
     }
 
-    /// How long a driver may hold this call back. Heartbeats wait for a common moment, so that they share the turns of the node
-    /// and its messages to the leader. With thousands of agents that halves their cost.
+    /// Returns how long a driver may delay this call. Heartbeats are aligned to common points in
+    /// time, so that they share event loop turns and messages to the leader. With thousands of
+    /// agents, this halves their cost.
     #[must_use]
     pub fn delay(&self, settings: &Settings, now: base::Time) -> Option<Duration> {
         let Self::Renew { otherwise: Some(_), .. } = self else { return None };
@@ -281,7 +299,7 @@ impl Call {
         Some(period.saturating_sub(Duration::from_nanos(elapsed.try_into().ok()?)))
     }
 
-    /// About the bytes of memory that its command and query take.
+    /// Returns the approximate memory used by this call's command and query, in bytes.
     #[must_use]
     pub fn footprint(&self) -> usize {
         match self {
@@ -308,7 +326,7 @@ impl Call {
     }
 }
 
-/// Makes the JSON of a reply indented.
+/// Wraps a renderer to pretty-print its JSON output.
 pub(super) fn indent<T: 'static>(render: &mut Render<T>) {
     let plain = core::mem::replace(render, Box::new(|_| Reply::done()));
     *render = Box::new(move |it| plain(it).pretty());
@@ -319,7 +337,8 @@ impl Blocking {
         Self { wait, known, content: None, is_index: false }
     }
 
-    /// Whether to send this reply now. Pass it the result of every read, and read again after every later change.
+    /// Returns true if the query is complete and `reply` should be sent. The caller must pass in
+    /// the result of every read, and read again after every subsequent change.
     fn is_over(&mut self, response: &Response, reply: &Reply) -> bool {
         if !matches!(reply.status, 200 | 404) {
             return true;
@@ -329,18 +348,19 @@ impl Blocking {
         }
         self.is_index = true;
         let content = Some(reply.fingerprint());
-        // The index also stays or falls if the caller's rights have changed the result.
+        // Compare the content too, since a change in the caller's permissions can alter the result
+        // without raising the index.
         if response.index.0 > self.known
             || self.content.is_some() && !self.is_ahead_of(response.revision)
         {
             return self.content != content;
         }
-        // A replica that is behind the client has not seen the client's result yet.
+        // A replica that is behind the client does not have the client's result yet.
         self.content = content.filter(|_| !self.is_ahead_of(response.revision));
         false
     }
 
-    /// Whether the client has seen a later state than this one.
+    /// Returns true if the client has seen a state newer than `revision`.
     const fn is_ahead_of(&self, revision: Revision) -> bool {
         self.is_index && self.known > revision.0
     }

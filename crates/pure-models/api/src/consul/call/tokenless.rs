@@ -1,6 +1,8 @@
-//! Remembers the agents whose heartbeats have no token. The default policy `deny` would refuse those.
+//! Tracks the agents that send heartbeats without a token, which would be rejected if the default
+//! policy were changed to `deny`.
 //!
-//! A heartbeat is no entry of the log, so only the server that gets it knows its token.
+//! Heartbeats are not written to the log, so only the server that receives one knows whether it had
+//! a token.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -8,12 +10,13 @@ use alloc::sync::Arc;
 use base::Time;
 use core::time::Duration;
 
-/// The bound on the names.
+/// The maximum number of agents to track.
 const AGENTS_MAX: usize = 16_384;
-/// An agent is forgotten after this time: it has got a token, has stopped, or calls another server.
+/// The time after which an agent is no longer listed. By then it must have been given a token,
+/// stopped, or switched to another server.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The agents that a server has recently heard without a token. A clone costs nothing.
+/// The agents that have recently sent this server a heartbeat without a token. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct TokenlessAgents {
     heard_at: Arc<BTreeMap<String, Time>>,
@@ -21,14 +24,14 @@ pub struct TokenlessAgents {
 }
 
 impl TokenlessAgents {
-    /// Notes a heartbeat without a token.
+    /// Records a heartbeat without a token.
     pub fn on_heartbeat(&mut self, now: Time, node: &str) {
         if self.heard_at.len() < AGENTS_MAX {
             Arc::make_mut(&mut self.heard_at).insert(node.into(), now);
         }
     }
 
-    /// Forgets the old ones, and returns the others.
+    /// Removes expired entries and returns the remaining ones.
     #[must_use]
     pub fn current(&mut self, now: Time) -> Self {
         if now >= self.next_sweep_at {

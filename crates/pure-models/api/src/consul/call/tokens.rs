@@ -1,7 +1,9 @@
-//! Finds out whose token a request has, and whether it may do anything at all, before its body is read.
+//! Resolves a request's token before its body is read, to identify the caller and check whether it
+//! has any permissions at all.
 //!
-//! The state checks the token of every request again, so an old entry here only names the caller wrongly. Only the
-//! expiry is decided here: the timer that deletes a token begins again after a restart, and so may be late.
+//! The state machine checks every request's token again, so a stale cache entry can at worst
+//! misidentify the caller. The exception is token expiry, which is enforced here. The timer that
+//! deletes a token starts over after a restart, and can therefore fire late.
 
 use alloc::collections::BTreeMap;
 
@@ -10,47 +12,48 @@ use consul::{DefaultPolicy, Permit, Refusal, Response, Secret, Token, Uuid};
 use core::time::Duration;
 use model::{Access, BadRequest, Consistency, Forbidden, RequestError};
 
-/// The bound on the tokens whose holders are remembered, and how often each is looked up again.
+/// The maximum number of cached tokens, and the time after which an entry is refreshed.
 const HOLDERS_MAX: usize = 16_384;
 const HOLDER_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// What a token says about its caller.
+/// A caller's identity and overall permissions, as determined by its token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holder {
-    /// The token's public id; `None` while ACLs are not enabled.
+    /// The token's accessor ID, or `None` if ACLs are disabled.
     pub accessor: Option<Uuid>,
 
-    /// Whether it may read anything at all, and write anything at all.
+    /// Whether the caller can read anything at all, and whether it can write anything at all.
     pub access: Access,
-    /// The default policy at the lookup; `None` while ACLs are not enabled.
+    /// The default policy at the time of the lookup, or `None` if ACLs are disabled.
     pub default_policy: Option<DefaultPolicy>,
 }
 
-/// The check of one request's token.
+/// The parameters for checking a request's token.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenCheck {
-    /// The token that the request has.
+    /// The request's token.
     pub secret: Secret,
-    /// Whether the request is of no use without some right to write.
+    /// Whether the request requires at least some write permission.
     pub writes: bool,
-    /// Whether the cluster refuses callers without a user or a token.
+    /// Whether the cluster rejects callers that have neither a user nor a token.
     pub requires_users: bool,
-    /// The node's time.
+    /// The node's current time.
     pub now: Time,
-    /// The Unix time in milliseconds, by which tokens expire.
+    /// The current Unix time in milliseconds, used to check token expiry.
     pub wall_ms: u64,
 }
 
-/// What the driver of a [`TokenCheck`] does next.
+/// The next action for the driver of a [`TokenCheck`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TokenStep {
-    /// Read [`consul::Read::OwnToken`] with the token, at this level; then [`Tokens::on_lookup`].
+    /// Read [`consul::Read::OwnToken`] with the token at the given consistency level, then call
+    /// [`Tokens::on_lookup`].
     Lookup(Consistency),
-    /// The verdict.
+    /// The check has finished with the given result.
     Done(Result<Holder, RequestError>),
 }
 
-/// The tokens that a node has seen recently.
+/// A cache of the tokens that a node has seen recently.
 #[derive(Debug, Default)]
 pub struct Tokens {
     holders: BTreeMap<[u8; 32], Remembered>,
@@ -67,11 +70,11 @@ struct Remembered {
 }
 
 impl Holder {
-    /// Every caller while ACLs are not enabled.
+    /// The holder used for all callers while ACLs are disabled.
     const ANYBODY: Self =
         Self { accessor: None, access: Access::change(true), default_policy: None };
 
-    /// A caller whose token has yet to be looked up, while ACLs are enabled.
+    /// The holder used for a caller whose token has not been looked up yet, while ACLs are enabled.
     const UNKNOWN: Self = Self { accessor: None, access: Access::NONE, default_policy: None };
 
     fn of(permit: &Permit) -> Self {
@@ -83,7 +86,8 @@ impl Holder {
         }
     }
 
-    /// Whether it has no right at all, and so gets the budgets of an unauthenticated caller.
+    /// Returns true if the caller has no permissions at all, in which case it is subject to the
+    /// same budgets as unauthenticated callers.
     #[must_use]
     pub fn has_no_rights(&self) -> bool {
         self.access == Access::NONE
@@ -91,7 +95,7 @@ impl Holder {
 }
 
 impl Tokens {
-    /// The holder of a token as far as this node remembers, however old that is.
+    /// Returns the cached holder of a token, no matter how old the entry is.
     #[must_use]
     pub fn guess(&self, secret: &Secret) -> Holder {
         match self.holders.get(&secret.0) {
@@ -101,7 +105,7 @@ impl Tokens {
         }
     }
 
-    /// The first step of a check.
+    /// Starts a check and returns its first step.
     #[must_use]
     pub fn begin(&self, check: &TokenCheck) -> TokenStep {
         let recent =
@@ -115,7 +119,7 @@ impl Tokens {
         }
     }
 
-    /// Takes the result of a [`TokenStep::Lookup`] at this level.
+    /// Handles the result of a [`TokenStep::Lookup`] at the given consistency level.
     pub fn on_lookup(
         &mut self,
         check: &TokenCheck,
@@ -130,7 +134,8 @@ impl Tokens {
         let is_known = match response.refusal() {
             None | Some(Refusal::AclDisabled) => true,
             Some(Refusal::UnknownToken) => false,
-            // The token's policies do not fit in a response. That must not look like a keyspace without ACLs.
+            // The token's policies do not fit in a response. Fail, so that this is not mistaken for
+            // ACLs being disabled.
             Some(_) => return TokenStep::Done(Err(BadRequest::TooLarge.into())),
         };
         let permit = Permit::of(response.rows);
@@ -146,8 +151,9 @@ impl Tokens {
             self.holders.insert(check.secret.0, Remembered { at: check.now, expires_ms, holder });
         }
         match holder.ok_or(Forbidden::TokenInvalid).and_then(|it| check.judge(it)) {
-            // This node may not have applied a token or a rule that was made a moment ago. An expiry must hold without a
-            // quorum too, even if that refuses a new token with the same secret for a moment.
+            // Retry with a linearizable read, since this node may not have applied a new token or
+            // rule yet. Expired tokens are not retried, because expiry must be enforced even
+            // without a quorum. This can briefly reject a new token with the same secret.
             Err(_) if !is_expired && level != Consistency::LINEARIZABLE => {
                 TokenStep::Lookup(Consistency::LINEARIZABLE)
             }
@@ -159,7 +165,7 @@ impl Tokens {
 impl TokenCheck {
     fn judge(&self, holder: Holder) -> Result<Holder, Forbidden> {
         match holder.accessor {
-            // Without ACLs, the rule for all other clients holds.
+            // Without ACLs, apply the same rule as for all other clients.
             None if self.requires_users => Err(Forbidden::Unauthenticated),
             _ if self.writes && !holder.access.write => Err(Forbidden::Denied),
             _ => Ok(holder),

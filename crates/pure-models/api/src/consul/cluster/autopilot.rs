@@ -1,4 +1,4 @@
-//! `/v1/operator/autopilot/health`, which scripts ask before they restart the next server.
+//! The `/v1/operator/autopilot/health` endpoint, which scripts poll during rolling restarts.
 
 use crate::consul::call::{Call, Cluster, ClusterMember};
 use crate::consul::input::Request;
@@ -14,7 +14,8 @@ pub(in crate::consul) fn health(request: &Request) -> Checked<Call> {
     Ok(Call::Cluster { query: Some(permission), render: Box::new(|it, _| render(it)) })
 }
 
-/// A [`Cluster`] does not say how far each log is, so `LastContact`, `LastTerm`, `LastIndex` and `StableSince` are absent.
+/// Renders the health report. `LastContact`, `LastTerm`, `LastIndex` and `StableSince` are omitted,
+/// because a [`Cluster`] does not include replication progress.
 fn render(cluster: &Cluster) -> Reply {
     let is_leader = |it: &ClusterMember| Some(it.id) == cluster.leader;
     let has_leader = cluster.members.iter().any(|it| is_leader(it) && it.is_present);

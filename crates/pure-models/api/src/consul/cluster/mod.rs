@@ -1,4 +1,4 @@
-//! The endpoints that describe the cluster: `/v1/status`, the agent itself and its members.
+//! The endpoints that describe the cluster: `/v1/status`, the local agent, and the member list.
 
 pub(super) mod autopilot;
 
@@ -13,21 +13,22 @@ use base::NodeId;
 use consul::{Action, Liveness, Presence, Query, Read, Resource, Response, Uuid};
 use serde_json::{Value as Json, json};
 
-/// The version of Consul whose API this is.
+/// The Consul version whose API is implemented.
 const VERSION: &str = "1.16.0";
 
-/// The state of an agent as operators see it. The most urgent is the greatest.
+/// The state of an agent as shown to operators, ordered from least to most urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AgentState {
-    /// It has left, or was forced to.
+    /// The agent has left or was forced to leave.
     Left,
-    /// It is heard, or its heartbeat is only a little late.
+    /// The agent's heartbeats are on time or only slightly late.
     Alive,
-    /// It is not heard, but counts as alive because most agents are not heard either.
+    /// The agent is unresponsive, but is treated as alive because most other agents are
+    /// unresponsive too.
     Spared,
-    /// Its services are critical, and its sessions go on.
+    /// The agent's services are critical, but its sessions are still valid.
     Silent,
-    /// Its sessions have ended too.
+    /// The agent's services are critical and its sessions have ended.
     Failed,
 }
 
@@ -35,7 +36,7 @@ impl AgentState {
     /// All states.
     pub const ALL: [Self; 5] = [Self::Left, Self::Alive, Self::Spared, Self::Silent, Self::Failed];
 
-    /// The state of this agent.
+    /// Returns the state of the given agent.
     #[must_use]
     pub const fn of(agent: &Presence) -> Self {
         match agent.liveness {
@@ -47,7 +48,7 @@ impl AgentState {
         }
     }
 
-    /// Its name in the tag `agent` of `/v1/agent/members`.
+    /// Returns the name used in the `agent` tag of `/v1/agent/members`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -60,47 +61,49 @@ impl AgentState {
     }
 }
 
-/// What a server does at `/v1/agent/leave`.
+/// The action that a server takes on `/v1/agent/leave`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Departure {
-    /// It stops, and stays a member: service managers also restart a server by this call.
+    /// The server stops but remains a member, since service managers also use this endpoint to
+    /// restart servers.
     Stop,
-    /// It has been replaced, and is removed from the cluster.
+    /// The server has been replaced, and is removed from the cluster.
     Remove,
 }
 
 impl Cluster {
-    /// How the member `me` leaves a cluster that is meant to have `kept` servers.
+    /// Decides how member `me` should leave a cluster whose intended size is `kept` servers.
     ///
     /// # Errors
-    /// The cluster would lose its quorum.
+    /// Fails if the cluster would lose quorum.
     pub fn departure(&self, me: u64, kept: usize) -> Result<Departure, Reply> {
         let others = self.members.iter().filter(|it| it.id != me && it.is_present);
         if others.count() >= kept { Ok(Departure::Remove) } else { self.stop_if_safe(me) }
     }
 
-    /// How the member `me` leaves a cluster that cannot spare it.
+    /// Allows member `me` to stop while remaining a member, if that is safe.
     ///
     /// # Errors
-    /// The cluster would lose its quorum.
+    /// Fails if the cluster would lose quorum.
     pub fn stop_if_safe(&self, me: u64) -> Result<Departure, Reply> {
         if self.can_stop(me, |_| true) {
             return Ok(Departure::Stop);
         }
         Err(Reply::error(
             500,
-            "The other servers would have no quorum. Remove members permanently with `trimaran member remove`, or \
-             stop this server with SIGTERM",
+            "The other servers would have no quorum if this server left. Use `trimaran member \
+             remove` to remove members permanently, or stop this server with SIGTERM",
         ))
     }
 
-    /// Whether the member `me` can stop without taking the quorum of a group with it, if only the servers for which
-    /// `stays` is true remain. A lone server may stop, and so may one whose groups have lost their quorums already.
+    /// Returns true if member `me` can stop without causing any group to lose quorum, assuming that
+    /// only the servers for which `stays` returns true remain. A single-node cluster can always
+    /// stop, as can a server whose groups have already lost quorum.
     pub fn can_stop(&self, me: u64, stays: impl Fn(u64) -> bool) -> bool {
         let is_present =
             |node: NodeId| self.members.iter().any(|it| it.id == node.0 && it.is_present);
         if self.groups.is_empty() {
-            // The state of the groups is unknown, which is no permission.
+            // The state of the groups is unknown, so assume that stopping is unsafe.
             return self.members.len() <= 1;
         }
         self.groups.iter().all(|group| {
@@ -111,7 +114,7 @@ impl Cluster {
         })
     }
 
-    /// The servers that Consul would list in its Raft configuration.
+    /// Returns the servers that Consul would list in its Raft configuration.
     fn peers(&self) -> impl Iterator<Item = &ClusterMember> {
         self.members.iter().filter(|it| !it.is_replaced)
     }
@@ -123,10 +126,10 @@ impl Cluster {
 }
 
 impl NamedServer {
-    /// The id of this server, if it is a member.
+    /// Returns this server's member ID, or `None` if it is not a member.
     ///
     /// # Errors
-    /// It must have failed, and is alive.
+    /// Fails if the request requires a failed server, but the server is alive.
     pub fn find(&self, cluster: &Cluster) -> Result<Option<u64>, Reply> {
         let found = cluster.members.iter().find(|it| match self {
             Self::Failed(name) => it.name.eq_ignore_ascii_case(name),
@@ -136,7 +139,8 @@ impl NamedServer {
         if matches!(self, Self::Failed(_)) && found.is_some_and(|it| it.is_present) {
             return Err(Reply::error(
                 500,
-                "The server is alive, and stays a member; stop it, or use `consul leave` there",
+                "Cannot remove a server that is still alive; stop it first, or run `consul \
+                 leave` on it",
             ));
         }
         Ok(found.map(|it| it.id))
@@ -154,7 +158,7 @@ impl ClusterMember {
     }
 }
 
-/// A call that needs only the cluster, and the `permission` if there is one.
+/// Builds a call that renders the cluster description, after checking `permission` if it is set.
 fn describe(
     permission: Option<Query>,
     render: impl Fn(&Cluster) -> Json + Send + Sync + 'static,
@@ -191,14 +195,14 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
     })
 }
 
-/// An entry of Consul's gossip pool.
+/// A member of the gossip pool, in the form that Consul reports it.
 struct GossipMember<'a> {
     name: &'a str,
     host: &'a str,
     port: u16,
     liveness: Liveness,
     role: &'a str,
-    /// What the servers know of its agent.
+    /// The state of the member's agent, if the servers track one.
     agent: Option<AgentState>,
 }
 
@@ -226,7 +230,9 @@ impl GossipMember<'_> {
     }
 }
 
-/// The members that a server knows before it has a cluster: itself. `/v1/agent/self` later shows as much without a right.
+/// Renders the member list of a server that has not joined a cluster yet, which contains only the
+/// server itself. No permission is needed, since `/v1/agent/self` later exposes the same
+/// information.
 #[must_use]
 pub fn lone_server(name: &str, host: &str, port: u16, datacenter: &str) -> Reply {
     let member =
@@ -234,7 +240,7 @@ pub fn lone_server(name: &str, host: &str, port: u16, datacenter: &str) -> Reply
     Reply::json(&json!([member.json(datacenter)]))
 }
 
-/// The servers, and then the other agents.
+/// Lists the servers, followed by all other agents.
 pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     let is_wan = request.params.has("wan");
@@ -269,7 +275,7 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
     Ok(Call::Cluster { query: Some(request.query(Read::Agents)), render: Box::new(render) })
 }
 
-/// The names in [`Cluster::tokenless`] whose nodes the caller may read.
+/// Lists the agents in [`Cluster::tokenless`] whose nodes the caller is allowed to read.
 pub(super) fn tokenless_agents(request: &Request) -> Checked<Call> {
     let render = |cluster: &Cluster, response: &Response| {
         let names =
@@ -301,7 +307,7 @@ pub(super) fn remove_peer(request: &Request) -> Checked<Call> {
     Ok(Call::Remove { rights, server, command: None })
 }
 
-/// The caller's own agent. It shows nothing that needs a right.
+/// Describes the local agent. The response contains nothing that requires a permission.
 pub(super) fn own(request: &Request) -> Checked<Local> {
     let settings = request.context.settings.clone();
     let describe = move |Description { node, cluster }: &Description| {

@@ -1,7 +1,8 @@
-//! The parameter `filter`: an expression that selects the entries of a list by their JSON.
+//! The `filter` parameter, an expression that selects list entries based on their JSON
+//! representation.
 //!
-//! `token` and `parse` read the text, `schema` says which selectors exist, `term` and `pattern` test one selector, and
-//! `work` bounds what all that costs.
+//! `token` and `parse` parse the expression, and `schema` defines the valid selectors. `term` and
+//! `pattern` evaluate individual conditions, and `work` limits the total cost.
 
 mod parse;
 mod pattern;
@@ -21,31 +22,36 @@ use serde::Serialize;
 use serde_json::Value as Json;
 use work::{Exhausted, Work, size_of_json};
 
-/// The filter of a request. Without the parameter it accepts everything.
+/// A request's filter. If the parameter is absent, it matches everything.
 pub(super) struct Filter(Option<Program>);
 
-/// One application of a filter to a list.
+/// The state for applying a filter to one list.
 pub(super) struct Pass<'a> {
     program: Option<&'a Program>,
-    /// For each term, what its pattern has computed so far.
+    /// The regex cache for each term.
     caches: Vec<Cache>,
     work: Work,
 }
 
 impl Filter {
-    /// The filter for a list of such entries. An endpoint that does not call this refuses the parameter.
+    /// Parses the request's filter for a list of the given entry type. Endpoints that do not call
+    /// this reject the parameter.
     pub(super) fn of(request: &Request, entry: Entry) -> Checked<Self> {
         request.takes_filter.set(true);
         let mut texts = request.filters();
         let program = texts.next().map(|text| parse::program(text, entry)).transpose();
         if texts.next().is_some() {
-            return Err(bad("Invalid filter: a request can have only one; join them with `and`"));
+            return Err(bad(
+                "Invalid filter: only one filter parameter is allowed; combine expressions with \
+                 `and`",
+            ));
         }
         program.map(Self).map_err(|why| bad(format!("Invalid filter: {why}")))
     }
 
-    /// The reply that `render` makes, or an error if the filter did too much work. That limit grows with `bytes`, the
-    /// size of the rows, because a small response is rendered on a thread that must not be kept busy.
+    /// Calls `render` to build the response, or returns an error if the filter exceeds its work
+    /// limit. The limit is proportional to `bytes`, the size of the rows, because small responses
+    /// are rendered on a thread that must not be blocked.
     pub(super) fn reply(
         &self,
         bytes: impl FnOnce() -> u64,
@@ -60,13 +66,14 @@ impl Filter {
         if pass.work.is_exhausted() {
             return Reply::error(
                 413,
-                "The filter is too costly for this list: use fewer terms or simpler patterns",
+                "The filter is too expensive to evaluate for this list: use fewer terms or \
+                 simpler patterns",
             );
         }
         reply
     }
 
-    /// A JSON object with the entries that are accepted, each under its name.
+    /// Renders the matching entries as a JSON object, keyed by name.
     pub(super) fn object(&self, entries: impl Iterator<Item = (impl Serialize, Json)>) -> Reply {
         let render = |pass: &mut Pass| {
             let accepted = entries.filter(|it| {
@@ -80,7 +87,7 @@ impl Filter {
 }
 
 impl Pass<'_> {
-    /// Whether an entry is selected. Its JSON is made only if there is an expression.
+    /// Returns true if an entry matches. Its JSON is only built if there is a filter expression.
     pub(super) fn accepts(&mut self, entry: impl FnOnce() -> Json) -> bool {
         self.program.is_none_or(|program| {
             !self.work.is_exhausted() && self.evaluate(program, &entry()).unwrap_or(false)
@@ -101,7 +108,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_object_keeps_the_accepted_entries_however_many_there_are() {
+    fn object_filter_handles_many_entries() {
         let filter = Filter(parse::program("Port == 7", Entry::Service).ok());
         let entries = (0..10_000).map(|it| (it.to_string(), json!({ "Port": it })));
         assert_eq!(filter.object(entries).body, br#"{"7":{"Port":7}}"#);

@@ -1,4 +1,5 @@
-//! Parses an expression by recursive descent. `not` binds more tightly than `and`, and that more tightly than `or`.
+//! A recursive descent parser for filter expressions. The operator precedence from highest to
+//! lowest is `not`, `and`, `or`.
 
 use super::pattern::COMPILED_BYTES_MAX;
 use super::schema::Entry;
@@ -12,18 +13,19 @@ use alloc::vec::Vec;
 const TEXT_BYTES_MAX: usize = 8 << 10;
 const TERMS_MAX: usize = 128;
 
-/// The limit on parentheses and `not` around one term.
+/// The maximum nesting depth of parentheses and `not` operators.
 const NESTING_MAX: usize = 32;
 
-/// An expression whose selectors and types are valid.
+/// A parsed expression whose selectors and types have been validated.
 pub(super) struct Program {
     pub(super) terms: Vec<Term>,
     pub(super) root: Expression,
 }
 
-/// How the results of the terms combine. It has fewer than four nodes for each term.
+/// The boolean expression that combines the results of the terms. It has fewer than four nodes per
+/// term.
 pub(super) enum Expression {
-    /// The term at this position.
+    /// The term at the given index.
     Term(usize),
     Not(Box<Expression>),
     And(Box<Expression>, Box<Expression>),
@@ -37,23 +39,23 @@ struct Parser<'a> {
     pattern_bytes_left: usize,
 }
 
-/// The error says what is wrong with the text.
+/// Parses an expression, or returns a description of the error.
 pub(super) fn program(text: &str, entry: Entry) -> Result<Program, String> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(format!("it can have at most {TEXT_BYTES_MAX} bytes"));
+        return Err(format!("the expression exceeds {TEXT_BYTES_MAX} bytes"));
     }
     let tokens = Tokens::new(text);
     let mut parser =
         Parser { tokens, entry, terms: Vec::new(), pattern_bytes_left: COMPILED_BYTES_MAX };
     let root = parser.disjunction(0)?;
     if !parser.tokens.is_at_end() {
-        return Err(parser.tokens.expected("`and`, `or` or the end"));
+        return Err(parser.tokens.expected("`and`, `or` or the end of the expression"));
     }
     Ok(Program { terms: parser.terms, root })
 }
 
 impl Expression {
-    /// Its value if the terms have these results.
+    /// Evaluates the expression, given the result of each term.
     pub(super) fn holds(&self, results: &[bool]) -> bool {
         match self {
             Self::Term(position) => results.get(*position) == Some(&true),
@@ -83,7 +85,7 @@ impl Parser<'_> {
 
     fn operand(&mut self, depth: usize) -> Result<Expression, String> {
         if depth > NESTING_MAX {
-            return Err(format!("it can be nested at most {NESTING_MAX} levels deep"));
+            return Err(format!("the expression is nested more than {NESTING_MAX} levels deep"));
         }
         if self.tokens.keyword("not") {
             return Ok(match self.operand(depth + 1)? {
@@ -98,14 +100,15 @@ impl Parser<'_> {
         }
         let position = self.terms.len();
         if position == TERMS_MAX {
-            return Err(format!("it can have at most {TERMS_MAX} terms"));
+            return Err(format!("the expression has more than {TERMS_MAX} terms"));
         }
         let term = self.term()?;
         self.terms.push(term);
         Ok(Expression::Term(position))
     }
 
-    /// Only the word `in` shows that a term begins with its value, so a selector is read twice.
+    /// Parses a term. It only starts with a value if that is followed by `in`, so the parser
+    /// backtracks otherwise.
     fn term(&mut self) -> Result<Term, String> {
         let start = self.tokens;
         let value = self.tokens.value()?;

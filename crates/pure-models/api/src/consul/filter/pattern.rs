@@ -1,4 +1,5 @@
-//! The regular expressions of `matches`. A lazy DFA runs them byte by byte, so that its work can be counted exactly.
+//! Regular expressions for the `matches` operator. They are executed one byte at a time by a lazy
+//! DFA, so that their cost can be measured exactly.
 
 use super::work::{Exhausted, Work};
 use alloc::boxed::Box;
@@ -10,37 +11,39 @@ use regex_automata::hybrid::dfa::{self, DFA};
 use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
 use regex_automata::util::syntax;
 
-/// The limit on the compiled patterns of one filter. A blocking query holds them while it waits.
+/// The maximum total size of a filter's compiled patterns. A blocking query keeps them in memory
+/// while it waits.
 pub(super) const COMPILED_BYTES_MAX: usize = 32 << 10;
 
-/// The states that one pattern keeps during a pass.
+/// The maximum size of one pattern's DFA state cache during a pass.
 const CACHE_BYTES_MAX: usize = 64 << 10;
 
 const NESTING_MAX: u32 = 32;
 
-/// The work of a transition that is not cached, and what each state of the NFA adds to it.
+/// The base cost of an uncached transition, and the additional cost per NFA state.
 const TRANSITION_WORK: usize = 64;
 const STATE_WORK: usize = 4;
 
 pub(super) struct Pattern(Box<DFA>);
 
-/// The states of one pattern, from its first use on.
+/// A pattern's DFA state cache, which is allocated on first use.
 #[derive(Default)]
 pub(super) struct Cache(Option<Box<dfa::Cache>>);
 
 impl Pattern {
     /// Compiles a pattern, and subtracts its size from `bytes_left`.
     pub(super) fn new(text: &str, bytes_left: &mut usize) -> Result<Self, String> {
-        // The last line of an error is its reason.
+        // The reason is on the last line of the error message.
         let invalid = |why: &dyn Display| {
             let why = why.to_string();
             let reason = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
             format!("the pattern {text:?} is not valid: {reason}")
         };
-        let too_large =
-            || format!("its patterns can take at most {COMPILED_BYTES_MAX} bytes when compiled");
+        let too_large = || format!("the patterns exceed {COMPILED_BYTES_MAX} bytes when compiled");
         if has_foreign_flag(text) {
-            return Err(format!("the pattern {text:?} has another flag than i, m, s and U"));
+            return Err(format!(
+                "the pattern {text:?} uses an unsupported flag; only i, m, s and U are supported"
+            ));
         }
         let syntax = syntax::Config::new().unicode(false).utf8(false).nest_limit(NESTING_MAX);
         let parsed = syntax::parse_with(text, &syntax.octal(true)).map_err(|why| invalid(&why))?;
@@ -59,7 +62,8 @@ impl Pattern {
         dfa.map(|it| Self(it.into())).map_err(|why| invalid(&why))
     }
 
-    /// Whether a part of `text` matches. The DFA is not configured to give up, so it returns no errors.
+    /// Returns true if the pattern matches anywhere in `text`. The DFA is configured to never give
+    /// up, so it does not return errors.
     pub(super) fn is_in(
         &self,
         text: &str,
@@ -85,7 +89,9 @@ impl Pattern {
     }
 }
 
-/// Go has none of the flags `u`, `x` and `R`. With `u`, one class can take milliseconds to compile, and `x` could hide it.
+/// Returns true if the pattern uses the flag `u`, `x` or `R`, none of which exist in Go. With `u`,
+/// a single character class can take milliseconds to compile, and `x` could be used to hide that
+/// flag.
 fn has_foreign_flag(pattern: &str) -> bool {
     pattern.split("(?").skip(1).filter_map(|rest| rest.split_once([':', ')'])).any(|it| {
         it.0.chars().all(|flag| "imsUuxR-".contains(flag)) && it.0.contains(['u', 'x', 'R'])

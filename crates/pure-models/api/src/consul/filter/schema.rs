@@ -1,20 +1,21 @@
-//! The selectors of each kind of entry, and their types. A filter is checked against them before any row is read.
+//! The selectors and their types for each kind of entry. Filters are validated against this schema
+//! before any rows are read.
 
 use Type::{Bool, List, Map, Number, Object, Text};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// What the entries of a list are.
+/// The type of the entries in a list.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::consul) enum Entry {
     Node,
-    /// A service of a node or of an agent.
+    /// A service registered on a node or agent.
     Service,
-    /// A service with the fields of its node, as in `/v1/catalog/service`.
+    /// A service combined with its node's fields, as in `/v1/catalog/service`.
     ServiceOnNode,
     Check,
-    /// `Node`, `Service` and `Checks`, as in `/v1/health/service`.
+    /// An object with `Node`, `Service` and `Checks` fields, as in `/v1/health/service`.
     Instance,
 }
 
@@ -25,18 +26,18 @@ pub(super) enum Type {
     Number,
     Bool,
     List(&'static Type),
-    /// Its keys are the client's own.
+    /// A map with client-defined keys.
     Map(&'static Type),
     Object(&'static [(&'static str, Type)]),
 }
 
-/// One step from an entry to a value.
+/// One step in the path from an entry to a selected value.
 pub(super) enum Step {
-    /// If the JSON lacks the field, it has the zero value of its type.
+    /// Selects an object field. A missing field has its type's zero value.
     Field(&'static str),
-    /// The map may lack the key.
+    /// Selects a map key, which may be missing.
     Key(String),
-    /// Into each item of a list.
+    /// Selects every item in a list.
     Items,
 }
 
@@ -45,7 +46,7 @@ const META: Type = Map(&Text);
 const ENDPOINTS: Type = Map(&Object(&[("Address", Text), ("Port", Number)]));
 const WEIGHTS: Type = Object(&[("Passing", Number), ("Warning", Number)]);
 
-// No service is part of a mesh here, but clients name these fields to leave out those that are.
+// Service mesh fields. They are never set here, but clients use them to exclude mesh services.
 const CONNECT: Type = Object(&[("Native", Bool)]);
 const GATEWAY: Type = Object(&[("Mode", Text)]);
 const UPSTREAM: Type = Object(&[
@@ -131,7 +132,7 @@ const CHECK: Type = Object(&[
 const INSTANCE: Type = Object(&[("Checks", List(&CHECK)), ("Node", NODE), ("Service", SERVICE)]);
 
 impl Entry {
-    /// The steps to the value that these names select, and its type.
+    /// Resolves a selector into the steps that lead to its value, and the value's type.
     pub(super) fn select(self, names: &[String]) -> Result<(Vec<Step>, Type), String> {
         let mut current = match self {
             Self::Node => NODE,
@@ -153,7 +154,10 @@ impl Entry {
                 Object(fields) => {
                     let Some(field) = fields.iter().find(|it| it.0 == name) else {
                         let known: Vec<_> = fields.iter().map(|it| it.0).collect();
-                        return Err(unknown(&format!("{name:?} is none of {}", known.join(", "))));
+                        return Err(unknown(&format!(
+                            "unknown field {name:?}, expected one of {}",
+                            known.join(", ")
+                        )));
                     };
                     (Step::Field(field.0), field.1)
                 }
@@ -167,7 +171,7 @@ impl Entry {
 }
 
 impl Type {
-    /// What an error calls it.
+    /// Returns the type's name for use in error messages.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Text => "a string",

@@ -1,4 +1,4 @@
-//! A term: one test of the value that a selector names.
+//! Terms, each of which tests the value identified by a selector.
 
 use super::pattern::{Cache, Pattern};
 use super::schema::{Entry, Step, Type};
@@ -8,13 +8,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::Value as Json;
 
-/// The work of one step of a selector, or of a test beside its bytes.
+/// The cost of one selector step, and the fixed cost of a test.
 const STEP_WORK: usize = 8;
 
-/// So many bytes are compared in one unit of work.
+/// The number of bytes compared per unit of work.
 const COMPARED_BYTES: usize = 16;
 
-/// An operator without its negation, and its operand as it was written.
+/// An operator and its raw operand. Negation is tracked separately.
 pub(super) enum Operator {
     Equals(String),
     Contains(String),
@@ -28,7 +28,7 @@ pub(super) struct Term {
     is_negated: bool,
 }
 
-/// An operator whose operand has the type of the selector.
+/// An operator whose operand has been converted to the selector's type.
 enum Test {
     IsText(String),
     IsNumber(i128),
@@ -41,7 +41,8 @@ enum Test {
 }
 
 impl Term {
-    /// Checks the selector and the types. A pattern takes its size from `pattern_bytes_left`.
+    /// Creates a term, validating its selector and types. The size of a compiled pattern is
+    /// subtracted from `pattern_bytes_left`.
     pub(super) fn new(
         entry: Entry,
         selector: &[String],
@@ -52,7 +53,7 @@ impl Term {
         let (steps, selected) = entry.select(selector)?;
         let mismatch =
             |what: &str| format!("{:?} is {}, {what}", selector.join("."), selected.name());
-        let other_type = |text: &str| mismatch(&format!("and {text:?} is not"));
+        let other_type = |text: &str| mismatch(&format!("but {text:?} is not"));
         let test = match (operator, selected) {
             (Operator::Equals(text), Type::Text) => Test::IsText(text),
             (Operator::Equals(text), Type::Number) => {
@@ -61,22 +62,23 @@ impl Term {
             (Operator::Equals(text), Type::Bool) => {
                 Test::IsBool(boolean(&text).ok_or_else(|| other_type(&text))?)
             }
-            (Operator::Equals(_), _) => return Err(mismatch("to which `==` does not apply")),
+            (Operator::Equals(_), _) => return Err(mismatch("which does not support `==`")),
             (Operator::Contains(text), Type::Text) => Test::HasSubstring(text),
             (Operator::Contains(text), Type::List(Type::Text)) => Test::HasItem(text),
             (Operator::Contains(text), Type::Map(_)) => Test::HasKey(text),
-            (Operator::Contains(_), _) => return Err(mismatch("to which `in` does not apply")),
+            (Operator::Contains(_), _) => return Err(mismatch("which does not support `in`")),
             (Operator::Matches(text), Type::Text) => {
                 Test::Matches(Pattern::new(&text, pattern_bytes_left)?)
             }
-            (Operator::Matches(_), _) => return Err(mismatch("to which `matches` does not apply")),
+            (Operator::Matches(_), _) => return Err(mismatch("which does not support `matches`")),
             (Operator::IsEmpty, Type::Text | Type::List(_) | Type::Map(_)) => Test::IsEmpty,
-            (Operator::IsEmpty, _) => return Err(mismatch("to which `is empty` does not apply")),
+            (Operator::IsEmpty, _) => return Err(mismatch("which does not support `is empty`")),
         };
         Ok(Self { steps, test, is_negated })
     }
 
-    /// Through a list it holds if it holds for one item, also if it is negated. So it never holds through an empty list.
+    /// Evaluates the term. If the selector traverses a list, the term is true if it is true for any
+    /// item, even when negated. It is therefore always false for an empty list.
     pub(super) fn holds(
         &self,
         entry: &Json,
@@ -105,7 +107,8 @@ impl Term {
                 work.charge(key.len())?;
                 match value.get(key) {
                     Some(value) => self.holds_after(rest, value, cache, work),
-                    // A missing value is empty, and equals, contains and matches nothing.
+                    // A missing value is considered empty, and never equals, contains or matches
+                    // anything.
                     None => Ok(matches!(self.test, Test::IsEmpty) != self.is_negated),
                 }
             }
@@ -122,7 +125,7 @@ impl Term {
 }
 
 impl Test {
-    /// `null` stands for the zero value of every type.
+    /// Tests a value, treating `null` as the zero value of any type.
     fn passes(&self, value: &Json, cache: &mut Cache, work: &mut Work) -> Result<bool, Exhausted> {
         let text = value.as_str().unwrap_or_default();
         Ok(match self {
@@ -157,7 +160,8 @@ fn items(list: &Json) -> &[Json] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// A whole decimal number. Consul reads a leading zero as octal, so that is refused.
+/// Parses a decimal integer. Leading zeros are rejected, because Consul would interpret them as
+/// octal.
 fn number(text: &str) -> Option<i128> {
     text.parse().ok().filter(|it: &i128| it.to_string() == text)
 }

@@ -1,10 +1,10 @@
-//! Reads the words, strings and numbers of an expression.
+//! The lexer for filter expressions, which reads words, strings and numbers.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A position in an expression.
+/// A cursor into an expression.
 #[derive(Clone, Copy)]
 pub(super) struct Tokens<'a> {
     text: &'a str,
@@ -20,22 +20,26 @@ impl<'a> Tokens<'a> {
         self.rest.trim_ascii_start().is_empty()
     }
 
-    /// The error for something else than `what` at this position.
+    /// Returns an error message saying that `what` was expected at the current position.
     pub(super) fn expected(&self, what: &str) -> String {
         let rest = self.rest.trim_ascii_start();
         let found: String = rest.chars().take(20).collect();
-        let found = if found.is_empty() { "the end".into() } else { format!("{found:?}") };
+        let found = if found.is_empty() {
+            "the end of the expression".into()
+        } else {
+            format!("{found:?}")
+        };
         format!("expected {what} at byte {}, found {found}", self.text.len() - rest.len() + 1)
     }
 
-    /// Skips this symbol, if it is next.
+    /// Consumes the given symbol if it is next. Returns true if it was.
     pub(super) fn symbol(&mut self, symbol: &str) -> bool {
         let rest = self.rest.trim_ascii_start().strip_prefix(symbol);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
-    /// Skips this word, if it is next.
+    /// Consumes the given keyword if it is next. Returns true if it was.
     pub(super) fn keyword(&mut self, keyword: &str) -> bool {
         let mut after = Self { rest: self.rest.trim_ascii_start(), ..*self };
         let is_next = after.word() == Some(keyword) && !after.rest.starts_with(['.', '[']);
@@ -45,7 +49,7 @@ impl<'a> Tokens<'a> {
         is_next
     }
 
-    /// The names of a selector such as `Service.Meta["a-b"]`.
+    /// Reads a selector such as `Service.Meta["a-b"]`, and returns its components.
     pub(super) fn selector(&mut self) -> Result<Vec<String>, String> {
         self.rest = self.rest.trim_ascii_start();
         let mut names = Vec::from([self.word().ok_or_else(|| self.expected("a selector"))?.into()]);
@@ -65,7 +69,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// A string, a number, or a selector that stands for its own text.
+    /// Reads a value, which is a string, a number, or a selector that is interpreted as literal
+    /// text.
     pub(super) fn value(&mut self) -> Result<String, String> {
         self.rest = self.rest.trim_ascii_start();
         match self.rest.chars().next() {
@@ -90,7 +95,7 @@ impl<'a> Tokens<'a> {
         })
     }
 
-    /// A string in backticks, or in double quotes with the escapes of Go.
+    /// Reads a string in backticks, or in double quotes with Go escape sequences.
     fn string(&mut self) -> Result<String, String> {
         if self.symbol("`") {
             let text = self.take_while(|it| it != '`');
@@ -107,12 +112,13 @@ impl<'a> Tokens<'a> {
         loop {
             bytes.extend(self.take_while(|it| !matches!(it, '"' | '\\')).bytes());
             if self.symbol("\"") {
-                return String::from_utf8(bytes).map_err(|_| "a string is not UTF-8".into());
+                return String::from_utf8(bytes)
+                    .map_err(|_| "a string literal is not valid UTF-8".into());
             }
             if !self.symbol("\\") {
                 return Err(self.expected("a closing quote"));
             }
-            let hint = "an escape (a string in backticks needs none)";
+            let hint = "an escape sequence (use backticks for a raw string)";
             self.rest = unescape(self.rest, &mut bytes).ok_or_else(|| self.expected(hint))?;
         }
     }
@@ -125,7 +131,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Appends what the text after a backslash stands for, and returns the rest.
+/// Decodes the escape sequence following a backslash into `bytes`, and returns the remaining text.
 fn unescape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Option<&'a str> {
     let (kind, rest) = text.split_at_checked(1)?;
     let (digits, radix) = match kind {

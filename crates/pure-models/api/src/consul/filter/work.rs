@@ -1,23 +1,24 @@
-//! Counts the work of a filter on one list. A unit is what a pattern needs for one byte: a few nanoseconds.
+//! Measures the work done by a filter on one list. One unit is the cost of matching one byte
+//! against a pattern, which takes a few nanoseconds.
 
 use alloc::string::String;
 use serde_json::Value as Json;
 
-/// The work that is allowed for any list, for each byte of its rows, and at most.
+/// The base work allowance, the additional allowance per byte of rows, and the overall maximum.
 const WORK_MIN: u64 = 1 << 18;
 const WORK_PER_BYTE: u64 = 32;
 const WORK_MAX: u64 = 1 << 27;
 
-/// What a JSON value takes beside its text.
+/// The size of a JSON value in bytes, excluding its text.
 const VALUE_BYTES: u64 = 32;
 
-/// The work that was done, and its limit.
+/// The work done so far, and its limit.
 pub(super) struct Work {
     done: u64,
     allowed: u64,
 }
 
-/// More work was needed than is allowed.
+/// An error indicating that the work limit was exceeded.
 pub(super) struct Exhausted;
 
 impl Work {
@@ -25,7 +26,7 @@ impl Work {
         Self { done: 0, allowed: WORK_MIN }
     }
 
-    /// Raises the limit for rows of this size, unless it was already exceeded.
+    /// Raises the limit to account for `bytes` bytes of rows, unless it has already been exceeded.
     pub(super) fn allow(&mut self, bytes: u64) {
         if !self.is_exhausted() {
             let more = bytes.saturating_mul(WORK_PER_BYTE);
@@ -43,7 +44,8 @@ impl Work {
     }
 }
 
-/// About the bytes of a value, and so the work of making it.
+/// Returns the approximate size of a JSON value in bytes, which is also used as the cost of
+/// building it.
 pub(super) fn size_of_json(value: &Json) -> u64 {
     let bytes = |text: &String| u64::try_from(text.len()).unwrap_or_default();
     VALUE_BYTES

@@ -1,6 +1,6 @@
-//! `/v1/kv` and `/v1/txn`.
+//! The `/v1/kv` and `/v1/txn` endpoints.
 //!
-//! `session` has the sessions that lock keys, and events.
+//! The `session` module implements events and the sessions used to lock keys.
 
 pub(super) mod session;
 
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use consul::{Action, Failure, Op, Read, Refusal, Response, Row, Target, Uuid, Value, Verb};
 use serde_json::{Value as Json, json};
 
-/// The verbs of a transaction. The first five are also for nodes, services and checks.
+/// The transaction verbs. The first five also apply to nodes, services and checks.
 const VERBS: [(&str, Verb); 13] = [
     ("set", Verb::Set),
     ("cas", Verb::Cas),
@@ -36,10 +36,10 @@ const VERBS: [(&str, Verb); 13] = [
     ("delete-tree", Verb::DeleteTree),
 ];
 
-/// The usual size of a pair's JSON without its key and value, rounded up.
+/// The typical size of a pair's JSON, excluding its key and value, rounded up.
 const PAIR_JSON_BYTES: usize = 112;
 
-/// Writes the JSON of a pair. This is the most frequent response, so nothing is allocated for it.
+/// Writes a pair as JSON. This is the most common response, so it avoids allocations.
 fn write_pair(out: &mut JsonWriter, row: &Row) {
     let Some(pair) = row.pair() else { return out.raw("null") };
     out.raw(r#"{"LockIndex":"#);
@@ -78,7 +78,7 @@ fn key_of(name: &str, may_be_empty: bool) -> Checked<String> {
     if name.is_empty() && !may_be_empty { Err(bad("Missing key name")) } else { checked_key(name) }
 }
 
-/// A session with a malformed id does not exist.
+/// Parses a session ID. A malformed ID is treated as a session that does not exist.
 fn session_named(text: &str) -> Option<Uuid> {
     (!text.is_empty()).then(|| Uuid::parse(text).unwrap_or_default())
 }
@@ -107,7 +107,7 @@ pub(super) fn get(request: &Request) -> Checked<Call> {
     })
 }
 
-/// The keys, each cut after the first separator that follows the prefix.
+/// Lists the keys, truncating each after the first separator that follows the prefix.
 fn keys(rows: &[Arc<Row>], prefix_bytes: usize, separator: Option<&str>) -> Reply {
     let end = |key: &str| {
         Some(prefix_bytes + key.get(prefix_bytes..)?.find(separator?)? + separator?.len())
@@ -215,7 +215,8 @@ pub(super) fn txn(request: &Request) -> Checked<Call> {
 
 fn op(item: &Fields) -> Checked<Op> {
     let kind = ["KV", "Node", "Service", "Check"].into_iter().find(|kind| item.is_set(kind));
-    let kind = kind.ok_or_else(|| bad("An operation needs one of KV, Node, Service and Check"))?;
+    let kind =
+        kind.ok_or_else(|| bad("Each operation must specify one of KV, Node, Service or Check"))?;
     let fields = item.object(kind)?;
     let name = fields.text("Verb")?;
     let known = if kind == "KV" { VERBS.len() } else { 5 };
@@ -246,7 +247,7 @@ fn op(item: &Fields) -> Checked<Op> {
     Ok(Op { verb, index: row.number("ModifyIndex")?, target })
 }
 
-/// An operation, for the text of its error.
+/// Describes an operation for use in error messages.
 fn describe(op: &Op) -> String {
     let verb = VERBS.iter().find(|(_, verb)| *verb == op.verb).map_or("", |(name, _)| name);
     match &op.target {

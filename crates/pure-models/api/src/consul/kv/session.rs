@@ -1,4 +1,4 @@
-//! `/v1/session` and `/v1/event`.
+//! The `/v1/session` and `/v1/event` endpoints.
 
 use crate::consul::call::Call;
 use crate::consul::format as shape;
@@ -41,7 +41,7 @@ fn entries(response: &Response) -> Reply {
     Reply::list(response.rows.iter().filter_map(|row| entry(row)))
 }
 
-/// A session with a malformed id does not exist.
+/// Parses the session ID in the path. A malformed ID is treated as a session that does not exist.
 fn id_in(request: &Request) -> Checked<Uuid> {
     Ok(Uuid::parse(&request.required_name("session")?).unwrap_or_default())
 }
@@ -79,7 +79,8 @@ pub(in crate::consul) fn create(request: &Request) -> Checked<Call> {
     })
 }
 
-/// An empty list means no checks. Only without any list the session depends on the agent's own check.
+/// Parses the node and service checks. An empty list means no checks. The session only defaults to
+/// the agent's own check if no list is given at all.
 fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
     let is_default = fields.get("Checks").is_null() && fields.get("NodeChecks").is_null();
     let mut of_node = [fields.texts("NodeChecks")?, fields.texts("Checks")?].concat();
@@ -94,7 +95,7 @@ fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
     Ok((of_node, of_services))
 }
 
-/// A small number means seconds.
+/// Parses the lock delay. Numbers below 1000 are interpreted as seconds.
 fn lock_delay(fields: &Fields) -> Checked<Duration> {
     match fields.get("LockDelay") {
         Json::Null => Ok(LOCK_DELAY),
@@ -105,7 +106,7 @@ fn lock_delay(fields: &Fields) -> Checked<Duration> {
     }
 }
 
-/// Patroni looks for the beginning of the error's text.
+/// Parses a session TTL. Patroni depends on the beginning of the error message.
 fn ttl(text: &str, least: Duration) -> Checked<Duration> {
     let ttl = if text.is_empty() { Some(Duration::ZERO) } else { parse_duration(text) };
     ttl.filter(|it| it.is_zero() || (least..=TTL_MAX).contains(it)).ok_or_else(|| {
@@ -157,7 +158,7 @@ fn event_entry(row: &Row) -> Option<Json> {
 
 pub(in crate::consul) fn fire(request: &Request) -> Checked<Call> {
     if ["node", "service", "tag"].into_iter().any(|name| request.params.get(name).is_some()) {
-        return Err(left_out("filters of events: every agent sees every event"));
+        return Err(left_out("event filters: every agent receives every event"));
     }
     if request.body.len() > EVENT_BYTES_MAX {
         return Err(Reply::error(
@@ -175,7 +176,8 @@ pub(in crate::consul) fn fire(request: &Request) -> Checked<Call> {
     })
 }
 
-/// Its index is no counter: Go's watches find their place in the list by this hash of the last id.
+/// Lists events. The index of this endpoint is a hash of the last event ID rather than a counter,
+/// which Go watches use to find their position in the list.
 pub(in crate::consul) fn events(request: &Request) -> Checked<Call> {
     let name = request.params.get("name").map(String::from);
     request.read(Read::Events, move |response| {

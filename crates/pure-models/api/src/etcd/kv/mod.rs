@@ -1,7 +1,8 @@
-//! Converts requests of the KV service into commands and queries.
+//! Converts KV service requests into commands and queries.
 //!
-//! Validation follows etcd's order. Checks that involve two operations (duplicate keys) or the store are left to
-//! `kv`; `error` has their texts. Keys and values are copied out of the receive buffer only here.
+//! Requests are validated in the same order as in etcd. Checks that involve multiple operations
+//! (such as duplicate keys) or the store are left to the data model, and their messages are defined
+//! in `error`. This is the only place where keys and values are copied out of the receive buffer.
 
 pub mod range;
 pub mod response;
@@ -22,21 +23,21 @@ use proto::etcdserverpb as wire;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 
-/// The maximum nesting depth of transactions. The decoder fails at about 50; this lower limit leaves stack space for
-/// every crate that walks the tree.
+/// The maximum nesting depth of transactions. The decoder fails at a depth of about 50. This limit
+/// is lower to leave enough stack space for all code that walks the tree.
 pub const TXN_DEPTH_MAX: usize = 32;
 
-/// How large a request may be. Neither limit may exceed its maximum in [`base::limits`].
+/// The size limits for requests. Neither may exceed its maximum in [`base::limits`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestLimits {
-    /// The encoded bytes of a write.
+    /// The maximum encoded size of a write in bytes.
     pub bytes: usize,
-    /// The length of the longest list of a transaction. Nested transactions share it.
+    /// The maximum length of a transaction's longest list. Nested transactions share this budget.
     pub txn_ops: usize,
 }
 
 impl RequestLimits {
-    /// etcd's defaults.
+    /// The same defaults as etcd.
     pub const DEFAULT: Self = Self { bytes: REQUEST_BYTES, txn_ops: TXN_OPS };
 }
 
@@ -47,7 +48,7 @@ pub enum KvRequest {
     Write(Command),
     /// A read.
     Read {
-        /// What to read.
+        /// The query to execute.
         query: Query,
         /// The consistency level.
         level: Consistency,
@@ -55,8 +56,9 @@ pub enum KvRequest {
 }
 
 impl KvRequest {
-    /// Applies the consistency that the call's metadata names. It has no effect on a write, nor on a transaction with
-    /// comparisons, whose callers take the result as current.
+    /// Applies the consistency level given in the request metadata. This has no effect on writes,
+    /// or on transactions with comparisons, since their callers assume that the result is up to
+    /// date.
     pub fn with(self, asked: Consistency) -> Result<Self, Status> {
         let Self::Read { query, level } = self else { return Ok(self) };
         let is_marked = match &query {
@@ -71,7 +73,7 @@ impl KvRequest {
     }
 }
 
-/// `Range`.
+/// Translates a `Range` request.
 pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
     let level =
         if request.serializable { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
@@ -79,13 +81,13 @@ pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
     Ok(KvRequest::Read { query, level })
 }
 
-/// `Put`.
+/// Translates a `Put` request.
 pub fn put(request: wire::PutRequest, limits: RequestLimits) -> Result<KvRequest, Status> {
     let command = Command::Put(put_command(&request)?);
     write(command, &request, limits)
 }
 
-/// `DeleteRange`.
+/// Translates a `DeleteRange` request.
 pub fn delete_range(
     request: wire::DeleteRangeRequest,
     limits: RequestLimits,
@@ -94,8 +96,8 @@ pub fn delete_range(
     write(command, &request, limits)
 }
 
-/// `Txn`. One that consists of ranges alone is a read; one with another
-/// transaction inside never is.
+/// Translates a `Txn` request. A transaction that only contains ranges is treated as a read. One
+/// that contains a nested transaction is always treated as a write.
 pub fn txn(request: wire::TxnRequest, limits: RequestLimits) -> Result<KvRequest, Status> {
     let txn = txn_command(&request, limits.txn_ops, TXN_DEPTH_MAX)?;
     let mut ops = txn.success.iter().chain(&txn.failure);
@@ -105,8 +107,8 @@ pub fn txn(request: wire::TxnRequest, limits: RequestLimits) -> Result<KvRequest
     Ok(KvRequest::Read { level: txn_level(&request), query: Query::Txn(txn) })
 }
 
-/// `Compact`. A negative revision is older than any that was ever kept; zero
-/// may be asked for once.
+/// Translates a `Compact` request. Negative revisions are treated as already compacted, and
+/// revision zero can be compacted once.
 pub fn compact(request: wire::CompactionRequest) -> Result<KvRequest, Status> {
     range::check_revision(request.revision)?;
     let revision = u64::try_from(request.revision).map_err(|_| Status::COMPACTED)?;
@@ -125,8 +127,9 @@ fn write(
     Ok(KvRequest::Write(command))
 }
 
-/// A transaction of serializable ranges may read stale state. Unlike in etcd, a comparison may not, because callers
-/// take its result as current.
+/// Returns the consistency level for a read-only transaction. It may read stale state if all of its
+/// ranges are serializable. Unlike in etcd, a transaction with comparisons may not, because callers
+/// assume that their result is up to date.
 fn txn_level(request: &wire::TxnRequest) -> Consistency {
     let old_will_do = |op: &wire::RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
@@ -232,8 +235,9 @@ fn compare(request: &wire::Compare) -> Result<Compare, Status> {
     Ok(Compare { range, how, with: compare_with(request)? })
 }
 
-/// The target says which field is looked at. A union that is unset, or set to
-/// another field, counts as zero: clients leave a zero out.
+/// Converts the operand of a comparison. The target determines which field is compared. If the
+/// union is unset or holds a different field, the operand is zero, because clients omit zero
+/// values.
 fn compare_with(request: &wire::Compare) -> Result<CompareWith, Status> {
     let target = CompareTarget::try_from(request.target).map_err(|_| Status::INVALID_COMPARE)?;
     if let Some(TargetUnion::CreateRevision(n) | TargetUnion::ModRevision(n)) = request.target_union

@@ -1,4 +1,4 @@
-//! Resolves etcd's conventions for key ranges, revisions, limits and sort orders.
+//! Interprets etcd's conventions for key ranges, revisions, limits and sort orders.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::signed;
@@ -7,14 +7,14 @@ use bytes::Bytes;
 use etcd::{KeyRange, REVISION_OF_SEVERAL, Sort, SortTarget};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget as WireTarget};
 
-/// The end that stands for "no end".
+/// The special range end that means "no upper bound".
 const NO_END: &[u8] = b"\0";
 
 /// The sort order of a query.
 pub type SortChoice = Option<(SortTarget, Option<Sort>)>;
 
-/// The range that `key` and `range_end` describe. The keys are copied so that they do not keep the receive buffer
-/// alive.
+/// Returns the range described by `key` and `range_end`. The keys are copied so that they do not
+/// keep the receive buffer alive.
 #[must_use]
 pub fn keys(key: &[u8], range_end: &[u8]) -> KeyRange {
     let start = Bytes::copy_from_slice(key);
@@ -25,7 +25,7 @@ pub fn keys(key: &[u8], range_end: &[u8]) -> KeyRange {
     }
 }
 
-/// As [`keys`], for requests that must name a key.
+/// Like [`keys`], but rejects an empty key.
 pub fn keys_given(key: &[u8], range_end: &[u8]) -> Result<KeyRange, Status> {
     if key.is_empty() {
         return Err(Status::EMPTY_KEY);
@@ -36,14 +36,14 @@ pub fn keys_given(key: &[u8], range_end: &[u8]) -> Result<KeyRange, Status> {
 /// The context of a range request, which determines the meaning of a negative revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RangeContext {
-    /// A request of its own: zero and every negative number are the newest.
+    /// A standalone request, where zero and all negative revisions mean the current revision.
     Alone,
-    /// An operation of a transaction: only zero is the newest, a negative
-    /// number is older than anything kept.
+    /// An operation in a transaction, where only zero means the current revision. Negative
+    /// revisions are treated as compacted.
     InTxn,
 }
 
-/// The revision that `number` names; `None` is the newest.
+/// Converts a requested revision. Returns `None` for the current revision.
 #[must_use]
 pub fn revision(number: i64, context: RangeContext) -> Option<Revision> {
     match (u64::try_from(number), context) {
@@ -53,16 +53,17 @@ pub fn revision(number: i64, context: RangeContext) -> Option<Revision> {
     }
 }
 
-/// Rejects the placeholder revision of a multi-shard response, and its neighbours, which clients derive from it.
+/// Rejects the placeholder revision used in multi-shard responses, as well as the adjacent
+/// revisions that clients derive from it.
 pub fn check_revision(number: i64) -> Result<(), Status> {
     let several = signed(REVISION_OF_SEVERAL.0);
     let used = (several - 1..=several + 1).contains(&number);
     if used { Err(Status::REVISION_OF_SEVERAL) } else { Ok(()) }
 }
 
-/// The order that two enum numbers name. `bounded` says that the request also
-/// bounds revisions: then etcd looks at the whole range before it cuts, and
-/// its peculiar "cut first, then sort" does not apply.
+/// Converts the wire values for the sort order and target. `bounded` is true if the request also
+/// filters by revision. In that case etcd reads the entire range, so its quirk of truncating before
+/// sorting does not apply.
 pub fn sort(order: i32, target: i32, bounded: bool) -> Result<SortChoice, Status> {
     let order = SortOrder::try_from(order).map_err(|_| Status::INVALID_SORT)?;
     let target = WireTarget::try_from(target).map_err(|_| Status::INVALID_SORT)?;
@@ -75,7 +76,7 @@ pub fn sort(order: i32, target: i32, bounded: bool) -> Result<SortChoice, Status
     };
     let sorted = |descending| Some((target, Some(Sort { target, descending })));
     Ok(match (order, target) {
-        // A range comes in key order anyway.
+        // Ranges are returned in key order by default.
         (SortOrder::None | SortOrder::Ascend, SortTarget::Key) => None,
         (SortOrder::None, _) if !bounded => Some((target, None)),
         (SortOrder::None | SortOrder::Ascend, _) => sorted(false),
@@ -83,14 +84,14 @@ pub fn sort(order: i32, target: i32, bounded: bool) -> Result<SortChoice, Status
     })
 }
 
-/// A limit: zero and negative numbers are none.
+/// Converts a limit. Zero and negative values mean no limit.
 #[must_use]
 pub fn limit(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// Inclusive revision bounds; 0 means unbounded. A negative upper bound matches nothing, so it becomes 1, the
-/// revision of the empty store.
+/// Converts inclusive revision bounds, where 0 means unbounded. A negative upper bound must match
+/// nothing, so it becomes 1, the revision of the empty store.
 #[must_use]
 pub fn bounds(min: i64, max: i64) -> (u64, u64) {
     (u64::try_from(min).unwrap_or(0), u64::try_from(max).unwrap_or(1))

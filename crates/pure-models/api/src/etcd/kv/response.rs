@@ -1,4 +1,4 @@
-//! Converts keyspace responses into responses of the KV service.
+//! Converts keyspace responses into KV service responses.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
@@ -8,19 +8,19 @@ use etcd::{KeyValue, OpResult, RangeResult, TxnResult};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response;
 
-/// The response to `Range`.
+/// Builds the response to `Range`.
 pub fn range(response: etcd::Response, header: Header) -> Result<wire::RangeResponse, Status> {
     let OpResult::Range(range) = response.result? else { return Err(Status::WRONG_RESPONSE) };
     Ok(range_response(range, header.at(response.revision).wire()))
 }
 
-/// The response to `Put`.
+/// Builds the response to `Put`.
 pub fn put(response: etcd::Response, header: Header) -> Result<wire::PutResponse, Status> {
     let OpResult::Put { previous } = response.result? else { return Err(Status::WRONG_RESPONSE) };
     Ok(put_response(previous, header.at(response.revision).wire()))
 }
 
-/// The response to `DeleteRange`.
+/// Builds the response to `DeleteRange`.
 pub fn delete_range(
     response: etcd::Response,
     header: Header,
@@ -31,7 +31,7 @@ pub fn delete_range(
     Ok(delete_response(deleted, previous, header.at(response.revision).wire()))
 }
 
-/// The response to `Txn`, whether it wrote or only read.
+/// Builds the response to `Txn`, for both read-only and writing transactions.
 pub fn txn(response: etcd::Response, header: Header) -> Result<wire::TxnResponse, Status> {
     let OpResult::Txn(txn) = response.result? else { return Err(Status::WRONG_RESPONSE) };
     let wrote = txn.results.iter().any(changed);
@@ -40,7 +40,7 @@ pub fn txn(response: etcd::Response, header: Header) -> Result<wire::TxnResponse
     Ok(wire::TxnResponse { header, ..txn_response(txn, &mut seen, response.revision) })
 }
 
-/// The response to `Compact`.
+/// Builds the response to `Compact`.
 pub fn compact(
     response: etcd::Response,
     header: Header,
@@ -49,7 +49,7 @@ pub fn compact(
     Ok(wire::CompactionResponse { header: Some(header.at(response.revision).wire()) })
 }
 
-/// Whether an operation changed anything.
+/// Returns true if an operation changed anything.
 fn changed(response: &OpResult) -> bool {
     match response {
         OpResult::Put { .. } => true,
@@ -59,8 +59,8 @@ fn changed(response: &OpResult) -> bool {
     }
 }
 
-/// Headers inside a transaction carry only a revision: the previous one until the first change, then the
-/// transaction's own.
+/// Builds the response to an operation in a transaction. Its header only contains a revision, which
+/// is the previous revision until the first change and the transaction's own revision from then on.
 fn op_response(response: OpResult, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
     if !matches!(response, OpResult::Txn(_)) && changed(&response) {
         *seen = own;
@@ -73,13 +73,13 @@ fn op_response(response: OpResult, seen: &mut Revision, own: Revision) -> wire::
             Response::ResponseDeleteRange(delete_response(deleted, previous, header))
         }
         OpResult::Txn(txn) => Response::ResponseTxn(txn_response(txn, seen, own)),
-        // No transaction holds any other.
+        // Other results cannot occur in a transaction.
         _ => return wire::ResponseOp { response: None },
     };
     wire::ResponseOp { response: Some(response) }
 }
 
-/// The header is empty, as that of a nested transaction is.
+/// Builds a transaction response with an empty header, as used for nested transactions.
 fn txn_response(txn: TxnResult, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
     wire::TxnResponse {
         header: Some(wire::ResponseHeader::default()),

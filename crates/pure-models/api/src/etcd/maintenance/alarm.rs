@@ -1,4 +1,4 @@
-//! Translates the alarm calls of the Maintenance service.
+//! Translates the alarm RPCs of the Maintenance service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
@@ -13,15 +13,15 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 /// A parsed `Alarm` request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AlarmOperation {
-    /// List the active alarms of all members. [`listed`] filters them by this kind.
+    /// List the active alarms of all members. [`listed`] filters them by the given kind.
     List(Option<AlarmKind>),
-    /// Raise or clear an alarm, through the log.
+    /// Raise or clear an alarm through the log.
     Change(AlarmChange),
-    /// The alarm or action is unknown. The request succeeds without effect.
+    /// The alarm or action is unknown. The request succeeds but has no effect.
     Nothing,
 }
 
-/// `Alarm`.
+/// Parses an `Alarm` request.
 #[must_use]
 pub fn alarm(request: wire::AlarmRequest) -> AlarmOperation {
     let kind = match AlarmType::try_from(request.alarm) {
@@ -45,14 +45,14 @@ pub fn alarm(request: wire::AlarmRequest) -> AlarmOperation {
     }
 }
 
-/// The response that lists active alarms.
+/// Builds a response that lists the active alarms.
 #[must_use]
 pub fn listed(alarms: &[Alarm], kind: Option<AlarmKind>, header: Header) -> wire::AlarmResponse {
     let wanted = |alarm: &&Alarm| kind.is_none_or(|kind| alarm.kind == kind);
     to_wire(alarms.iter().filter(wanted), header)
 }
 
-/// The response to a change: the alarms that were raised or cleared.
+/// Builds the response to an alarm change, which lists the alarms that were raised or cleared.
 pub fn changed(response: etcd::Response, header: Header) -> Result<wire::AlarmResponse, Status> {
     match response.result? {
         OpResult::Alarm(alarms) => Ok(to_wire(alarms.iter(), header.at(response.revision))),
@@ -60,13 +60,13 @@ pub fn changed(response: etcd::Response, header: Header) -> Result<wire::AlarmRe
     }
 }
 
-/// Formats an alarm for the error list of `Status`.
+/// Formats an alarm for the error list in a `Status` response.
 #[must_use]
 pub(crate) fn text(alarm: &Alarm) -> String {
     format!("memberID:{} alarm:{}", alarm.member, word(alarm.kind))
 }
 
-/// The name of an alarm, as health checks and lists show it.
+/// Returns the name of an alarm kind, as shown in health checks and alarm lists.
 #[must_use]
 pub fn word(kind: AlarmKind) -> &'static str {
     name(kind).as_str_name()

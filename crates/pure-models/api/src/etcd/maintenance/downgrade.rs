@@ -1,11 +1,13 @@
-//! Rejects `Downgrade` of the Maintenance service, because no older version exists.
+//! Rejects the `Downgrade` RPC of the Maintenance service, since there is no older etcd version to
+//! downgrade to.
 
 use crate::etcd::VERSION;
 use crate::etcd::error::Status;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 
-/// Returns the error for `Downgrade`. The checks follow etcd's order, so an invalid version is reported as such.
+/// Returns the error for a `Downgrade` request. The checks run in the same order as in etcd, so an
+/// invalid version is reported as such.
 #[must_use]
 pub fn downgrade(request: &wire::DowngradeRequest) -> Status {
     match DowngradeAction::try_from(request.action) {
@@ -19,7 +21,7 @@ pub fn downgrade(request: &wire::DowngradeRequest) -> Status {
     }
 }
 
-/// (major, minor) of "3.4" or "3.4.1".
+/// Parses the major and minor numbers from a version such as "3.4" or "3.4.1".
 fn minor(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(number);
     let major = numbers.next()??;
@@ -28,12 +30,12 @@ fn minor(version: &str) -> Option<(u32, u32)> {
     (patch != Some(None) && numbers.next().is_none()).then_some((major, minor))
 }
 
-/// Digits and nothing else: `parse` would take a sign.
+/// Parses a number that consists only of digits. On its own, `parse` would also accept a sign.
 fn number(text: &str) -> Option<u32> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-/// One minor version below.
+/// Returns the previous minor version.
 fn below(version: &str) -> Option<(u32, u32)> {
     let (major, minor) = minor(version)?;
     Some((major, minor.checked_sub(1)?))

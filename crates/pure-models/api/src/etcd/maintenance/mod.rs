@@ -1,4 +1,5 @@
-//! Translates the Maintenance service: status, hashes, defragmentation and leadership transfer.
+//! Translates requests and responses for the Maintenance service: status, hashes, defragmentation
+//! and leadership transfer.
 
 pub mod alarm;
 pub mod downgrade;
@@ -21,66 +22,70 @@ use proto::cause::condition::{
 use proto::etcdserverpb as wire;
 
 const LACKS_VALUE: &str =
-    "a shard has stopped on this member: a write needs a large value that it cannot read";
+    "a shard has stopped on this member because a write needs a large value that cannot be read";
 
 const VALUES_UNREADABLE: &str = "this member cannot read some large values";
 
-/// What `HashKV` shows as the last compaction before there was one.
+/// The compaction revision that `HashKV` reports if the store has never been compacted.
 const NEVER_COMPACTED: i64 = -1;
 
-/// The status of a member, from its local state.
+/// The status of a member, based on its local state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The term that clients see.
+    /// The term reported to clients.
     pub term: u64,
     /// The commit index.
     pub commit: Index,
-    /// The last index that the state has applied.
+    /// The applied index.
     pub applied: Index,
-    /// Bytes held for the data.
+    /// The number of bytes allocated for the data.
     pub bytes: u64,
-    /// Bytes of these that the data really uses.
+    /// The number of those bytes that are actually in use.
     pub bytes_in_use: u64,
-    /// Bytes the data may grow to; 0 is unbounded.
+    /// The quota in bytes, or 0 if there is no limit.
     pub bytes_quota: u64,
-    /// Whether it gets the log and has no vote.
+    /// Whether the member is a learner, which receives the log but does not vote.
     pub learner: bool,
-    /// Whether it counts for no quorum, because it may have voted with an earlier data directory.
+    /// Whether the member is excluded from quorums because it may have voted using a previous data
+    /// directory.
     pub non_voting: bool,
     /// The active alarms of all members.
     pub alarms: Vec<Alarm>,
-    /// The disk is full. This is not an alarm while other members have space: it affects only this member, and clears
-    /// when space is freed.
+    /// Whether the disk is full. This is not reported as an alarm while other members have space,
+    /// since it only affects this member and clears once space is freed.
     pub disk_full: bool,
-    /// Bytes that the disk lacks for the copy with which this member must catch up.
+    /// The additional disk space in bytes needed to store the checkpoint that this member requires
+    /// to catch up.
     pub disk_missing: u64,
-    /// How long the disk has been stalled, if it is.
+    /// How long the disk has been stalled, or `None` if it is responsive.
     pub disk_stalled: Option<Duration>,
-    /// Whether one of its replicas cannot go on, because an entry needs a large value that it cannot read.
+    /// Whether one of the member's replicas is blocked because an entry needs a large value that
+    /// cannot be read.
     pub lacks_value: bool,
-    /// Whether it waits for large values that its disk has failed to give.
+    /// Whether the member is waiting for large values that could not be read from its disk.
     pub has_unreadable_values: bool,
-    /// The part of the log that this member lost. Until it is repaired, the member neither votes nor counts towards a
-    /// quorum.
+    /// A description of the part of the log that this member lost. Until the log is repaired, the
+    /// member does not vote or count towards a quorum.
     pub healing: Option<String>,
-    /// Why this member has stopped serving, if a majority has committed other entries than it has.
+    /// The reason why this member has stopped serving, if its entries differ from those committed
+    /// by a majority.
     pub diverged: Option<String>,
 }
 
-/// The hash of a keyspace's pairs at a revision, equal on all members.
+/// The hash of a keyspace's pairs at a revision, which is the same on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HashOfKv {
     /// The hash.
     pub hash: u32,
-    /// The last compaction, if there was one.
+    /// The revision of the last compaction, if any.
     pub compacted: Option<Revision>,
-    /// The revision up to which was hashed.
+    /// The revision that was hashed.
     pub revision: Revision,
 }
 
-/// The response to `Status`.
+/// Builds the response to `Status`.
 #[must_use]
 pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     wire::StatusResponse {
@@ -100,26 +105,26 @@ pub fn status(status: &NodeStatus, header: Header) -> wire::StatusResponse {
     }
 }
 
-/// The response to `Defragment`, which has no header.
+/// Builds the response to `Defragment`, which has no header.
 #[must_use]
 pub const fn defragment() -> wire::DefragmentResponse {
     wire::DefragmentResponse { header: None }
 }
 
-/// The response to `Hash`. Clients take a hash of zero for none.
+/// Builds the response to `Hash`. The hash is never zero, because clients treat zero as missing.
 #[must_use]
 pub fn hash(hash: u32, header: Header) -> wire::HashResponse {
     wire::HashResponse { header: Some(header.wire()), hash: hash.max(1) }
 }
 
-/// The revision that `HashKV` asks for; `None` is the newest.
+/// Returns the revision requested by `HashKV`, or `None` for the current revision.
 #[must_use]
 pub fn hash_kv(request: wire::HashKvRequest) -> Option<Revision> {
     range::revision(request.revision, RangeContext::Alone)
 }
 
-/// The response to `HashKV`. The header shows the present, whatever was hashed;
-/// a compaction is never shown as zero.
+/// Builds the response to `HashKV`. The header has the current revision regardless of which
+/// revision was hashed, and the compaction revision is never reported as zero.
 #[must_use]
 pub fn hashed_kv(of: HashOfKv, header: Header) -> wire::HashKvResponse {
     let compacted = of.compacted.map_or(0, |revision| signed(revision.0));
@@ -131,19 +136,20 @@ pub fn hashed_kv(of: HashOfKv, header: Header) -> wire::HashKvResponse {
     }
 }
 
-/// The member to which `MoveLeader` shall give leadership.
+/// Returns the transferee of a `MoveLeader` request.
 #[must_use]
 pub const fn move_leader(request: wire::MoveLeaderRequest) -> NodeId {
     NodeId(request.target_id)
 }
 
-/// The response to `MoveLeader`, which has no header.
+/// Builds the response to `MoveLeader`, which has no header.
 #[must_use]
 pub const fn moved_leader() -> wire::MoveLeaderResponse {
     wire::MoveLeaderResponse { header: None }
 }
 
-/// Clients take a size of zero for a member that did not answer.
+/// Converts a size, reporting at least 1. Clients take a size of zero to mean that the member did
+/// not respond.
 fn size(bytes: u64) -> i64 {
     signed(bytes.max(1))
 }
@@ -151,20 +157,22 @@ fn size(bytes: u64) -> i64 {
 fn errors(status: &NodeStatus) -> Vec<String> {
     if let Some(why) = &status.diverged {
         return Vec::from([format!(
-            "{DIVERGED}, because it holds writes that the others lack: {why}"
+            "{DIVERGED}, because it has writes that the other members do not have: {why}"
         )]);
     }
     let leaderless = status.leader.is_none().then(|| Status::NO_LEADER.text.to_string());
     let disk_full = status.disk_full.then(|| DISK_FULL.to_string());
     let megabytes = status.disk_missing.div_ceil(1_000_000);
-    let too_small =
-        (megabytes > 0).then(|| format!("{DISK_TOO_SMALL}: at least {megabytes} MB are missing"));
+    let too_small = (megabytes > 0).then(|| {
+        format!("{DISK_TOO_SMALL}: at least {megabytes} MB of additional space is needed")
+    });
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
     let healing = status.healing.as_ref().map(|what| {
-        format!("{LOG_DAMAGED} and is left out of quorums until the log is repaired: {what}")
+        format!("{LOG_DAMAGED} and is excluded from quorums until the log is repaired: {what}")
     });
-    // A repair and a learner's role already explain the missing vote.
+    // Only report a missing vote if it is not already explained by a log repair or by being a
+    // learner.
     let non_voting = (status.non_voting && !status.learner)
         .then(|| format!("{NO_VOTE}: its data directory is new"));
     let healing = healing.or(non_voting);
@@ -254,7 +262,8 @@ mod tests {
         assert_eq!(response.errors, expected);
     }
 
-    /// `trimaran status` said "healthy" while every read of a large value failed.
+    /// Regression test: `trimaran status` reported "healthy" while every read of a large value
+    /// failed.
     #[test]
     fn unreadable_values_are_an_error() {
         let ill = NodeStatus { has_unreadable_values: true, ..led() };

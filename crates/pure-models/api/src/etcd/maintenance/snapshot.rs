@@ -1,4 +1,4 @@
-//! Splits a file into `Snapshot` responses and appends its SHA-256.
+//! Splits a file into `Snapshot` responses, and appends its SHA-256 checksum.
 
 use crate::etcd::STORAGE_VERSION;
 use alloc::vec::Vec;
@@ -9,18 +9,18 @@ use proto::etcdserverpb::SnapshotResponse;
 /// The maximum blob size per response, as in etcd.
 const BLOB_BYTES_MAX: usize = 32 << 10;
 
-/// A file that is being cut into blobs.
+/// Splits a file into blobs as it is streamed.
 #[derive(Debug)]
 pub struct Blobs {
-    /// The remaining bytes, excluding the checksum, as in etcd.
+    /// The number of bytes remaining. As in etcd, this excludes the checksum.
     remaining: u64,
     sum: Sha256,
-    /// The incomplete current blob.
+    /// The current, partially filled blob.
     pending: Vec<u8>,
 }
 
 impl Blobs {
-    /// Starts a file of `size` bytes, including the checksum.
+    /// Starts a file whose size including the checksum is `size` bytes.
     #[must_use]
     pub fn new(size: u64) -> Self {
         let remaining = size.saturating_sub(SHA256_BYTES as u64);
@@ -43,7 +43,7 @@ impl Blobs {
         responses
     }
 
-    /// Returns the last responses; `None` if the file did not have the announced size.
+    /// Returns the final responses, or `None` if the file did not have the announced size.
     pub fn finish(mut self) -> Option<Vec<SnapshotResponse>> {
         let mut responses: Vec<_> = self.cut().into_iter().collect();
         responses.push(response(Bytes::copy_from_slice(&self.sum.finalize()), 0));

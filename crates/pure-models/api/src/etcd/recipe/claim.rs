@@ -1,12 +1,13 @@
-//! Implements locks and elections as a queue of keys under a name, each attached to its owner's lease. The oldest key
-//! holds the lock, and every other key waits for its predecessor. Client-side implementations share the same queue.
+//! Implements locks and elections as a queue of keys under a common name, each attached to its
+//! owner's lease. The oldest key holds the lock, and every other key waits for its predecessor. The
+//! queue is compatible with client-side implementations.
 //!
 //! ```text
 //!   Lease --> Enqueue --first---------------> won
 //!               |                              ^
 //!               +--> Check --no predecessor----+
 //!                     ^ |
-//!                     | +--predecessor--> watch it and the own key
+//!                     | +--predecessor--> watch it and our own key
 //!                     +---either is deleted---+
 //!
 //!   a claim that is cancelled or fails leaves the queue first
@@ -28,16 +29,18 @@ use etcd::{
     OpResult, Put, RangeQuery, Txn, TxnOp, TxnResult,
 };
 
-/// The TTL in seconds of the lease granted for a request without one. It is never renewed.
+/// The TTL in seconds of the lease that is granted if a request does not provide one. This lease is
+/// never renewed.
 const TTL_S: u64 = 60;
 
-/// The state machine of one pending `Lock` or `Campaign` call.
+/// The state machine for a pending `Lock` or `Campaign` request.
 #[derive(Debug)]
 pub struct Claim {
     name: Bytes,
     value: Bytes,
     lease: i64,
-    /// The lease was granted for this claim, and is revoked if the claim is abandoned.
+    /// Whether the lease was granted for this claim, in which case it is revoked if the claim is
+    /// abandoned.
     own: bool,
     /// The error to return if the queue position is lost.
     lost: Status,
@@ -55,17 +58,18 @@ enum ClaimStep {
     Enqueue,
     /// Reads the predecessor.
     Check,
-    /// Leaves the queue, then fails with this error.
+    /// Leaves the queue, and then fails with the given error.
     Leave(Status),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct QueuePosition {
-    /// The key's create revision, which orders the queue.
+    /// The key's create revision, which determines its position in the queue.
     created: Revision,
-    /// The revision of this claim's put. A later claim with the same lease may take the key over and keep it.
+    /// The revision of this claim's put. A later claim with the same lease may take over the key,
+    /// which must then not be deleted.
     taken: Revision,
-    /// The key existed before this claim.
+    /// Whether the key existed before this claim.
     old: bool,
 }
 
@@ -74,9 +78,9 @@ struct QueuePosition {
 pub struct Won {
     /// The name of the lock or election.
     pub name: Bytes,
-    /// The holder's key. It exists as long as the lock is held.
+    /// The holder's key, which exists for as long as the lock is held.
     pub key: Bytes,
-    /// The key's create revision, which exceeds that of every earlier holder.
+    /// The key's create revision, which is greater than that of every previous holder.
     pub created: Revision,
     /// The lease that the key is attached to.
     pub lease: i64,
@@ -85,7 +89,8 @@ pub struct Won {
 }
 
 impl Claim {
-    /// Queues for `name` with `value`. Fails with `lost` if the key disappears during the wait.
+    /// Creates a claim for `name` with the given `value`. It fails with `lost` if its key
+    /// disappears while it is waiting.
     pub(super) fn new(name: &[u8], value: &[u8], lease: i64, lost: Status) -> Result<Self, Status> {
         check_size(&[name, value])?;
         let [name, value] = [name, value].map(Bytes::copy_from_slice);
@@ -104,7 +109,8 @@ impl Claim {
         self.request.send(KvRequest::Write(Command::LeaseGrant(grant)))
     }
 
-    /// Returns the next action. `waiting` is false once the caller has cancelled.
+    /// Handles the outcome of an action and returns the next one. `waiting` is false once the
+    /// caller has cancelled the request.
     pub fn step(&mut self, outcome: Outcome, waiting: bool) -> Next<Won> {
         if let ClaimStep::Leave(why) = &self.step {
             let end = Next::End(Err(why.clone()));
@@ -121,7 +127,8 @@ impl Claim {
             Outcome::Changes(_) | Outcome::Lost => self.check_predecessor(),
         };
         let over = matches!(self.step, ClaimStep::Leave(_));
-        // A key that predates this claim keeps the lock, even though the caller misses the response.
+        // If the key predates this claim, it keeps the lock even though the caller will not receive
+        // the response.
         let had =
             matches!(next, Next::End(_)) && self.position.is_some_and(|position| position.old);
         if waiting || over || had { next } else { self.leave(Status::CALLER_GONE) }
@@ -140,7 +147,8 @@ impl Claim {
         }
     }
 
-    /// Putting an existing key keeps its position, whether it waits or holds the lock.
+    /// Puts this claim's key in the queue. If the key already exists it keeps its position, whether
+    /// it is waiting or holds the lock.
     fn enqueue(&mut self) -> Next<Won> {
         self.step = ClaimStep::Enqueue;
         let put = Put {
@@ -199,7 +207,7 @@ impl Claim {
         Next::End(Ok(Won { name, key: self.key(), created, lease, revision }))
     }
 
-    /// Leaves the queue, so that the successor need not wait for the lease to expire.
+    /// Leaves the queue, so that the successor does not have to wait for the lease to expire.
     fn leave(&mut self, why: Status) -> Next<Won> {
         self.step = ClaimStep::Leave(why.clone());
         match (self.own && self.lease != 0, self.position) {
@@ -211,7 +219,7 @@ impl Claim {
         }
     }
 
-    /// Deletes the own key, unless another claim has taken it over.
+    /// Builds a request that deletes this claim's key, unless another claim has taken it over.
     fn delete_key(&self, position: QueuePosition) -> KvRequest {
         let range = KeyRange::One(self.key());
         let with = CompareWith::Modified(signed(position.taken.0));

@@ -1,4 +1,5 @@
-//! Translates the Election service. The oldest key in a queue is the leader and publishes a value.
+//! Translates requests and responses for the Election service. The oldest key in a queue is the
+//! leader, and publishes a value.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
@@ -12,12 +13,12 @@ use bytes::Bytes;
 use etcd::{Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Txn, TxnOp};
 use proto::v3electionpb as wire;
 
-/// `Campaign`. If the caller is already queued or leading, its value is updated.
+/// Starts a `Campaign`. If the caller is already queued or is the leader, its value is updated.
 pub fn campaign(request: &wire::CampaignRequest) -> Result<Claim, Status> {
     Claim::new(&request.name, &request.value, request.lease, Status::CAMPAIGN_LOST)
 }
 
-/// The response to `Campaign`.
+/// Builds the response to `Campaign`.
 #[must_use]
 pub fn elected(won: Won, header: Header) -> wire::CampaignResponse {
     let Won { name, key, created, lease, revision } = won;
@@ -25,7 +26,7 @@ pub fn elected(won: Won, header: Header) -> wire::CampaignResponse {
     wire::CampaignResponse { header: Some(header.at(revision).wire()), leader: Some(leader) }
 }
 
-/// `Proclaim`.
+/// Translates a `Proclaim` request.
 pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     check_size(&[&leader.key, &request.value])?;
@@ -35,7 +36,7 @@ pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
     Ok(if_leader(leader, put))
 }
 
-/// The response to `Proclaim`.
+/// Builds the response to `Proclaim`.
 pub fn proclaimed(
     response: etcd::Response,
     header: Header,
@@ -47,7 +48,7 @@ pub fn proclaimed(
     Ok(wire::ProclaimResponse { header: Some(header) })
 }
 
-/// `Resign`.
+/// Translates a `Resign` request.
 pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
     let leader = request.leader.as_ref().ok_or(Status::LEADER_MISSING)?;
     let delete =
@@ -55,33 +56,34 @@ pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
     Ok(if_leader(leader, delete))
 }
 
-/// The response to `Resign`. It also succeeds if the caller is no longer the leader.
+/// Builds the response to `Resign`, which succeeds even if the caller is no longer the leader.
 pub fn resigned(response: etcd::Response, header: Header) -> Result<wire::ResignResponse, Status> {
     let header = header.at(response.revision).wire();
     txn_result(response).map(|_| wire::ResignResponse { header: Some(header) })
 }
 
-/// `Leader`.
+/// Translates a `Leader` request.
 #[must_use]
 pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
     read([oldest_or_newest(queue(&request.name), false)])
 }
 
-/// The response to `Leader`.
+/// Builds the response to `Leader`.
 pub fn leads(response: etcd::Response, header: Header) -> Result<wire::LeaderResponse, Status> {
     let revision = response.revision;
     let kv = found_key(response)?.ok_or(Status::NOBODY_ELECTED)?;
     Ok(seen(ObservedLeader { kv, revision }, header))
 }
 
-/// One response of `Observe`.
+/// Builds a response in an `Observe` stream.
 #[must_use]
 pub fn seen(seen: ObservedLeader, header: Header) -> wire::LeaderResponse {
     let header = header.at(seen.revision).wire();
     wire::LeaderResponse { header: Some(header), kv: Some(pair(seen.kv)) }
 }
 
-/// Applies an operation to the leader's key if its create revision still matches.
+/// Builds a transaction that applies an operation to the leader's key if its create revision still
+/// matches.
 fn if_leader(leader: &wire::LeaderKey, what: impl FnOnce(Bytes) -> TxnOp) -> KvRequest {
     let key = Bytes::copy_from_slice(&leader.key);
     let range = KeyRange::One(key.clone());

@@ -1,5 +1,6 @@
-//! Supports multi-step calls. Locks and elections consist of ordinary requests: a recipe returns the next request or
-//! watch, and its driver executes that and passes the result back.
+//! Recipes, which implement multi-step RPCs such as locks and elections on top of ordinary
+//! requests. A recipe returns the next request or watch, and its driver executes it and passes back
+//! the result.
 
 pub mod claim;
 pub mod election;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use etcd::{Changes, KeyRange, KvError, OpResult, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp};
 use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
 
-/// The maximum attempts per request during a leader change.
+/// The maximum number of attempts per request during a leader change.
 const TRIES_MAX: u32 = 5;
 
 /// A recipe's next action. Every action except `Listen` closes the previous watch.
@@ -32,14 +33,14 @@ pub enum Next<T> {
     End(Result<T, Status>),
 }
 
-/// What a recipe watches.
+/// A watch requested by a recipe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watch {
-    /// Changes of any of these.
+    /// The key ranges to watch.
     pub ranges: Vec<KeyRange>,
-    /// The first revision whose changes count.
+    /// The revision to start watching from.
     pub from: Revision,
-    /// Only deletions.
+    /// Whether to exclude puts and only watch deletions.
     pub no_put: bool,
 }
 
@@ -50,13 +51,14 @@ pub enum Outcome {
     Response(etcd::Response),
     /// The request or watch failed.
     Error(RequestError),
-    /// Events of the watch.
+    /// The watch delivered events.
     Changes(Arc<[Changes]>),
     /// Events may have been missed.
     Lost,
 }
 
-/// The last request, kept for retries after a leader change. Recipes send only requests that are safe to repeat.
+/// The last request, kept so that it can be retried after a leader change. Recipes only send
+/// requests that are safe to retry.
 #[derive(Debug, Default)]
 pub(super) struct LastRequest {
     last: Option<KvRequest>,
@@ -69,7 +71,7 @@ impl LastRequest {
         Next::Send(request)
     }
 
-    /// Repeats the last request if the error is transient and attempts remain.
+    /// Retries the last request if the error is transient and there are attempts left.
     pub(super) fn retry<T>(&mut self, why: RequestError) -> Option<Next<T>> {
         let transient = matches!(
             why,
@@ -87,27 +89,28 @@ impl LastRequest {
     }
 }
 
-/// The key range of the queue for `name`.
+/// Returns the key range of the queue for `name`.
 pub(super) fn queue(name: &[u8]) -> KeyRange {
     let ending = |end: &[u8]| Bytes::from([name, end].concat());
     // `0` is the byte after `/`.
     KeyRange::Span { start: ending(b"/"), end: ending(b"0") }
 }
 
-/// A query for the oldest key in `range`, or the newest if `last`.
+/// Builds a query for the oldest key in `range`, or for the newest key if `last` is true.
 pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
     let sort = Sort { target: SortTarget::Create, descending: last };
     RangeQuery { limit: 1, sort: Some((SortTarget::Create, Some(sort))), ..RangeQuery::of(range) }
 }
 
-/// Reads atomically. As a transaction, it is rejected if the queue spans several shards, which have no common order.
+/// Builds an atomic read. Since it is a transaction, it is rejected if the queue spans several
+/// shards, whose revisions cannot be compared.
 pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     let success = queries.into_iter().map(TxnOp::Range).collect();
     let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
     KvRequest::Read { query, level: Consistency::LINEARIZABLE }
 }
 
-/// The result in the response to a transaction.
+/// Extracts the result from a transaction response.
 pub(super) fn txn_result(response: etcd::Response) -> Result<etcd::TxnResult, Status> {
     match response.result.map_err(failed)? {
         OpResult::Txn(txn) => Ok(txn),
@@ -115,7 +118,7 @@ pub(super) fn txn_result(response: etcd::Response) -> Result<etcd::TxnResult, St
     }
 }
 
-/// The key that a [`read`] of one [`oldest_or_newest`] has found.
+/// Extracts the key found by a [`read`] of a single [`oldest_or_newest`] query.
 pub(super) fn found_key(response: etcd::Response) -> Result<Option<etcd::KeyValue>, Status> {
     match txn_result(response)?.results.pop() {
         Some(OpResult::Range(found)) => Ok(found.kvs.into_iter().next()),
@@ -123,7 +126,7 @@ pub(super) fn found_key(response: etcd::Response) -> Result<Option<etcd::KeyValu
     }
 }
 
-/// A name and a value must fit in a request of the default size.
+/// Checks that a name and value fit within the default request size limit.
 pub(super) fn check_size(parts: &[&[u8]]) -> Result<(), Status> {
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
     if bytes > REQUEST_BYTES { Err(plain(Status::TOO_LARGE)) } else { Ok(()) }
@@ -134,20 +137,23 @@ pub(super) fn failed(why: KvError) -> Status {
     plain(why.into())
 }
 
-/// etcd's Lock and Election services report all inner errors as `Unknown`; only the text differs.
+/// Converts an error to code `Unknown`, which etcd's Lock and Election services use for all inner
+/// errors. Only the message is kept.
 pub(super) fn plain(status: Status) -> Status {
-    // The inner cause would deny the effect of the steps before it.
+    // Drop the inner cause. It would claim that the request had no effect, although earlier steps
+    // may have had one.
     Status::new(Code::Unknown, status.text)
 }
 
-/// Converts a node error for these services. It keeps its usual code, so that clients fail over.
+/// Converts a node error for the Lock and Election services. It keeps its usual code so that
+/// clients can fail over.
 #[must_use]
 pub fn refused(why: RequestError) -> Status {
     match why {
         RequestError::SeveralShards(shards) => Status::of_shards(
             shards,
-            "a lock or election needs all keys below its name in one shard; use a keyspace of one \
-             shard, or one made with --partition /",
+            "a lock or election requires all keys under its name to be in one shard; use a \
+             keyspace with a single shard, or one created with --partition /",
         ),
         why => why.into(),
     }

@@ -11,15 +11,15 @@ use bytes::Bytes;
 use core::convert::Infallible;
 use etcd::{Changes, KeyRange, KeyValue, KvError, RangeQuery};
 
-/// The state machine of one `Observe` call.
+/// The state machine for an `Observe` stream.
 #[derive(Debug, Default)]
 pub struct Observer {
     name: Bytes,
-    /// The revision at which the leader is read; `None` is the newest.
+    /// The revision at which to read the leader, or `None` for the current revision.
     at: Option<Revision>,
     /// Whether there is a leader. If so, only its key is watched.
     has_leader: bool,
-    /// The create and mod revisions of the key that was reported last.
+    /// The create and mod revisions of the last reported key.
     last_reported: Option<(Revision, Revision)>,
     request: LastRequest,
 }
@@ -34,7 +34,7 @@ pub struct ObservedLeader {
 }
 
 impl Observer {
-    /// Follows the election of this name.
+    /// Creates an observer for the named election.
     #[must_use]
     pub fn new(name: &[u8]) -> Self {
         Self { name: Bytes::copy_from_slice(name), ..Self::default() }
@@ -45,7 +45,8 @@ impl Observer {
         self.read_leader(None)
     }
 
-    /// Returns the next action. The caller first sends what was appended to `seen`.
+    /// Handles the outcome of an action and returns the next one. The caller must first send any
+    /// leaders appended to `seen`.
     pub fn step(&mut self, outcome: Outcome, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
         match outcome {
             Outcome::Response(response) => self.on_leader(response, seen),

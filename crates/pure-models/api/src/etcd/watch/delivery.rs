@@ -1,4 +1,4 @@
-//! Tracks what one watch has delivered and builds its next responses.
+//! Tracks the events delivered to a single watch, and builds its responses.
 
 use crate::etcd::header::Header;
 use crate::etcd::watch::encoded_events::{EncodedEvents, Response};
@@ -10,57 +10,59 @@ use bytes::Bytes;
 use core::mem;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 
-/// A live watch that receives more revisions at once is lagging: one response per revision would cost more than the
-/// events.
+/// The maximum number of revisions that a live watch can receive at once before it is considered to
+/// be lagging. Beyond this, sending one response per revision would cost more than the events
+/// themselves.
 const LIVE_REVISIONS_MAX: usize = 8;
 
-/// The memory of a watch without its keys, in bytes.
+/// The memory used by a watch in bytes, excluding its keys.
 pub const WATCH_BYTES: usize = 512;
 
-/// The memory that this watch would take, in bytes.
+/// Returns the memory that the requested watch would use, in bytes.
 #[must_use]
 pub fn watch_bytes(create: &WatchCreateRequest) -> usize {
     WATCH_BYTES + create.key.len() + create.range_end.len()
 }
 
-/// A watch that has an id.
+/// A watch that has been assigned an ID.
 #[derive(Debug)]
 pub(super) struct StreamWatch {
     pub(super) key: WatchKey,
-    /// What it counts towards the limits of its client.
+    /// The memory charged to the client's budget for this watch.
     pub(super) bytes: usize,
     pub(super) state: WatchPhase,
     fragment: bool,
-    /// The client wants periodic progress notifications.
+    /// Whether the client requested periodic progress notifications.
     notify: bool,
-    /// No event was sent in the current progress interval.
+    /// Whether the current progress interval has passed without events so far.
     quiet: bool,
-    /// A notification is due as soon as the node reports progress.
+    /// Whether to send a notification as soon as the node reports progress.
     due: bool,
-    /// It has had no notification of its own since the last progress request.
+    /// Whether this watch still needs its own notification for the last progress request.
     pub(super) awaits_progress: bool,
-    /// The newest revision of any event sent.
+    /// The highest revision of any event sent.
     pub(super) last_sent: Revision,
-    /// Events below this revision are not sent (again).
+    /// The next revision to send. Earlier events are skipped.
     pub(super) next: Revision,
 }
 
 /// The lifecycle of a watch.
 #[derive(Debug)]
 pub(super) enum WatchPhase {
-    /// Waiting for the node. Responses to later creations queue here to preserve request order.
+    /// Waiting for the node to open the watch. Responses to later create requests are queued here
+    /// to preserve their order.
     Opening { queued: Vec<WatchResponse> },
-    /// Created, and possibly still reading history.
+    /// Created, but possibly still reading history.
     Behind,
-    /// Caught up.
+    /// Caught up with the current revision.
     Live,
-    /// Compacted: closed, but its id is still taken.
+    /// Closed because of a compaction. The ID remains in use.
     Closed,
 }
 
 impl WatchPhase {
-    /// The responses that must precede all others for this watch: its creation and those queued behind it. Empty if
-    /// they were already sent.
+    /// Returns the responses that must be sent before any others for this watch: its creation
+    /// response and those queued behind it. Empty if they have already been sent.
     pub(super) fn created(self, id: i64, header: Header) -> Vec<WatchResponse> {
         let Self::Opening { queued } = self else { return Vec::new() };
         let mut responses = vec![WatchResponse { created: true, ..response(id, header) }];
@@ -70,7 +72,8 @@ impl WatchPhase {
 }
 
 impl StreamWatch {
-    /// `next` is `ZERO` until it is known what "from now on" means.
+    /// Creates a watch. If it starts at the current revision, `next` is `ZERO` until that revision
+    /// is known.
     pub(super) fn new(key: WatchKey, create: &WatchCreateRequest, from: Option<Revision>) -> Self {
         Self {
             key,
@@ -86,8 +89,9 @@ impl StreamWatch {
         }
     }
 
-    /// A live watch gets one response per revision, with that revision in the header. A lagging watch gets a single
-    /// response with the store's revision.
+    /// Builds the responses for a batch of events. A live watch gets one response per revision,
+    /// with that revision in the header. A lagging watch gets a single response with the store's
+    /// revision.
     pub(super) fn changes(
         &mut self,
         id: i64,
@@ -125,7 +129,7 @@ impl StreamWatch {
         }
     }
 
-    /// The response that carries these events, in parts if the client wants.
+    /// Builds the response for the given events, split into fragments if the client requested that.
     fn event_responses(&self, id: i64, events: Bytes, header: Header) -> Vec<Response> {
         let whole = Response { head: response(id, header), events };
         if self.fragment { whole.split() } else { vec![whole] }
@@ -139,26 +143,27 @@ impl StreamWatch {
         self.due.then_some(self.key)
     }
 
-    /// Whether to answer a progress request with a notification for `revision`. While the watch is opening, its
-    /// creation and its events may still be waiting.
+    /// Returns true if a progress request should be answered with a notification for `revision`.
+    /// This is never the case while the watch is opening, since its creation response and events
+    /// may still be pending.
     pub(super) fn answers(&mut self, revision: Revision) -> bool {
         let open = matches!(self.state, WatchPhase::Behind | WatchPhase::Live);
         open && self.next <= revision.next() && mem::take(&mut self.awaits_progress)
     }
 
-    /// Whether to send a progress notification for `revision`: not if events were sent meanwhile, or if the watch
-    /// starts in the future.
+    /// Returns true if a periodic progress notification should be sent for `revision`. It is
+    /// skipped if events were sent in the meantime, or if the watch starts at a future revision.
     pub(super) fn is_due(&mut self, revision: Revision) -> bool {
         mem::take(&mut self.due) && self.next <= revision.next()
     }
 }
 
-/// An empty response, which by itself is a bookmark.
+/// Builds an empty response. If it is sent as is, it acts as a bookmark.
 pub(super) fn response(id: i64, header: Header) -> WatchResponse {
     WatchResponse { header: Some(header.wire()), watch_id: id, ..Default::default() }
 }
 
-/// A response that ends a watch.
+/// Builds a response that cancels a watch.
 pub(super) fn canceled(id: i64, reason: &str, header: Header) -> WatchResponse {
     WatchResponse { canceled: true, cancel_reason: reason.to_string(), ..response(id, header) }
 }

@@ -14,19 +14,20 @@ use prost::{DecodeError, Message, encoding};
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::{self, event::EventType};
 
-/// The number of the field of a response that holds its events: the highest.
+/// The protobuf field number of a response's events. It is the highest field number in the message.
 const EVENTS: u32 = 11;
 
-/// The events of several revisions, encoded as the tail of a response. Slices share its memory.
+/// The events of several revisions, encoded as the tail of a response. Slices share the same
+/// buffer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EncodedEvents {
     bytes: Bytes,
-    /// Each revision that has events, ascending, and where they end.
+    /// The revisions that have events in ascending order, each with the end offset of its events.
     ends: Box<[(Revision, usize)]>,
 }
 
 impl EncodedEvents {
-    /// Encodes changes that are already filtered for the watches.
+    /// Encodes changes that have already been filtered.
     #[must_use]
     pub fn new(changes: &[Changes]) -> Self {
         let non_empty = changes.iter().filter(|changes| !changes.changes.is_empty());
@@ -42,25 +43,25 @@ impl EncodedEvents {
         Self { bytes: bytes.into(), ends: ends.into() }
     }
 
-    /// The newest revision that has events.
+    /// Returns the newest revision that has events.
     #[must_use]
     pub fn last(&self) -> Option<Revision> {
         self.ends.last().map(|(revision, _)| *revision)
     }
 
-    /// How many revisions from this one on have events.
+    /// Returns the number of revisions with events, starting at `from`.
     #[must_use]
     pub fn count(&self, from: Revision) -> usize {
         self.ends.len() - self.position(from)
     }
 
-    /// The events of all revisions from this one on.
+    /// Returns the encoded events of all revisions starting at `from`.
     #[must_use]
     pub fn since(&self, from: Revision) -> Bytes {
         self.bytes.slice(self.start(self.position(from))..)
     }
 
-    /// The events of each revision from this one on.
+    /// Iterates over the encoded events of each revision, starting at `from`.
     pub fn per_revision(&self, from: Revision) -> impl Iterator<Item = (Revision, Bytes)> + '_ {
         let ends = self.ends.iter().enumerate().skip(self.position(from));
         ends.map(|(at, (revision, end))| (*revision, self.bytes.slice(self.start(at)..*end)))
@@ -76,12 +77,12 @@ impl EncodedEvents {
     }
 }
 
-/// A watch response: per-watch fields plus shared encoded events.
+/// A watch response, consisting of per-watch fields and shared, pre-encoded events.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Response {
-    /// All but the events.
+    /// All fields except the events.
     pub head: WatchResponse,
-    /// The events, encoded. They come last in a response.
+    /// The encoded events, which come last in the response.
     pub events: Bytes,
 }
 
@@ -115,8 +116,8 @@ impl Deref for Response {
     }
 }
 
-/// The bytes are those of the whole response: events have the highest number of
-/// all fields.
+/// The encoding is identical to that of a regular response, because the events have the highest
+/// field number.
 impl Message for Response {
     fn encode_raw(&self, buffer: &mut impl BufMut) {
         self.head.encode_raw(buffer);

@@ -7,16 +7,16 @@ use core::mem;
 use prost::Message;
 use proto::etcdserverpb::WatchResponse;
 
-/// A response above this size is split: what a client accepts by default, as it
-/// is what the server accepts.
+/// The size above which a response is split. It matches the default request limit of the server,
+/// which clients also accept by default.
 pub const PART_BYTES_MAX: usize = REQUEST_BYTES + REQUEST_OVERHEAD_BYTES_MAX;
 
-/// What the tag and the length of one event take beside the event itself.
+/// The maximum overhead of an event's tag and length prefix.
 const EVENT_FRAME_BYTES_MAX: usize = 11;
 
-/// Splits a response between events, never inside one, into parts of at most
-/// `bytes_max` (a single larger event still goes, alone). All parts but the
-/// last say that more follows.
+/// Splits a response into parts of at most `bytes_max` bytes. Events are never split, so an event
+/// that exceeds the limit is sent in a part of its own. All parts but the last have the `fragment`
+/// flag set.
 #[must_use]
 pub fn split(mut whole: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     if whole.events.len() < 2 || whole.encoded_len() <= bytes_max {

@@ -1,15 +1,17 @@
-//! Translates the Watch service, which multiplexes many watches over one stream.
+//! Implements the Watch service, which multiplexes many watches over one stream.
 //!
-//! A pure state machine between a client's stream and a node's watches. It assigns watch ids, answers requests that
-//! need no node, decides which watches to open and close, and turns events into responses. The caller must send the
-//! responses in the order returned.
+//! This is a pure state machine that sits between a client's stream and the node's watches. It
+//! assigns watch IDs, handles requests that do not involve the node, decides which watches to open
+//! and close, and turns events into responses. The caller must send responses in the order they are
+//! returned.
 //!
-//! A bookmark (progress notification) follows all events up to its revision. Progress is requested from the node for
-//! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
-//! retry.
+//! A bookmark (progress notification) is only sent after all events up to its revision. Progress is
+//! requested from the node for all of a stream's watches at once. A progress request that cannot be
+//! satisfied is dropped and the client retries, just as in etcd when a watch is lagging.
 //!
-//! Each shard has its own revisions, so no bookmark is true for a stream with watches in several shards. The node then
-//! reports on each shard, and each watch gets a notification of its own.
+//! Each shard has its own revisions, so a single bookmark cannot cover a stream with watches in
+//! several shards. In that case the node reports progress per shard, and each watch gets its own
+//! notification.
 
 mod delivery;
 pub mod encoded_events;
@@ -33,69 +35,69 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
 pub use crate::etcd::watch::delivery::{WATCH_BYTES, watch_bytes};
 
-/// The watch id of a rejected creation, and of a bookmark for the whole stream.
+/// The watch ID used for rejected create requests and for stream-wide bookmarks.
 const NO_WATCH_ID: i64 = -1;
 
 /// An action that the caller must perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StreamOut {
-    /// Open this watch; its events come back by [`WatchStream::on_event`].
+    /// Open a watch, and deliver its events to [`WatchStream::on_event`].
     Open {
-        /// Names the watch between this stream and the node.
+        /// The key that identifies the watch between this stream and the node.
         key: WatchKey,
-        /// Which changes it gets.
+        /// The changes to deliver.
         filter: WatchFilter,
-        /// From which revision on; `None` is from the next one on.
+        /// The revision to start at, or `None` to start after the current revision.
         from: Option<Revision>,
     },
-    /// Close this watch.
+    /// Close a watch.
     Close {
-        /// Which one.
+        /// The watch to close.
         key: WatchKey,
     },
     /// Request a [`WatchEvent::Progress`] for each shard of these watches, delivered on its first watch.
     Progress {
-        /// Every open watch of the stream.
+        /// All open watches in the stream.
         keys: Vec<WatchKey>,
     },
     /// Send this response to the client.
     Send(WatchResponse),
 }
 
-/// A node's notification about a watch.
+/// A notification from the node about a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
-    /// The watch is open. Always the first event.
+    /// The watch has been opened. This is always the first event.
     Opened {
-        /// The keyspace's revision at that moment.
+        /// The keyspace's current revision.
         revision: Revision,
     },
-    /// Whole revisions in order.
+    /// A batch of complete revisions, in order.
     Changes {
-        /// The keyspace's revision at that moment.
+        /// The keyspace's current revision.
         revision: Revision,
-        /// The events that pass this watch's filters.
+        /// The events that match this watch's filters.
         encoded: Arc<EncodedEvents>,
     },
-    /// All events of these watches up to this revision have been delivered.
+    /// All events up to the given revision have been delivered to the given watches.
     Progress {
-        /// The revision.
+        /// The revision reached.
         revision: Revision,
-        /// Those watches of the progress request that are in the shard of this revision.
+        /// The watches from the progress request that belong to the same shard as this revision.
         all: Vec<WatchKey>,
     },
-    /// The requested revision is compacted. The node has closed the watch.
+    /// The requested revision has been compacted, and the node has closed the watch.
     Compacted {
         /// The oldest revision that can be watched.
         oldest: Revision,
     },
-    /// The node has closed it, or has not opened it, for a reason that does not
-    /// end the whole stream: see [`end_of_stream`].
+    /// The node closed the watch or failed to open it, for a reason that does not end the entire
+    /// stream (see [`end_of_stream`]).
     Ended(Status),
 }
 
-/// The status that ends the whole stream when the node rejects one watch, if any. Node-wide errors make clients
-/// reopen all their watches on another member.
+/// Returns the status that ends the entire stream if the node rejects a watch with this error.
+/// Node-wide errors end the stream so that clients reopen all of their watches on another member.
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
     let of_node = matches!(
@@ -107,44 +109,44 @@ pub fn end_of_stream(why: RequestError) -> Option<Status> {
     of_node.then(|| why.into())
 }
 
-/// One Watch stream of one client.
+/// A client's Watch stream.
 #[derive(Debug, Default)]
 pub struct WatchStream {
-    /// Every id that is taken, those of compacted watches included: etcd keeps
-    /// them until the client cancels.
+    /// All watches by ID. This includes compacted watches, whose IDs etcd reserves until the client
+    /// cancels them.
     watches: BTreeMap<i64, StreamWatch>,
-    /// The sum of their bytes.
+    /// The total memory used by the watches, in bytes.
     bytes: usize,
-    /// Which id a live watch has. Each value is a key of `watches`.
+    /// The ID of each open watch. Every value is a key in `watches`.
     ids: BTreeMap<WatchKey, i64>,
-    /// The watch that was created last.
+    /// The most recently created watch.
     latest: Option<WatchKey>,
-    /// Where the search for the next free id begins.
+    /// The ID at which to start searching for a free one.
     next_id: i64,
-    /// The watches that the pending progress request covers.
+    /// The watches covered by the pending progress request.
     pending_progress: Option<Vec<WatchKey>>,
 }
 
 impl WatchStream {
-    /// A stream without watches.
+    /// Creates a stream without any watches.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The open watches, to be closed when the stream ends.
+    /// Returns the open watches, which must be closed when the stream ends.
     pub fn keys(&self) -> impl Iterator<Item = WatchKey> + '_ {
         self.ids.keys().copied()
     }
 
-    /// The memory of its watches, by [`watch_bytes`].
+    /// Returns the memory used by the stream's watches, as computed by [`watch_bytes`].
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Handles a client request. `header` carries the newest known revision; `new_key` returns a key that was never
-    /// used.
+    /// Handles a client request. `header` carries the latest known revision, and `new_key` must
+    /// return a key that has never been used.
     #[must_use]
     pub fn on_request(
         &mut self,
@@ -160,14 +162,14 @@ impl WatchStream {
         }
     }
 
-    /// Ends a progress interval. Returns the watches that need [`WatchEvent::Progress`]: those that enabled
-    /// notifications and had no event in the interval.
+    /// Ends a progress interval. Returns the watches that need a [`WatchEvent::Progress`], which
+    /// are those that enabled notifications and had no events during the interval.
     #[must_use]
     pub fn notify_due(&mut self) -> Vec<WatchKey> {
         self.watches.values_mut().filter_map(StreamWatch::tick).collect()
     }
 
-    /// Handles a notification from the node. Events in flight for a cancelled watch are dropped.
+    /// Handles a notification from the node. In-flight events for a cancelled watch are dropped.
     #[must_use]
     pub fn on_event(&mut self, key: WatchKey, event: WatchEvent, header: Header) -> Vec<Response> {
         let Some(&id) = self.ids.get(&key) else { return Vec::new() };
@@ -193,7 +195,7 @@ impl WatchStream {
         header: Header,
         mut new_key: impl FnMut() -> WatchKey,
     ) -> Vec<StreamOut> {
-        // etcd reads a missing key as the smallest one there can be.
+        // etcd treats a missing key as the smallest possible key.
         let first = if create.key.is_empty() { &b"\0"[..] } else { &create.key };
         let range = range::keys(first, &create.range_end);
         if let Err(why) = range::check_revision(create.start_revision) {
@@ -210,7 +212,8 @@ impl WatchStream {
         let Some(id) = self.pick_id(create.watch_id) else {
             return self.refuse(error::WATCH_DUPLICATE_ID, header);
         };
-        // The pending bookmark would wrongly cover the new watch too.
+        // Drop any pending progress request, since its bookmark would incorrectly cover the new
+        // watch too.
         self.pending_progress = None;
         let key = new_key();
         let watch = StreamWatch::new(key, &create, from);
@@ -228,7 +231,8 @@ impl WatchStream {
         vec![StreamOut::Open { key, filter, from }]
     }
 
-    /// The requested id unless it is taken, or the next free id if none was requested.
+    /// Returns the requested ID, or `None` if it is in use. If no ID was requested, returns the
+    /// next free one.
     fn pick_id(&mut self, requested: i64) -> Option<i64> {
         if requested != 0 {
             return (!self.watches.contains_key(&requested)).then_some(requested);
@@ -241,8 +245,8 @@ impl WatchStream {
         Some(id)
     }
 
-    /// Answers a creation with "created, and cancelled at once", after the
-    /// answers to the creations before it.
+    /// Rejects a create request by reporting the watch as both created and cancelled. The response
+    /// is sent after the responses to all earlier create requests.
     #[must_use]
     pub fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {
         let refusal = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
@@ -256,7 +260,7 @@ impl WatchStream {
         }
     }
 
-    /// A stream without watches gets no response.
+    /// Handles a progress request. A stream without watches gets no response.
     fn request_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
         self.watches.values_mut().for_each(|watch| watch.awaits_progress = true);
@@ -264,8 +268,9 @@ impl WatchStream {
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }
 
-    /// Handles progress up to the header's revision. It may yield a notification for watch `id`, and a bookmark for
-    /// the stream if `all` matches the pending request. If `all` is only a part of that, each gets a notification.
+    /// Handles progress up to the header's revision. This may produce a notification for watch
+    /// `id`, and a stream-wide bookmark if `all` matches the pending request. If `all` is only a
+    /// subset of that request, each of its watches gets its own notification.
     fn progress(&mut self, id: i64, all: &[WatchKey], header: Header) -> Vec<WatchResponse> {
         let revision = header.revision;
         let due = self.watches.get_mut(&id).is_some_and(|watch| watch.is_due(revision));
@@ -284,7 +289,7 @@ impl WatchStream {
         notified.into_iter().map(|id| response(id, header)).collect()
     }
 
-    /// An id that is unknown is not answered.
+    /// Cancels a watch. Unknown IDs get no response.
     fn cancel(&mut self, id: i64, header: Header) -> Vec<StreamOut> {
         let Some(watch) = self.watches.remove(&id) else { return Vec::new() };
         self.bytes -= watch.bytes;
@@ -308,8 +313,8 @@ impl WatchStream {
         core::mem::replace(&mut watch.state, now).created(id, header)
     }
 
-    /// The id stays taken until the client cancels. Clients know this end by
-    /// the revision that it names.
+    /// Ends a watch whose revision has been compacted. Clients recognize this by the
+    /// `compact_revision` field. The ID stays in use until the client cancels the watch.
     fn compacted(&mut self, id: i64, oldest: Revision, header: Header) -> Vec<WatchResponse> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
         self.ids.remove(&watch.key);

@@ -1,4 +1,5 @@
-//! Remembers how a request must be answered, and makes its reply from the node's response.
+//! Records the kind of reply that each request expects, and builds that reply from the node's
+//! response.
 
 use super::step::Disconnect;
 use crate::zookeeper::reply::{self, ReplyHeader, reply};
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use zookeeper::{Code, Outcome};
 
-/// How to answer a step.
+/// The kind of reply that a step expects.
 #[derive(Debug)]
 pub(super) enum Expected {
     One {
@@ -17,29 +18,32 @@ pub(super) enum Expected {
         opcode: i32,
         parts: Vec<i32>,
     },
-    /// A part of a `setWatches`. Only the last one has a reply.
+    /// One batch of a `setWatches` request. Only the last batch gets a reply.
     Watches {
         is_last: bool,
     },
     Sync {
         path: Bytes,
     },
-    /// The reply needs no state: an error, or these strings. With `is_list` they are pairs, and their count comes first.
+    /// A reply that does not depend on the state, consisting of an error or a list of strings. If
+    /// `is_list` is true, the strings are pairs and are preceded by their count.
     Known {
         result: Result<Vec<Bytes>, Code>,
         is_list: bool,
     },
-    /// The reply to a wrong SASL response. With an error, the connection ends after it.
+    /// The reply to an incorrect SASL response. If there is an error, the connection is closed
+    /// afterwards.
     FailedSasl {
         error: Option<Code>,
     },
-    /// The connection ends after this reply.
+    /// The final reply before the connection is closed.
     Last {
         error: Option<Code>,
     },
 }
 
-/// A reply that is decided but not encoded. It needs nothing of its connection, so another thread can encode it.
+/// A reply that is ready to be encoded. It is independent of its connection, so it can be encoded
+/// on another thread.
 #[derive(Debug)]
 pub struct Answer {
     pub(super) expected: Expected,
@@ -48,7 +52,8 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The memory of its lists, without the names, which they share with the state.
+    /// Returns the memory used by the reply's lists. This excludes the names themselves, which are
+    /// shared with the state.
     #[must_use]
     pub fn list_bytes(&self) -> usize {
         let mut bytes = 0;
@@ -60,17 +65,17 @@ impl Answer {
         bytes
     }
 
-    /// Appends the reply. Fails if the connection ends with it.
+    /// Appends the reply. Returns an error if the connection must be closed afterwards.
     pub fn append_to(self, out: &mut Vec<u8>) -> Result<(), Disconnect> {
         self.expected.answer(self.header, &self.outcomes, out)
     }
 }
 
 impl Expected {
-    /// The error that the client gets if the node has refused the step.
+    /// Returns the error code to send to the client if the node rejected this step.
     pub(super) fn refusal(&self, why: RequestError) -> Result<Option<Code>, Disconnect> {
         Ok(match (why, self) {
-            // A client must be able to log in, and to learn why that failed.
+            // Clients must be able to log in, and to find out why a login failed.
             (
                 RequestError::Forbidden(_),
                 Self::Known { .. } | Self::FailedSasl { .. } | Self::Last { .. },
@@ -79,11 +84,11 @@ impl Expected {
             (RequestError::Forbidden(_), _) => Some(Code::NoAuth),
             (RequestError::Unavailable(Unavailable::NoSpace), _) => Some(Code::QuotaExceeded),
             (RequestError::Bad(BadRequest::TooLarge), _) => Some(Code::MarshallingError),
-            _ => return Err(Disconnect("the keyspace cannot be used")),
+            _ => return Err(Disconnect("the keyspace is unavailable")),
         })
     }
 
-    /// The error of the whole request, if these are its outcomes.
+    /// Returns the error code for the request as a whole, given its outcomes.
     pub(super) fn error(&self, outcomes: &[Outcome]) -> Option<Code> {
         let mut failures = outcomes
             .iter()
@@ -91,9 +96,10 @@ impl Expected {
         match (failures.clone().next(), self) {
             (first @ Some(Code::SessionExpired | Code::SessionMoved), _)
             | (first, Self::One { .. }) => first,
-            // A `multi` that was refused as a whole has no result for each operation.
+            // A `multi` that was rejected outright has no per-operation results.
             (first, Self::Multi { parts, .. }) if outcomes.len() < parts.len() => first,
-            // After an error, a client may not send the rest of its watches.
+            // Ignore permission errors, since a client may stop sending its remaining watches after
+            // an error.
             (_, Self::Watches { .. }) => failures.find(|it| *it != Code::NoAuth),
             (_, Self::Known { result: Err(code), .. }) => Some(*code),
             (_, Self::FailedSasl { error } | Self::Last { error }) => *error,
@@ -101,7 +107,8 @@ impl Expected {
         }
     }
 
-    /// Appends the events that were missed, and the reply with this header. Fails if the connection ends with it.
+    /// Appends any missed events, followed by the reply. Returns an error if the connection must be
+    /// closed afterwards.
     fn answer(
         &self,
         header: ReplyHeader,
@@ -136,8 +143,9 @@ impl Expected {
         end.map_or(Ok(()), Err)
     }
 
-    /// Whether the client may get this reply before its watches are set again. It must then learn no zxid: its next
-    /// connection would ask only for the events after that one. Clients send many watches in several requests.
+    /// Returns true if the client may receive this reply before all of its watches have been set
+    /// again, which can take several requests. Such a reply must not reveal a zxid, or the client's
+    /// next connection would only ask for events after that zxid.
     pub(super) const fn may_precede_watches(&self, error: Option<Code>) -> bool {
         matches!(
             (error, self),
@@ -151,12 +159,14 @@ impl Expected {
     fn end(&self, error: Option<Code>) -> Option<Disconnect> {
         Some(match (error, self) {
             (Some(Code::SessionExpired | Code::SessionMoved), _) => {
-                Disconnect("its session has ended or moved")
+                Disconnect("the session has ended or moved to another connection")
             }
             (Some(Code::AuthFailed), _) => Disconnect::AUTH_FAILED,
             (Some(Code::SessionClosedRequireSaslAuth), _) => Disconnect::LOGIN_REQUIRED,
-            (_, Self::Last { error: Some(_) }) => Disconnect("an operation is unknown"),
-            (_, Self::Last { error: None }) => Disconnect("the client has closed its session"),
+            (_, Self::Last { error: Some(_) }) => {
+                Disconnect("the client sent an unknown operation")
+            }
+            (_, Self::Last { error: None }) => Disconnect("the client closed its session"),
             _ => return None,
         })
     }

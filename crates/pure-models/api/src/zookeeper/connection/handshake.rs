@@ -1,4 +1,4 @@
-//! Decodes the connect request, and answers it.
+//! Decodes the connect request and builds its response.
 
 use super::step::{Disconnect, Peer};
 use crate::zookeeper::settings::Settings;
@@ -12,16 +12,17 @@ use core::time::Duration;
 use model::{RequestError, Unavailable};
 use zookeeper::{Attachment, Code, Command, Outcome, Reply};
 
-/// A connect request without a response.
+/// A connect request that is waiting for its response.
 #[derive(Debug)]
 pub(super) struct Handshake {
-    /// 0 for a new session.
+    /// The session ID, or 0 for a new session.
     id: i64,
     password: Bytes,
     timeout_ms: u64,
-    /// The highest zxid that the client knows.
+    /// The highest zxid that the client has seen.
     pub(super) seen: i64,
-    /// `None` for an old client, which does not know that field.
+    /// Whether the client allows read-only mode, or `None` for old clients that do not send this
+    /// field.
     accepts_read_only: Option<bool>,
 }
 
@@ -47,7 +48,7 @@ impl Handshake {
 
     pub(super) fn command(&self, address: IpAddr) -> Command {
         let Self { id, timeout_ms, seen, .. } = *self;
-        // Logs and backups must not hold the password.
+        // Hash the password, so that it never appears in logs or backups.
         let secret = Bytes::copy_from_slice(&content_id(&self.password).0);
         Command::Connect { id, secret, timeout_ms, seen, source: source_of(address) }
     }
@@ -65,7 +66,8 @@ impl Handshake {
                 self.accepts_read_only.into_iter().for_each(|_| _ = out.boolean(is_read_only));
             });
         };
-        // A client that has a session might take a read-only connection for proof that the session is alive.
+        // Only offer read-only mode for new sessions. A client with an existing session might take
+        // it as proof that the session is still alive.
         let may_be_read_only =
             settings.has_read_only_mode && self.accepts_read_only == Some(true) && self.id == 0;
         match response.as_ref().map(|it| (it.zxid, it.outcomes.first())) {
@@ -75,7 +77,7 @@ impl Handshake {
             }
             Ok((_, Some(Outcome::Failed { code: Code::SessionExpired }))) => {
                 send(0, 0, &[0; 16], false);
-                Err(Disconnect("its session has expired, or its password is wrong"))
+                Err(Disconnect("the session has expired or the session password is incorrect"))
             }
             Ok((_, Some(Outcome::Failed { code: Code::Throttled }))) => {
                 Err(Disconnect::TOO_MANY_SESSIONS)
@@ -87,7 +89,7 @@ impl Handshake {
                 send(-1, self.timeout_ms, &self.password, true);
                 Ok(None)
             }
-            _ => Err(Disconnect("no session can begin now")),
+            _ => Err(Disconnect("failed to establish a session")),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Collects the identities that a client proves: by its address and certificate, by `auth` requests, and by SASL.
+//! Collects the identities that a client authenticates as, through its address, its certificate,
+//! `auth` requests and SASL.
 
 use super::step::{Login, Peer, Proof};
 use crate::zookeeper::auth;
@@ -11,7 +12,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use zookeeper::{Code, Credentials, Identity, Scheme};
 
-/// Every write carries the identities of its connection.
+/// The limits on a connection's identities, which are included in every write.
 const IDENTITIES_MAX: usize = 16;
 const IDENTITY_BYTES_MAX: usize = 1024;
 
@@ -29,7 +30,8 @@ pub(super) struct Identities {
 enum SaslStage {
     New,
     Challenged,
-    /// A nonce is good for one response, also if the connection outlives a wrong one.
+    /// The nonce has been used. It is only valid for one response, even if the connection stays
+    /// open after an incorrect one.
     Answered,
 }
 
@@ -39,7 +41,7 @@ impl Identities {
         let all = [address].into_iter().chain(settings.skips_acls.then_some(SUPER)).collect();
         let [_, nonce] = peer.random;
         let mut new = Self { all, nonce, sasl: SaslStage::New };
-        // A subject that is too long is no identity.
+        // Subjects that are too long are ignored.
         for subject in peer.subjects.clone() {
             let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
         }
@@ -70,7 +72,8 @@ impl Identities {
         }
     }
 
-    /// Handles a SASL token. Returns the one for the client, and sets `login` for a response that names a user, right or wrong.
+    /// Handles a SASL token, and returns the token to send back. Sets `login` if the response
+    /// specifies a user, whether or not it is correct.
     pub(super) fn on_sasl(
         &mut self,
         settings: &Settings,
@@ -97,7 +100,7 @@ impl Identities {
         Ok(reply)
     }
 
-    /// The scheme and the user of each, for `whoAmI`.
+    /// Returns the scheme and user name of each identity, for `whoAmI`.
     pub(super) fn pairs(&self) -> Vec<Bytes> {
         let pair = |it: &Identity| {
             let user = if it.scheme == Scheme::Digest { auth::user_in(&it.id) } else { &it.id };
@@ -106,7 +109,8 @@ impl Identities {
         self.all.iter().flat_map(pair).collect()
     }
 
-    /// Whether the client may send anything but a login. A resumed session brings no identity with it.
+    /// Returns true if the client has authenticated well enough to send requests other than logins.
+    /// Resuming a session does not restore any identities.
     pub(super) fn are_sufficient(&self, settings: &Settings) -> bool {
         let required = &settings.required_schemes;
         required.is_empty() || required.iter().any(|it| self.has(*it))
@@ -120,7 +124,7 @@ impl Identities {
         let Settings { super_digest, super_users, .. } = settings;
         let supers =
             if identity.scheme == Scheme::Digest { super_digest.as_slice() } else { super_users };
-        // Hashes are compared, so that the time of the comparison tells nothing.
+        // Compare hashes to avoid leaking information through timing.
         let is_super =
             supers.iter().any(|it| content_id(it.as_bytes()) == content_id(&identity.id));
         let mut all = self.all.to_vec();

@@ -1,5 +1,8 @@
-//! The protocol of one connection. Every request becomes a [`Step`] and gets one response, in order, also if this
-//! module could answer it alone: only the node knows whether the client may still trust its session.
+//! The protocol state machine for one connection.
+//!
+//! Every request becomes a [`Step`] and gets exactly one response, in order. This applies even to
+//! requests that this module could handle on its own, because only the node knows whether the
+//! client's session is still valid.
 
 mod expected;
 mod handshake;
@@ -35,10 +38,10 @@ use zookeeper::{Attachment, Change, Code, Command, Op, Query, Read, Reply, Respo
 
 const PING_XID: i32 = -2;
 
-/// The largest frame before a session has begun.
+/// The maximum frame size before a session has been established.
 const CONNECT_BYTES_MAX: usize = 2 << 10;
 
-/// One connection of a client.
+/// A client connection.
 #[derive(Debug)]
 pub struct Connection {
     settings: Arc<Settings>,
@@ -46,15 +49,16 @@ pub struct Connection {
     identities: Identities,
     /// See [`Peer::needs_user`].
     needed_user: bool,
-    /// The steps without a response, oldest first, with the xids of their requests.
+    /// The steps that are waiting for a response, oldest first, with the xids of their requests.
     pending: VecDeque<(i32, Expected)>,
-    /// A `setWatches` that has further steps, with its xid.
+    /// A `setWatches` request that has batches remaining, with its xid.
     watches: Option<(i32, WatchList)>,
-    /// A `reconfig` without a reply, with its xid. Only pings are read meanwhile.
+    /// The pending `reconfig` request, with its xid. Only pings are read until it completes.
     reconfig: Option<(i32, ReconfigStage)>,
-    /// The error of an earlier step of the request that is answered next.
+    /// An error from an earlier step of the request that will be answered next.
     earlier_error: Option<Code>,
-    /// The newest zxid that the client knows. A pong repeats it, because a pong can overtake a `setWatches`.
+    /// The highest zxid that the client has seen. Ping replies repeat this zxid, because they can
+    /// overtake a `setWatches`.
     zxid: i64,
 }
 
@@ -64,13 +68,13 @@ enum Phase {
     Connecting(Handshake),
     Session(Attachment),
     ReadOnly,
-    /// It has begun its last request.
+    /// The connection's final request has started.
     Ending,
 }
 
 #[derive(Debug)]
 enum ReconfigStage {
-    /// The last step checks the client's rights.
+    /// The most recent step is checking the client's permissions.
     Checking(Reconfiguration),
     /// See [`Connection::take_reconfiguration`].
     Permitted(Reconfiguration),
@@ -78,7 +82,7 @@ enum ReconfigStage {
 }
 
 impl Connection {
-    /// A connection before its first frame.
+    /// Creates a connection that has not received any frames yet.
     #[must_use]
     pub fn new(settings: Arc<Settings>, peer: Peer) -> Self {
         Self {
@@ -94,7 +98,7 @@ impl Connection {
         }
     }
 
-    /// Whether it takes the next frame now.
+    /// Returns true if the connection is ready to accept the next frame.
     #[must_use]
     pub const fn is_reading(&self) -> bool {
         !matches!(self.phase, Phase::Connecting(_) | Phase::Ending)
@@ -102,20 +106,22 @@ impl Connection {
             && self.reconfig.is_none()
     }
 
-    /// Whether it takes the frame at the start of `input` although it is not reading: a ping during a `reconfig`, or what
-    /// may become one.
+    /// Returns true if the connection accepts the frame at the start of `input` even though it is
+    /// not reading. This is the case during a `reconfig` if the frame is a ping, or is too
+    /// incomplete to tell.
     #[must_use]
     pub fn takes_ping(&self, input: &[u8]) -> bool {
         self.reconfig.is_some() && input.get(8..12).is_none_or(|it| it == PING.to_be_bytes())
     }
 
-    /// Whether the client has been told that it is connected.
+    /// Returns true if the handshake has completed.
     #[must_use]
     pub const fn is_established(&self) -> bool {
         !matches!(self.phase, Phase::New(_) | Phase::Connecting(_))
     }
 
-    /// The length of the frame whose four bytes of length begin `input`, if they are there.
+    /// Returns the length of the next frame, or `None` if `input` does not contain its four-byte
+    /// length prefix yet.
     pub fn next_length(&self, input: &[u8]) -> Result<Option<usize>, Disconnect> {
         let Some(prefix) = input.first_chunk() else { return Ok(None) };
         match usize::try_from(i32::from_be_bytes(*prefix)) {
@@ -124,12 +130,13 @@ impl Connection {
                 let fits = length <= self.settings.max_buffer_bytes;
                 fits.then_some(Some(length)).ok_or(Disconnect::FRAME_TOO_LARGE)
             }
-            _ => Err(Disconnect("a frame has an invalid length")),
+            _ => Err(Disconnect("invalid frame length")),
         }
     }
 
-    /// Handles a frame, without its length, at this Unix time. The login comes before the step, and those of
-    /// [`Connection::next_step`] after it.
+    /// Handles a frame without its length prefix, given the current Unix time in milliseconds. The
+    /// caller must process the login first, then the returned step, and then any steps from
+    /// [`Connection::next_step`].
     pub fn on_frame(
         &mut self,
         frame: Bytes,
@@ -139,14 +146,14 @@ impl Connection {
         let mut login = None;
         if let Phase::New(peer) = &self.phase {
             let handshake = Handshake::decode(&mut input, &self.settings, peer)
-                .map_err(|_| Disconnect("the connect request is malformed"))?;
+                .map_err(|_| Disconnect("malformed connect request"))?;
             let command = handshake.command(peer.address);
             self.zxid = handshake.seen;
             self.phase = Phase::Connecting(handshake);
             return Ok((Step::Write(command), None));
         }
         let header = input.int().and_then(|xid| Ok((xid, input.int()?)));
-        let (xid, opcode) = header.map_err(|_| Disconnect("a frame has no header"))?;
+        let (xid, opcode) = header.map_err(|_| Disconnect("missing request header"))?;
         let decoded = match opcode {
             AUTH | SASL => self.authenticate(opcode, &mut input, &mut login),
             _ if !self.identities.are_sufficient(&self.settings) => {
@@ -172,7 +179,8 @@ impl Connection {
         Ok((step, login))
     }
 
-    /// A further step of the last frame. Only a long `setWatches` has any, and only its last one gets a reply.
+    /// Returns the next step for the last frame, if any. Only a long `setWatches` request has
+    /// multiple steps, and only its last step gets a reply.
     pub fn next_step(&mut self) -> Option<Step> {
         let (xid, list) = self.watches.take()?;
         let (step, expected) = self.set_watches(xid, list);
@@ -204,8 +212,9 @@ impl Connection {
         )
     }
 
-    /// A change of the members that the ACL of `/zookeeper/config` permits to this client, after all its earlier requests.
-    /// Pass its result to [`Connection::on_reconfigured`].
+    /// Takes a pending membership change, once all of the client's earlier requests have completed
+    /// and the ACL of `/zookeeper/config` has permitted it. Pass its result to
+    /// [`Connection::on_reconfigured`].
     pub fn take_reconfiguration(&mut self) -> Option<Reconfiguration> {
         match self.reconfig.take_if(|(_, it)| matches!(it, ReconfigStage::Permitted(_)))? {
             (xid, ReconfigStage::Permitted(change)) => {
@@ -216,7 +225,7 @@ impl Connection {
         }
     }
 
-    /// Returns the step whose response answers the `reconfig`.
+    /// Handles the result of a `reconfig`, and returns the step that produces its reply.
     pub fn on_reconfigured(&mut self, result: Result<(), Code>) -> Result<Step, Disconnect> {
         let (xid, _) = self.reconfig.take().ok_or(Disconnect::NO_REQUEST)?;
         let (step, expected) =
@@ -328,7 +337,7 @@ impl Connection {
         Ok(Step::Write(Command::Write { session, credentials, time_ms, transactions }))
     }
 
-    /// Handles the response to the oldest step without one, and appends its reply.
+    /// Handles the response to the oldest pending step, and appends its reply.
     pub fn on_response(
         &mut self,
         response: Result<Response, RequestError>,
@@ -337,17 +346,18 @@ impl Connection {
         self.answer(response, out)?.map_or(Ok(()), |answer| answer.append_to(out))
     }
 
-    /// The same, but it appends only the reply to a handshake. The caller appends any other one before all later output.
+    /// Like [`Connection::on_response`], but only appends the reply to a handshake. Other replies
+    /// are returned, and the caller must append them before any later output.
     pub fn answer(
         &mut self,
         response: Result<Response, RequestError>,
         out: &mut Vec<u8>,
     ) -> Result<Option<Answer>, Disconnect> {
-        // A client logs in only when it connects.
+        // Clients only log in when they connect, so force a reconnect.
         if let Err(RequestError::Forbidden(why)) = response
             && (!self.needed_user || why == Forbidden::TokenInvalid)
         {
-            return Err(Disconnect("it must log in again"));
+            return Err(Disconnect("the client must log in again"));
         }
         let response = response.map(|mut it| {
             it.replies.pop().unwrap_or(Reply { zxid: Revision::ZERO, outcomes: Vec::new() })

@@ -1,74 +1,79 @@
-//! What a connection and its driver tell each other.
+//! The types exchanged between a connection and its driver.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use zookeeper::{Command, Query};
 
-/// What the transport knows of a new connection.
+/// Information from the transport layer about a new connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     /// The client's address.
     pub address: IpAddr,
-    /// The texts of the subject of its verified certificate. Each is an identity.
+    /// The subject of the client's verified certificate, in each of its string forms. Each one
+    /// becomes an identity.
     pub subjects: Vec<String>,
-    /// Unpredictable bytes: the password of a new session, and the nonce for SASL.
+    /// Unpredictable bytes, used for a new session's password and for the SASL nonce.
     pub random: [[u8; 16]; 2],
-    /// Whether callers must be users of the cluster at this time.
+    /// Whether the cluster currently requires callers to authenticate as a Trimaran user.
     pub needs_user: bool,
 }
 
-/// What the node must do for a frame.
+/// The action that the node must perform for a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Pass the result to [`super::Connection::on_response`].
+    /// Execute a write, and pass the result to [`super::Connection::on_response`].
     Write(Command),
-    /// The same, for a read that may be local.
+    /// Like `Write`, but for a read that may be served locally.
     Read(Query),
-    /// The same, for a read that must be linearizable.
+    /// Like `Write`, but for a read that must be linearizable.
     Sync(Query),
     /// Call [`super::Connection::on_pong`] once the session is known to be alive.
     Ping,
 }
 
-/// Credentials that may also be those of a user of the cluster.
+/// Client credentials, which may also identify a Trimaran user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
-    /// The user's name.
+    /// The user name.
     pub name: String,
-    /// How the client proves that name.
+    /// The proof of the client's identity.
     pub proof: Proof,
 }
 
-/// The proof of a [`Login`].
+/// The proof of identity in a [`Login`].
 #[derive(Clone, PartialEq, Eq)]
 pub enum Proof {
-    /// A password, which has yet to be checked.
+    /// A password that has not been verified yet.
     Password(String),
-    /// A SASL response, which has been checked. The reply must wait for the limit on failed logins.
+    /// A SASL response that has already been verified. The reply must be delayed according to the
+    /// rate limit on failed logins.
     Sasl {
-        /// Whether it is right.
+        /// Whether the response was correct.
         is_right: bool,
     },
 }
 
-/// The connection must be closed, once its output is sent. It has the reason, for the log.
+/// Indicates that the connection must be closed once its output has been sent. Contains the reason,
+/// for logging.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Disconnect(pub &'static str);
 
 impl Disconnect {
-    /// The node has sent more responses than there were requests.
-    pub const NO_REQUEST: Self = Self("a response has no request");
+    /// The node sent more responses than there were requests.
+    pub const NO_REQUEST: Self = Self("received a response without a matching request");
 
-    /// The client's credentials were refused.
-    pub const AUTH_FAILED: Self = Self("authentication has failed");
-    /// The client has no identity of [`super::Settings::required_schemes`].
-    pub const LOGIN_REQUIRED: Self = Self("the required login is missing or has failed");
-    /// The keyspace, or the client's address, has as many sessions as it may have.
-    pub const TOO_MANY_SESSIONS: Self = Self("there are too many sessions");
+    /// The client's credentials were rejected.
+    pub const AUTH_FAILED: Self = Self("authentication failed");
+    /// The client has not authenticated with any of the [`super::Settings::required_schemes`].
+    pub const LOGIN_REQUIRED: Self =
+        Self("authentication is required, but the client did not authenticate successfully");
+    /// The session limit for the keyspace or the client's address has been reached.
+    pub const TOO_MANY_SESSIONS: Self = Self("too many sessions");
     /// A request exceeds [`super::Settings::max_buffer_bytes`].
-    pub const FRAME_TOO_LARGE: Self = Self("a request is too large");
-    pub(super) const CLIENT_AHEAD: Self = Self("the client has seen a higher zxid");
+    pub const FRAME_TOO_LARGE: Self = Self("the request is too large");
+    pub(super) const CLIENT_AHEAD: Self =
+        Self("the client has seen a higher zxid than this server");
 }
 
 /// Omits the password.

@@ -1,4 +1,4 @@
-//! Decodes the watches that a client sets again after it has reconnected, a part at a time.
+//! Decodes the watches that a client sets again after reconnecting, in batches.
 
 use crate::zookeeper::wire::Input;
 use crate::zookeeper::wire::opcode::SET_WATCHES2;
@@ -7,19 +7,20 @@ use alloc::vec::Vec;
 use zookeeper::WatchKind::{Children, Data, Exists, Persistent, Recursive};
 use zookeeper::{Code, Read, WatchKind};
 
-/// A frame can hold 250,000 watches, and each may need an ACL check. The node serves others between parts of this size.
+/// The maximum number of watches per batch. A frame can hold 250,000 watches, each of which may
+/// need an ACL check, so the node serves other clients between batches.
 const PART_WATCHES_MAX: usize = 1024;
 
-/// The watches of a `setWatches` that have not been taken yet.
+/// The remaining watches in a `setWatches` request.
 #[derive(Debug)]
 pub(super) struct WatchList {
     since: i64,
-    /// For each kind that has some left: their count and their paths.
+    /// The remaining count and encoded paths for each watch kind that has any left.
     lists: VecDeque<(WatchKind, i32, Input)>,
 }
 
 impl WatchList {
-    /// Checks the whole request, so that a malformed one sets no watch.
+    /// Validates the entire request up front, so that a malformed request does not set any watches.
     pub(super) fn decode(input: &mut Input, opcode: i32) -> Result<Self, Code> {
         let since = input.long()?;
         let mut lists = VecDeque::new();

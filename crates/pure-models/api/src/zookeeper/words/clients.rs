@@ -1,4 +1,4 @@
-//! Counts the frames and the latency of each connection.
+//! Tracks frame counts and latency for each connection.
 
 use crate::zookeeper::wire::opcode;
 use alloc::collections::VecDeque;
@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use zookeeper::{Outcome, Response};
 
-/// Frames, and the time from a request to its response. Pings have no latency.
+/// Frame counts and request latency statistics. Pings are excluded from the latency.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Traffic {
     pub(super) received: u64,
@@ -18,13 +18,13 @@ pub struct Traffic {
     latency_max: Duration,
 }
 
-/// What `cons` shows of a connection.
+/// The information that `cons` shows for a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientReport {
     pub(super) from: SocketAddr,
-    /// When it was opened, in Unix milliseconds.
+    /// The time at which the connection was opened, in milliseconds since the Unix epoch.
     pub(super) opened_ms: u64,
-    /// The id and the timeout in milliseconds.
+    /// The session ID and its timeout in milliseconds.
     pub(super) session: Option<(i64, u64)>,
     pub(super) outstanding: usize,
     pub(super) traffic: Traffic,
@@ -40,19 +40,21 @@ pub(super) struct LastResponse {
     pub(super) latency: Duration,
 }
 
-/// The counters of one connection.
+/// The statistics of one connection.
 #[derive(Debug)]
 pub struct ClientStats {
     report: ClientReport,
-    /// Its part of the node's traffic, which is reset apart from its own.
+    /// This connection's contribution to the node's totals, which is reset independently of the
+    /// connection's own statistics.
     pub contribution: Traffic,
-    /// The operation, the xid and the arrival of each request without a response. The driver bounds their number.
+    /// The operation, xid and arrival time of each outstanding request. The driver limits their
+    /// number.
     pending: VecDeque<(&'static str, i32, Time)>,
     is_new: bool,
 }
 
 impl Traffic {
-    /// Adds other traffic.
+    /// Adds the statistics in `other` to this one.
     pub fn add(&mut self, other: &Self) {
         self.received += other.received;
         self.sent += other.sent;
@@ -62,7 +64,7 @@ impl Traffic {
         self.latency_max = self.latency_max.max(other.latency_max);
     }
 
-    /// The least, the mean and the greatest latency; zero without a response.
+    /// Returns the minimum, mean and maximum latency, or zeros if there have been no responses.
     pub(super) fn latencies(&self) -> [Duration; 3] {
         let mean = self.latency_sum.as_micros().checked_div(self.responses.into()).unwrap_or(0);
         [self.latency_min.unwrap_or_default(), Duration::from_micros(mean as u64), self.latency_max]
@@ -70,7 +72,7 @@ impl Traffic {
 }
 
 impl ClientStats {
-    /// The counters of a connection that is opened at this Unix time.
+    /// Creates the statistics for a connection opened at the given Unix time in milliseconds.
     #[must_use]
     pub fn new(from: SocketAddr, opened_ms: u64) -> Self {
         let traffic = Traffic::default();
@@ -80,7 +82,7 @@ impl ClientStats {
         Self { report, contribution: traffic, pending, is_new: true }
     }
 
-    /// Counts a frame of the client, without its length.
+    /// Records a frame received from the client. `frame` excludes the length prefix.
     pub fn on_frame(&mut self, frame: &[u8], now: Time) {
         self.count(&Traffic { received: 1, ..Traffic::default() });
         let int_at = |at| frame.get(at..)?.first_chunk().copied().map(i32::from_be_bytes);
@@ -93,7 +95,8 @@ impl ClientStats {
         }
     }
 
-    /// Counts the response to the oldest request; `None` if that was refused.
+    /// Records the response to the oldest outstanding request. Pass `None` if the request was
+    /// rejected.
     pub fn on_response(&mut self, response: Option<&Response>, now: Time) {
         let Some((operation, xid, begun)) = self.pending.pop_front() else { return };
         let latency = now.since(begun);
@@ -116,24 +119,24 @@ impl ClientStats {
         self.report.last = Some(LastResponse { operation, xid, zxid, at: now, latency });
     }
 
-    /// Counts a watch event or the reply to a ping.
+    /// Records an outgoing watch event or ping reply.
     pub fn on_other_frame(&mut self) {
         self.count(&Traffic { sent: 1, ..Traffic::default() });
     }
 
-    /// Resets what `cons` shows.
+    /// Resets the statistics shown by `cons`.
     pub fn reset(&mut self) {
         self.report.traffic = Traffic::default();
         self.report.last = None;
     }
 
-    /// The number of requests without a response.
+    /// Returns the number of outstanding requests.
     #[must_use]
     pub fn outstanding(&self) -> usize {
         self.pending.len()
     }
 
-    /// What `cons` shows.
+    /// Returns the information shown by `cons`.
     #[must_use]
     pub fn report(&self) -> ClientReport {
         ClientReport { outstanding: self.outstanding(), ..self.report }
@@ -145,7 +148,7 @@ impl ClientStats {
     }
 }
 
-/// The name that `cons` has for an operation.
+/// Returns the name that `cons` uses for an operation.
 const fn operation(code: i32) -> &'static str {
     match code {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => "CREA",

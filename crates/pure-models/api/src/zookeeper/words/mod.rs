@@ -1,5 +1,5 @@
-//! The four-letter words: text commands that a client sends in place of a connect request. The server gathers a
-//! [`Report`], and `text` prints it in ZooKeeper's formats.
+//! The four-letter words, which are text commands that a client sends instead of a connect request.
+//! The server collects a [`Report`], and `text` formats it the same way as ZooKeeper.
 
 mod clients;
 mod report;
@@ -9,13 +9,15 @@ pub use clients::{ClientReport, ClientStats, Traffic};
 pub use report::{Figure, Followers, KeyspaceReport, Report};
 pub use text::answer_word;
 
-/// The word that the first bytes of a connection spell. As a length they would be too large.
+/// Returns the four-letter word at the start of a connection, if any. This is unambiguous, because
+/// four lowercase letters would be too large as a frame length.
 #[must_use]
 pub fn word_in(prefix: &[u8; 4]) -> Option<&str> {
     str::from_utf8(prefix).ok().filter(|word| word.bytes().all(|byte| byte.is_ascii_lowercase()))
 }
 
-/// Whether a word shows paths or sessions, or resets counters. With users, only root may send it.
+/// Returns true if the command reveals paths or sessions, or resets counters. If authentication is
+/// enabled, only root may run it.
 #[must_use]
 pub fn is_restricted_word(word: &str) -> bool {
     matches!(word, "cons" | "crst" | "dump" | "srst" | "wchc" | "wchp")

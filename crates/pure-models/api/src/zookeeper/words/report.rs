@@ -1,4 +1,5 @@
-//! What the words show of a node, and the figures that `mntr` and the metrics share.
+//! The node statistics reported by the four-letter words, including the values that `mntr` shares
+//! with the metrics endpoint.
 
 use super::clients::{ClientReport, Traffic};
 use alloc::format;
@@ -7,116 +8,141 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use zookeeper::{SessionSummary, WatchReport};
 
-/// What the words show of a node. The server fills in the lists and sizes only for the words that show them.
+/// The node statistics reported by the four-letter words. The server only fills in the lists and
+/// sizes for commands that show them.
 #[derive(Clone, Default, Debug)]
 pub struct Report {
-    /// `None` if the keyspace does not exist or cannot be read.
+    /// The keyspace statistics, or `None` if the keyspace does not exist or cannot be read.
     pub keyspace: Option<KeyspaceReport>,
-    /// The traffic of all connections, also of closed ones.
+    /// The traffic of all connections, including closed ones.
     pub traffic: Traffic,
     /// The number of open connections.
     pub connections: u64,
-    /// Their requests without a response.
+    /// The number of outstanding requests on those connections.
     pub outstanding: u64,
-    /// Their watches.
+    /// The watches set by those connections.
     pub watches: WatchReport,
-    /// The time since the node began to serve.
+    /// The time since the node started serving.
     pub uptime: Duration,
-    /// The number of open files, and its limit.
+    /// The number of open file descriptors, and the limit.
     pub files: (u64, u64),
-    /// The port at which the word has arrived.
+    /// The port on which the command was received.
     pub port: u16,
-    /// The first connections.
+    /// The open connections. The list may be truncated.
     pub clients: Vec<ClientReport>,
-    /// The first sessions.
+    /// The sessions. The list may be truncated.
     pub sessions: Vec<SessionSummary>,
-    /// The bytes of the checkpoints, and those of the log.
+    /// The size of the checkpoints and the size of the log, in bytes.
     pub disk_bytes: (u64, u64),
 }
 
-/// What a node knows of the keyspace.
+/// A node's view of the keyspace.
 #[derive(Clone, Copy, Default, Debug)]
-#[allow(missing_docs, reason = "named as in the answers")]
+#[allow(missing_docs, reason = "the names match the command output")]
 pub struct KeyspaceReport {
-    /// Whether the node leads it; `None` if it knows no leader, or its replica has lost its vote.
+    /// Whether the node is the keyspace leader. `None` if no leader is known, or if the node's
+    /// replica has lost its vote.
     pub leads: Option<bool>,
     pub zxid: u64,
     pub znodes: u64,
     pub ephemerals: u64,
     pub sessions: u64,
     pub data_bytes: u64,
-    /// The number of its replicas.
+    /// The number of replicas.
     pub quorum_size: u64,
-    /// The node is a learner.
+    /// Whether the node is a learner.
     pub is_observer: bool,
-    /// The cluster has no other member.
+    /// Whether the node is the only member of the cluster.
     pub is_only_member: bool,
-    /// Only the leader knows them.
+    /// The follower counts, which are only known on the leader.
     pub followers: Option<Followers>,
 }
 
-/// The other replicas, as the leader sees them.
+/// The leader's view of the other replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Followers {
-    /// Those that it reaches.
+    /// The number of reachable followers.
     pub reached: u64,
-    /// Those of them that keep up.
+    /// The number of reachable followers that are in sync.
     pub synced: u64,
 }
 
-/// One number of a node, under ZooKeeper's name for it.
+/// A single statistic, named as in ZooKeeper.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Figure {
-    /// The name of the metric. `mntr` puts `zk_` before it.
+    /// The metric name. `mntr` prefixes it with `zk_`.
     pub name: &'static str,
-    /// What it counts.
+    /// A description of the metric.
     pub help: &'static str,
-    /// A decimal number.
+    /// The value, formatted as a decimal number.
     pub value: String,
 }
 
 impl Report {
-    /// The figures that the node knows.
+    /// Returns all statistics available on this node.
     #[must_use]
     pub fn figures(&self) -> Vec<Figure> {
         let [min, mean, max] = self.traffic.latencies();
         let mut counts = Vec::from([
-            ("max_latency", "Longest request, in ms", max.as_millis() as u64),
-            ("min_latency", "Shortest request, in ms", min.as_millis() as u64),
-            ("packets_received", "Frames from ZooKeeper's clients", self.traffic.received),
-            ("packets_sent", "Frames to them", self.traffic.sent),
-            ("num_alive_connections", "Their connections", self.connections),
-            ("outstanding_requests", "Their requests without a response", self.outstanding),
-            ("watch_count", "Their watches", self.watches.total as u64),
-            ("open_file_descriptor_count", "Open descriptors", self.files.0),
-            ("max_file_descriptor_count", "Descriptors allowed", self.files.1),
-            ("uptime", "Time since the start, in ms", self.uptime.as_millis() as u64),
+            (
+                "max_latency",
+                "Maximum ZooKeeper request latency in milliseconds",
+                max.as_millis() as u64,
+            ),
+            (
+                "min_latency",
+                "Minimum ZooKeeper request latency in milliseconds",
+                min.as_millis() as u64,
+            ),
+            (
+                "packets_received",
+                "Number of packets received from ZooKeeper clients",
+                self.traffic.received,
+            ),
+            ("packets_sent", "Number of packets sent to ZooKeeper clients", self.traffic.sent),
+            (
+                "num_alive_connections",
+                "Number of open ZooKeeper client connections",
+                self.connections,
+            ),
+            ("outstanding_requests", "Number of outstanding ZooKeeper requests", self.outstanding),
+            (
+                "watch_count",
+                "Number of watches set by ZooKeeper clients",
+                self.watches.total as u64,
+            ),
+            ("open_file_descriptor_count", "Number of open file descriptors", self.files.0),
+            ("max_file_descriptor_count", "Maximum number of open file descriptors", self.files.1),
+            ("uptime", "Uptime in milliseconds", self.uptime.as_millis() as u64),
         ]);
         if let Some(it) = self.keyspace {
             counts.extend([
-                ("znode_count", "Znodes", it.znodes),
-                ("ephemerals_count", "Ephemeral znodes", it.ephemerals),
-                ("approximate_data_size", "Bytes of their data", it.data_bytes),
-                ("global_sessions", "Sessions of all nodes", it.sessions),
-                ("local_sessions", "Sessions that only this node knows: 0", 0),
-                ("quorum_size", "Replicas of the tree", it.quorum_size),
+                ("znode_count", "Number of znodes", it.znodes),
+                ("ephemerals_count", "Number of ephemeral znodes", it.ephemerals),
+                ("approximate_data_size", "Total size of znode data in bytes", it.data_bytes),
+                ("global_sessions", "Number of ZooKeeper sessions in the cluster", it.sessions),
+                ("local_sessions", "Number of local sessions (always 0)", 0),
+                ("quorum_size", "Number of replicas of the ZooKeeper keyspace", it.quorum_size),
             ]);
         }
         if let Some(Followers { reached, synced }) = self.keyspace.and_then(|it| it.followers) {
             counts.extend([
-                ("learners", "Followers that the leader reaches", reached),
-                ("synced_followers", "Followers that keep up", synced),
+                ("learners", "Number of followers reachable from the leader", reached),
+                ("synced_followers", "Number of followers in sync with the leader", synced),
             ]);
         }
-        let mean =
-            Figure { name: "avg_latency", help: "Mean request time, in ms", value: millis(mean) };
+        let mean = Figure {
+            name: "avg_latency",
+            help: "Average ZooKeeper request latency in milliseconds",
+            value: millis(mean),
+        };
         let figure =
             |(name, help, count): (_, _, u64)| Figure { name, help, value: count.to_string() };
         [mean].into_iter().chain(counts.into_iter().map(figure)).collect()
     }
 }
 
-/// Milliseconds with three decimals.
+/// Formats a duration as milliseconds with three decimal places.
 pub(super) fn millis(time: Duration) -> String {
     format!("{}.{:03}", time.as_millis(), time.subsec_micros() % 1000)
 }

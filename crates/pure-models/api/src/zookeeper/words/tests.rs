@@ -1,4 +1,4 @@
-//! The formats of the answers, which scripts parse.
+//! Tests the output formats of the four-letter words, which scripts parse.
 
 use super::{ClientStats, KeyspaceReport, Report, answer_word};
 use crate::zookeeper::settings::{Settings, WORDS};

@@ -1,4 +1,5 @@
-//! Prints the answers to the words. A list that was cut ends with a line that says so.
+//! Formats the output of the four-letter words. Truncated lists end with a line that reports the
+//! number of omitted items.
 
 use super::clients::{ClientReport, LastResponse};
 use super::report::{KeyspaceReport, Report, millis};
@@ -9,12 +10,14 @@ use alloc::vec::Vec;
 use base::Time;
 use zookeeper::{SessionSummary, WatchReport};
 
-/// The version of ZooKeeper whose protocol is spoken. Clients read three numbers from it.
-/// Monitors also expect a time. A build records none, so that it can be reproduced.
+/// The ZooKeeper version whose protocol is implemented. Clients parse three numbers from it.
+/// Monitoring tools also expect a build time, which is a fixed placeholder to keep builds
+/// reproducible.
 const VERSION: &str =
     concat!("3.9.5-trimaran-", env!("CARGO_PKG_VERSION"), ", built on 1970-01-01 00:00 UTC");
 
-/// The answer to a word. Figures that the node does not measure are left out.
+/// Returns the output for a four-letter word. Statistics that the node does not measure are
+/// omitted.
 #[must_use]
 pub fn answer_word(word: &str, settings: &Settings, report: &Report) -> String {
     let serving = report.keyspace.and_then(|it| match it.leads {
@@ -149,7 +152,8 @@ fn watches(report: &WatchReport, by_session: bool) -> String {
     text + &omitted(report.total as u64, pairs.len(), "watches") + "\n"
 }
 
-/// A client can watch any bytes, and must not write to an operator's terminal.
+/// Replaces control characters in a path. Clients can watch arbitrary bytes, and must not be able
+/// to send escape sequences to an operator's terminal.
 fn printable(path: &[u8]) -> String {
     String::from_utf8_lossy(path).replace(char::is_control, "?")
 }

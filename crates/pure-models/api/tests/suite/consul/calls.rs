@@ -154,7 +154,7 @@ fn invalid_or_unsupported_requests_get_their_status_and_change_nothing() {
         ("GET", "nothing", "", 404, "Invalid URL path"),
         ("PUT", "session/create", r#"{"TTL":"9s"}"#, 500, "Invalid Session TTL"),
         ("PUT", "session/create", "{", 400, "decode failed"),
-        ("PUT", "agent/service/register", r#"{"Name":"a\u0000b"}"#, 400, "zero byte"),
+        ("PUT", "agent/service/register", r#"{"Name":"a\u0000b"}"#, 400, "null bytes"),
         ("PUT", "agent/service/register", r#"{"Name":"a","Port":65536}"#, 400, "Invalid port"),
         (
             "PUT",

@@ -1,4 +1,5 @@
-//! The operations on tokens, roles and policies, which the bootstrap enables. `permit` finds the rows of one caller.
+//! Operations on tokens, roles and policies, which become available once ACLs are bootstrapped. The
+//! `permit` module looks up a caller's permissions.
 
 mod permit;
 
@@ -24,7 +25,7 @@ pub(super) const fn allow(is_allowed: bool) -> Result<(), Refusal> {
     if is_allowed { Ok(()) } else { Err(Refusal::Denied) }
 }
 
-/// What the rules must allow for a change of this value, and for reading it.
+/// Returns the ACL resource that controls read and write access to a value.
 pub(super) fn guard(value: &Value) -> (Resource, &str) {
     match value {
         Value::Service(service) => (Resource::Service, &service.name),
@@ -115,7 +116,8 @@ pub(super) fn set_default_policy(
     Ok(())
 }
 
-/// Returns the token's policies, its roles, and then the token.
+/// Creates or updates a token. Returns the token's policies and roles, followed by the token
+/// itself.
 pub(super) fn set_token(
     table: &mut Table,
     permit: &Permit,
@@ -130,7 +132,7 @@ pub(super) fn set_token(
     if is_update { update_token(table, new) } else { create_token(table, new) }
 }
 
-/// Returns the same as [`set_token`].
+/// Clones a token. Returns the same rows as [`set_token`].
 pub(super) fn clone_token(
     table: &mut Table,
     permit: &Permit,
@@ -175,7 +177,7 @@ fn update_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Refusa
     if token.secret != Secret::default() && token.secret != old.secret {
         return conflict("The SecretID of a token cannot be changed");
     }
-    // Clients send back the time that they were shown, which has whole seconds.
+    // Compare whole seconds, since clients send back the timestamp that they were shown.
     let second = |it: &Token| it.expires_ms().map(|ms| ms / 1000);
     if second(&token).is_some() && second(&token) != second(old) {
         return conflict("The expiration time of a token cannot be changed");
@@ -196,7 +198,7 @@ fn store_token(table: &mut Table, token: Token) -> Vec<Arc<Row>> {
     rows
 }
 
-/// Refuses a token that exceeds [`TOKEN_LINKS_MAX`] with the stored roles.
+/// Rejects a token that exceeds [`TOKEN_LINKS_MAX`] when combined with its roles.
 fn require_few_links(table: &mut Table, token: &Token) -> Result<(), Refusal> {
     table.meter_mut().charge(Meter::VISIT * token.roles.len() as u64);
     let roles = rows_of(table, key::ROLES, &token.roles).filter_map(|row| row.role());
@@ -211,9 +213,9 @@ fn require_few_links(table: &mut Table, token: &Token) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The ids of the policies or the roles that have these ids or names, each once.
+/// Resolves a list of policy or role IDs and names to IDs, removing duplicates.
 fn resolve(table: &mut Table, kind: &str, given: &[String]) -> Result<Vec<String>, Refusal> {
-    // One that is given by its name is searched for.
+    // Resolving a name requires a scan.
     let work = (Meter::VISIT + Meter::STEP * table.count(kind)) * given.len() as u64;
     table.meter_mut().charge(work);
     table.meter_mut().check()?;
@@ -307,7 +309,7 @@ pub(super) fn delete_policy(table: &mut Table, permit: &Permit, id: Uuid) -> Res
     Ok(())
 }
 
-/// Returns the role's policies and then the role.
+/// Creates or updates a role. Returns the role's policies, followed by the role itself.
 pub(super) fn set_role(
     table: &mut Table,
     permit: &Permit,
@@ -330,7 +332,8 @@ pub(super) fn set_role(
     let has_grown = new.link_count() > links_before;
     let mut rows: Vec<_> = rows_of(table, key::POLICIES, &new.policies).cloned().collect();
     table.set(key.clone(), Value::Role(new.into()));
-    // Also for a new role: tokens may still name a deleted one that had its id.
+    // This also applies to new roles, since tokens may still refer to a deleted role with the same
+    // ID.
     if has_grown {
         require_few_links_with_role(table, role.id)?;
     }
@@ -338,7 +341,8 @@ pub(super) fn set_role(
     Ok(rows)
 }
 
-/// [`require_few_links`] for each token that has this role. That is one pass over the tokens.
+/// Calls [`require_few_links`] for every token that has the given role. This takes one pass over
+/// all tokens.
 fn require_few_links_with_role(table: &mut Table, role: Uuid) -> Result<(), Refusal> {
     let id = role.to_string();
     let has_role = |row: &&Arc<Row>| row.token().is_some_and(|it| it.roles.contains(&id));

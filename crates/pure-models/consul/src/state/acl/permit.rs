@@ -1,4 +1,4 @@
-//! Finds the rows that decide what a caller may do.
+//! Looks up the rows that determine a caller's permissions.
 
 use crate::acl::{DefaultPolicy, Resource, Rights, Secret, Sources, Token};
 use crate::key;
@@ -11,46 +11,48 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use model::{Access, Meter};
 
-/// All that decides a caller's rights: its token, the token's roles, the policies of both, and the default policy.
-/// Without any row, the caller may do everything.
+/// The rows that determine a caller's permissions: its token, the token's roles, the policies of
+/// both, and the default policy. An empty permit allows everything.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Permit(Vec<Arc<Row>>);
 
 impl Permit {
-    /// Takes the rows of a response to [`crate::Read::OwnToken`].
+    /// Creates a permit from the rows of a [`crate::Read::OwnToken`] response.
     ///
-    /// Check [`crate::Response::refusal`] first: a refused response has no rows either, and only
-    /// [`Refusal::AclDisabled`] means that everything is allowed. Check [`Token::expires_ms`] too.
+    /// The caller must check [`crate::Response::refusal`] first. A failed response has no rows and
+    /// would yield a permit that allows everything, which is only correct for
+    /// [`Refusal::AclDisabled`]. The caller must also check [`Token::expires_ms`].
     #[must_use]
     pub const fn of(rows: Vec<Arc<Row>>) -> Self {
         Self(rows)
     }
 
-    /// Whether the caller may read this.
+    /// Returns true if the caller may read the given resource.
     #[must_use]
     pub fn reads(&self, resource: Resource, name: &str) -> bool {
         self.rights().reads(resource, name)
     }
 
-    /// Whether the caller may write this.
+    /// Returns true if the caller may write the given resource.
     #[must_use]
     pub fn writes(&self, resource: Resource, name: &str) -> bool {
         self.rights().writes(resource, name)
     }
 
-    /// Whether the caller may read anything at all, and write anything at all.
+    /// Returns whether the caller can read anything at all, and whether it can write anything at
+    /// all.
     #[must_use]
     pub fn access(&self) -> Access {
         self.rights().access()
     }
 
-    /// The caller's token; `None` if it may do everything.
+    /// Returns the caller's token, or `None` if the permit is unrestricted.
     #[must_use]
     pub fn token(&self) -> Option<&Token> {
         self.0.first()?.token()
     }
 
-    /// The default policy; `None` if the caller may do everything.
+    /// Returns the default policy, or `None` if the permit is unrestricted.
     #[must_use]
     pub fn default_policy(&self) -> Option<DefaultPolicy> {
         self.0.last()?.default_policy().copied()
@@ -60,7 +62,7 @@ impl Permit {
         &self.0
     }
 
-    /// The work of finding its rows.
+    /// Returns the cost of looking up the permit's rows.
     pub(crate) fn work(&self) -> u64 {
         Meter::VISIT * self.0.iter().map(|row| link_count(row)).sum::<usize>() as u64
     }
@@ -91,12 +93,13 @@ fn link_count(row: &Row) -> usize {
     }
 }
 
-/// The bootstrap stores the default policy, and nothing removes it.
+/// Returns true if ACLs are enabled. Bootstrapping stores the default policy, which is never
+/// removed.
 pub(crate) fn is_enabled(table: &Table) -> bool {
     table.get(key::DEFAULT_POLICY.as_bytes()).is_some()
 }
 
-/// Looks up a caller's token. While ACLs are not enabled, tokens are ignored.
+/// Looks up a caller's token. Tokens are ignored while ACLs are disabled.
 pub(crate) fn permit(table: &Table, secret: Option<Secret>) -> Result<Permit, Refusal> {
     let Some(secret) = secret else { return Ok(Permit::default()) };
     let Some(default) = table.get(key::DEFAULT_POLICY.as_bytes()) else {
@@ -114,7 +117,8 @@ pub(crate) fn permit(table: &Table, secret: Option<Secret>) -> Result<Permit, Re
     Ok(Permit(rows))
 }
 
-/// The policies or the roles with these ids. A token or a role may still name some that were deleted.
+/// Returns the policies or roles with the given IDs. Missing ones are skipped, since tokens and
+/// roles may still refer to deleted entries.
 pub(super) fn rows_of<'a>(
     table: &'a Table,
     kind: &'static str,

@@ -1,4 +1,4 @@
-//! Follows the heartbeats of agents, and applies their updates (docs/decisions/0079-agent.md).
+//! Tracks agent heartbeats and applies agent updates (docs/decisions/0079-agent.md).
 
 use super::{Catalog, presences};
 use crate::acl::Resource;
@@ -18,22 +18,24 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::{KeyRange, Meter};
 
-/// How long `Alive`, `Suspect` and `Silent` last, in tenths of the interval of heartbeats. An agent that has stopped
-/// together with others is suspect before the first of those is silent. The sum is more than Consul's gossip needs to
-/// fail one of 5,000 hosts.
+/// The durations of the `Alive`, `Suspect` and `Silent` states, in tenths of the heartbeat
+/// interval. If several agents stop at the same time, all of them become `Suspect` before the first
+/// becomes `Silent`. The total is longer than Consul's gossip protocol takes to detect a failure in
+/// a cluster of 5,000 hosts.
 const ALIVE_TENTHS: u64 = 22;
 const SUSPECT_TENTHS: u64 = 15;
 const SILENT_TENTHS: u64 = 163;
-/// While most agents are suspect, each stays so for this long, and at most so many times: ten minutes in all.
+/// The duration and maximum number of `Suspect` extensions, which apply while most agents are
+/// suspect. They add up to ten minutes.
 const EXTENSION_TENTHS: u64 = 50;
 const EXTENSIONS_MAX: u64 = 120;
-/// An agent that has failed or left is forgotten after three days, as in Consul.
+/// The time after which a failed or departed agent is removed. This is three days, as in Consul.
 const REAP_MS: u64 = 72 * 3600 * 1000;
 
-/// See [`crate::Action::Heartbeat`]. Returns the agent's row.
+/// Applies [`crate::Action::Heartbeat`], and returns the agent's row.
 ///
-/// The boot ID is replaced by the same entry that ends the sessions. A crash of the agent or of a server can therefore
-/// neither lose a reboot nor apply it twice.
+/// The boot ID is updated by the same entry that ends the sessions. An agent or server crash can
+/// therefore never cause a reboot to be missed or applied twice.
 pub(in crate::state) fn heartbeat(
     mut catalog: Catalog,
     permit: &Permit,
@@ -68,8 +70,9 @@ pub(in crate::state) fn heartbeat(
     Ok(admit(&mut catalog, heartbeat, context.boot_id))
 }
 
-/// Whether a heartbeat provably comes from the host that has the name, so that its address may differ. `boots` has the
-/// recorded boot ID and the reported one, if both are known.
+/// Returns true if a heartbeat provably comes from the host that currently owns the node name, in
+/// which case its address is allowed to change. `boots` holds the recorded and reported boot IDs,
+/// if both are known.
 fn is_same_host_at_any_address(
     old: &Presence,
     new: &Enrollment,
@@ -81,14 +84,16 @@ fn is_same_host_at_any_address(
     let is_same_boot = boots.is_some_and(|(recorded, reported)| recorded == reported);
     match old.liveness {
         Left => false,
-        // Containers share a boot ID, so a second process may be a copy. It waits until the first misses a heartbeat.
+        // Containers share a boot ID, so a second process could be a clone. It has to wait until
+        // the first process misses a heartbeat.
         Alive => old.is_of(new),
         Suspect | Silent | Failed => old.is_of(new) || is_same_boot,
     }
 }
 
-/// The revision of the change that a heartbeat would undo. An older heartbeat could bring back a node after
-/// `force-leave`, restore a former address, or be mistaken for another reboot.
+/// Returns the revision of the change that this heartbeat would undo. A heartbeat sent before that
+/// revision could resurrect a node after `force-leave`, restore an old address, or be mistaken for
+/// another reboot.
 fn revision_to_have_seen(table: &mut Table, heartbeat: &Enrollment) -> Revision {
     let node = &heartbeat.node;
     if let Some(row) = table.get(&key::agent(&node.name)) {
@@ -98,14 +103,14 @@ fn revision_to_have_seen(table: &mut Table, heartbeat: &Enrollment) -> Revision 
     if let Some(row) = table.get(&key::node(&node.name)) {
         return row.created;
     }
-    // The tombstone of the node's topic says when it was deleted.
+    // The tombstone of the node's topic records when the node was deleted.
     let mut meter = table.meter_mut().clone();
     let deleted = table.index(&KeyRange::One(key::Topic::Node(&node.name).key()), &mut meter);
     *table.meter_mut() = meter;
     deleted
 }
 
-/// See [`crate::Action::Enroll`]. Returns the agent's row.
+/// Applies [`crate::Action::Enroll`], and returns the agent's row.
 pub(in crate::state) fn enroll(
     mut catalog: Catalog,
     permit: &Permit,
@@ -119,8 +124,8 @@ pub(in crate::state) fn enroll(
 
 /// Stores the node and marks its agent as alive. Returns the agent's row.
 ///
-/// An unknown boot ID erases the recorded one. The host may have rebooted unnoticed, and a later comparison with the
-/// old ID would then end sessions that were created since.
+/// If the boot ID is unknown, the recorded one is erased. The host may have rebooted unnoticed, and
+/// a later comparison with the old ID would then end sessions that were created after the reboot.
 fn admit(catalog: &mut Catalog, heartbeat: &Enrollment, boot_id: Option<Uuid>) -> Vec<Arc<Row>> {
     let Enrollment { node, started_ms, interval_ms } = heartbeat;
     let old = lookup::presence(catalog.table, &node.name);
@@ -144,7 +149,7 @@ fn admit(catalog: &mut Catalog, heartbeat: &Enrollment, boot_id: Option<Uuid>) -
     catalog.table.cloned(&key::agent(&node.name))
 }
 
-/// See [`crate::Action::Replace`].
+/// Applies [`crate::Action::Replace`].
 pub(in crate::state) fn replace(
     mut catalog: Catalog,
     permit: &Permit,
@@ -160,24 +165,26 @@ pub(in crate::state) fn replace(
 
 fn allow_enrollment(table: &Table, permit: &Permit, name: &str) -> Result<(), Refusal> {
     allow(permit.rights().writes(Resource::Node, name))?;
-    // The name may be stored in another case.
+    // Also check the stored node name, which may differ in case.
     let stored = lookup::require_node(table, name).ok();
     allow(stored.is_none_or(|name| permit.rights().writes(Resource::Node, &name)))
 }
 
-/// Another host gets a name only when the sessions of the one before have ended. A restart gets it at once, and at
-/// a new address too while most agents are unheard.
+/// Checks that the enrolling agent may use the node name. A different host can only take over a
+/// name after the previous host's sessions have ended. A restarted agent can reclaim its name
+/// immediately, and can even do so from a new address while most agents are unresponsive.
 fn require_name(old: &Presence, new: &Enrollment) -> Result<(), Refusal> {
     let has_same_data = old.id == new.node.id && old.agent.node == new.node.name;
     let is_same_host = has_same_data && old.address == new.node.address;
     let is_free = match old.liveness {
-        // The heartbeat was delayed.
+        // This is a delayed heartbeat from an agent that has since left.
         Left if old.is_of(new) => return Err(Refusal::Conflict("The agent has left".into())),
         Failed | Left => true,
         Alive => is_same_host && old.agent.started_ms <= new.started_ms,
-        // Many hosts that return with new addresses would keep each other suspect for ten minutes.
+        // If many hosts come back with new addresses at once, they would otherwise all stay suspect
+        // for ten minutes.
         Suspect if old.extensions > 0 => has_same_data,
-        // Its clock may have been set back.
+        // Ignore the start time here, since the host's clock may have been set back.
         Suspect | Silent => is_same_host,
     };
     is_free.then_some(()).ok_or_else(|| {
@@ -189,7 +196,7 @@ fn require_name(old: &Presence, new: &Enrollment) -> Result<(), Refusal> {
     })
 }
 
-/// See [`crate::Action::MoveAgents`]. The agents keep their liveness and their timers.
+/// Applies [`crate::Action::MoveAgents`]. The agents keep their liveness states and timers.
 pub(in crate::state) fn relocate(mut catalog: Catalog, members: &[Node]) {
     for member in members {
         let Some(old) = lookup::presence(catalog.table, &member.name) else { continue };
@@ -214,13 +221,14 @@ fn enter(table: &mut Table, presence: Presence, liveness: Liveness) {
     presences::set(table, Presence { liveness, ..presence }, lasts_ms);
 }
 
-/// The time of an agent's state is over.
+/// Advances an agent to its next liveness state when its timer expires.
 pub(in crate::state) fn on_timer(mut catalog: Catalog, old: &Presence) {
     let node = &old.agent.node;
     let table = &mut *catalog.table;
     match old.liveness {
         Alive => enter(table, old.clone(), Suspect),
-        // The fault is more likely at the servers than at most hosts.
+        // If most agents are suspect, the problem is more likely with the servers than with the
+        // hosts.
         Suspect
             if table.count(key::SUSPECT) > table.count(key::ALIVE)
                 && old.extensions < EXTENSIONS_MAX =>
@@ -249,7 +257,7 @@ fn fail(catalog: &mut Catalog, old: &Presence) {
     catalog.set_node_check(&old.agent.node, false);
 }
 
-/// Gives every agent its whole time again: no heartbeat has arrived while there was no leader.
+/// Restarts every agent's timer, since no heartbeats could be processed while there was no leader.
 pub(in crate::state) fn restart_timers(table: &mut Table) {
     let work = Meter::VISIT * table.count(key::AGENTS);
     table.meter_mut().charge(work);
@@ -263,7 +271,7 @@ fn delete_node(catalog: &mut Catalog, node: &str) {
     catalog.table.cloned(&key::node(node)).iter().for_each(|row| catalog.delete_row(row));
 }
 
-/// The row of this run of an agent, unless that has left.
+/// Returns the row for the given agent process, unless it has been replaced or has left.
 fn current(table: &Table, agent: &AgentRun) -> Option<Arc<Row>> {
     let is_current = |it: &Presence| it.agent == *agent && it.liveness != Left;
     table
@@ -272,7 +280,8 @@ fn current(table: &Table, agent: &AgentRun) -> Option<Arc<Row>> {
         .cloned()
 }
 
-/// Admits an update, and applies it unless it consists of definitions.
+/// Validates an agent's update and applies it. Definitions are only validated here, and are applied
+/// by the caller.
 pub(in crate::state) fn reconcile(
     mut catalog: Catalog,
     permit: &Permit,
@@ -286,7 +295,8 @@ pub(in crate::state) fn reconcile(
     let old = row.presence().filter(|it| it.sequence < sequence).ok_or(Refusal::Stale)?;
     let mut doomed = Vec::new();
     match update {
-        // The token of a service must not be able to use up the numbers.
+        // Do not record the sequence number, so that a service's token cannot be used to exhaust
+        // the sequence.
         Update::Define { .. } => return Ok(()),
         Update::Report(reports) => {
             let reports = reports.iter().filter(|it| it.id != NODE_CHECK);
@@ -307,7 +317,8 @@ pub(in crate::state) fn reconcile(
     Ok(())
 }
 
-/// To leave twice succeeds. An agent that has lost its name to another one has nothing to leave.
+/// Removes an agent at its own request. This is idempotent, and does nothing if another agent has
+/// taken over the node name.
 pub(in crate::state) fn leave(
     catalog: Catalog,
     permit: &Permit,
@@ -320,7 +331,7 @@ pub(in crate::state) fn leave(
     Ok(())
 }
 
-/// As in Consul, it does nothing to an agent that is heard.
+/// Forces an agent to leave. As in Consul, this has no effect on an agent that is alive.
 pub(in crate::state) fn force_leave(
     catalog: Catalog,
     permit: &Permit,
@@ -333,7 +344,8 @@ pub(in crate::state) fn force_leave(
         Alive => {}
         Left if prunes => presences::remove(catalog.table, node),
         Left => {}
-        // A process that was only cut off may come back, with a heartbeat that has seen this revision.
+        // Clear the start time, so that an agent that was merely partitioned can rejoin once it has
+        // seen this revision.
         Suspect | Silent | Failed => {
             let agent = AgentRun { started_ms: 0, ..old.agent };
             depart(catalog, &Presence { agent, ..old }, prunes);

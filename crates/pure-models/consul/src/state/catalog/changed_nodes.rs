@@ -1,4 +1,4 @@
-//! Passes the changes of a node on to the topics of its services.
+//! Propagates changes to a node to the topics of its services.
 
 use crate::key::{self, Topic};
 use crate::state::table::Table;
@@ -6,8 +6,9 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use model::Meter;
 
-/// The nodes that a command has changed in a way that all their services show. The services follow at the end of the
-/// command, so that many changes of one node visit them once.
+/// The nodes that a command has changed in a way that affects all of their services. The services'
+/// topics are updated at the end of the command, so that they are only visited once no matter how
+/// often a node changed.
 #[derive(Default, Debug)]
 pub(in crate::state) struct ChangedNodes(BTreeSet<String>);
 

@@ -1,4 +1,5 @@
-//! The operations on health checks. A critical or deleted check ends the sessions that depend on it.
+//! Operations on health checks. When a check becomes critical or is deleted, the sessions that
+//! depend on it end.
 
 use super::changed_nodes::ChangedNodes;
 use crate::acl::{Resource, Rights};
@@ -15,14 +16,14 @@ use crate::state::{lookup, sessions};
 use alloc::format;
 use alloc::string::String;
 
-/// The checks of the catalog, during one command.
+/// Provides access to the catalog's checks for the duration of a command.
 pub(in crate::state) struct Checks<'a> {
     pub(super) table: &'a mut Table,
     pub(super) changed_nodes: &'a mut ChangedNodes,
 }
 
 impl Checks<'_> {
-    /// Stores a check as a client defines it.
+    /// Authorizes and stores a check definition from a client.
     pub(super) fn define(&mut self, rights: &Rights, check: &Check) -> Result<(), Refusal> {
         let mut new = Check {
             node: lookup::require_node(self.table, &check.node)?,
@@ -49,7 +50,7 @@ impl Checks<'_> {
         Ok(())
     }
 
-    /// Stores a check, and does what follows from its status.
+    /// Stores a check, and ends any dependent sessions if its status requires it.
     pub(super) fn set(&mut self, new: Check) {
         let key = key::on_node(key::CHECKS, &new.node, &new.id);
         let row = self.table.get(&key).cloned();
@@ -100,7 +101,8 @@ impl Checks<'_> {
         sessions::end_all_of(self.table, &check.node, &check.id);
     }
 
-    /// A report that changes only the output wakes no blocking query: many outputs differ at each run. One of a missing check is ignored.
+    /// Applies a check result, ignoring unknown checks. If only the output changed, blocking
+    /// queries are not woken, since many checks produce different output on every run.
     pub(in crate::state) fn report(&mut self, node: &str, report: &Report) {
         let row = self.table.get(&key::on_node(key::CHECKS, node, &report.id)).cloned();
         let Some((row, old)) = row.as_ref().and_then(|row| Some((row, row.check()?))) else {
@@ -115,7 +117,8 @@ impl Checks<'_> {
     }
 }
 
-/// Checks that a service with these tags, or with an empty id a node, can have its checks and `more`.
+/// Checks that a service with the given tags can have `more` additional checks. If `service_id` is
+/// empty, this applies to the node instead.
 pub(super) fn require_room(
     table: &Table,
     node: &str,

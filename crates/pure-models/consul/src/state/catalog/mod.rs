@@ -1,4 +1,5 @@
-//! The operations on nodes and services. Those on their `checks` and on their `agents`, whose rows `presences` stores, are below.
+//! Operations on nodes and services. The submodules handle `checks` and `agents`, and `presences`
+//! stores the agents' rows.
 
 pub(super) mod agents;
 mod changed_nodes;
@@ -21,7 +22,7 @@ use alloc::vec::Vec;
 pub(super) use changed_nodes::ChangedNodes;
 use checks::{Checks, require_room};
 
-/// The catalog, during one command.
+/// Provides access to the catalog for the duration of a command.
 pub(super) struct Catalog<'a> {
     pub(super) table: &'a mut Table,
     pub(super) changed_nodes: &'a mut ChangedNodes,
@@ -32,7 +33,7 @@ impl Catalog<'_> {
         Checks { table: self.table, changed_nodes: self.changed_nodes }
     }
 
-    /// Runs an operation.
+    /// Executes a catalog operation.
     pub(super) fn run(&mut self, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
         let key = match &op.target {
             Target::Node(node) => key::node(&node.name),
@@ -41,7 +42,8 @@ impl Catalog<'_> {
             Target::Pair { .. } => return Err(Refusal::Missing),
         };
         let old = self.table.get(&key).cloned();
-        // Registering a service repeats its node, and needs no right to it for that.
+        // Service registrations include their node. No node permission is needed as long as the
+        // node is left unchanged.
         if let (Target::Node(new), Some(known)) =
             (&op.target, old.as_ref().and_then(|row| row.node()))
             && (op.verb == Verb::Register || op.verb == Verb::Set && **new == *known)
@@ -74,7 +76,8 @@ impl Catalog<'_> {
         Ok(self.table.cloned(&key))
     }
 
-    /// Deleting nothing needs a right too, so that its success tells nothing about hidden rows.
+    /// Returns true if the caller may delete a row that does not exist. This requires permission
+    /// too, so that a successful deletion reveals nothing about hidden rows.
     fn may_delete_missing(&self, rights: &Rights, target: &Target) -> bool {
         let (node, service_id) = match target {
             Target::Node(node) => (&node.name, ""),
@@ -108,7 +111,7 @@ impl Catalog<'_> {
 
     pub(super) fn set_node(&mut self, node: &Node) {
         if self.table.set(key::node(&node.name), Value::Node(node.clone().into())) {
-            // Lists of services and checks can be selected by the metadata of their nodes.
+            // Service and check lists can be filtered by node metadata, so they change too.
             [Topic::Nodes, Topic::Services, Topic::Checks]
                 .into_iter()
                 .for_each(|it| self.table.touch(it));
@@ -116,7 +119,7 @@ impl Catalog<'_> {
         }
     }
 
-    /// Says whether the agent of a node is heard.
+    /// Updates a node's `serfHealth` check according to whether its agent is responsive.
     pub(super) fn set_node_check(&mut self, node: &str, is_heard: bool) {
         let (status, output) = match is_heard {
             true => (Health::Passing, "Agent alive and reachable"),
@@ -132,8 +135,8 @@ impl Catalog<'_> {
         });
     }
 
-    /// Puts a member that runs no agent into the catalog. Of a known node it changes only the addresses, so that metadata
-    /// can be added.
+    /// Registers a member that does not run an agent. If the node already exists, only its
+    /// addresses are updated, so that metadata added by clients is preserved.
     fn set_member(&mut self, member: &Node) {
         let known = self.table.get(&key::node(&member.name)).and_then(|row| row.node());
         let mut node = known.unwrap_or(member).clone();
@@ -185,7 +188,7 @@ impl Catalog<'_> {
         self.table.delete_each(rows, |table, row| Catalog { table, changed_nodes }.delete_row(row));
     }
 
-    /// Deletes a node, a service or a check, with all that depends on it.
+    /// Deletes a node, service or check, along with everything that depends on it.
     pub(super) fn delete_row(&mut self, row: &Row) {
         match &row.value {
             Value::Node(node) => {
@@ -216,7 +219,7 @@ impl Catalog<'_> {
         for row in self.table.linked(key::instances(MEMBERS)) {
             let Some(service) = row.service().filter(|it| it.id == MEMBERS) else { continue };
             if !members.iter().any(|(node, _)| node.name.eq_ignore_ascii_case(&service.node)) {
-                // The node stays if clients have put services or sessions on it.
+                // Keep the node if clients have registered services or sessions on it.
                 let is_used = self.table.count(key::on_node(key::SERVICES, &service.node, "")) > 1
                     || self.table.count(key::sessions_of(&service.node, "")) > 0;
                 let node = self.table.get(&key::node(&service.node)).filter(|_| !is_used).cloned();

@@ -1,4 +1,4 @@
-//! Stores the row of an agent with its timer and its link.
+//! Stores an agent's row, along with its timer and link.
 
 use crate::key::{self, Topic};
 use crate::presence::{Liveness, Presence};
@@ -6,7 +6,7 @@ use crate::row::Value;
 use crate::state::lookup;
 use crate::state::table::Table;
 
-/// The prefix of the links by which the agents in this state are counted.
+/// Returns the prefix of the links used to count the agents in the given state, if any.
 pub(in crate::state) const fn index_of(liveness: Liveness) -> Option<&'static str> {
     match liveness {
         Liveness::Alive => Some(key::ALIVE),
@@ -15,7 +15,7 @@ pub(in crate::state) const fn index_of(liveness: Liveness) -> Option<&'static st
     }
 }
 
-/// Stores an agent whose state lasts for so many milliseconds.
+/// Stores an agent, and starts a timer that ends its current state after `lasts_ms` milliseconds.
 pub(in crate::state) fn set(table: &mut Table, new: Presence, lasts_ms: u64) {
     let key = key::agent(&new.agent.node);
     release(table, &new.agent.node);

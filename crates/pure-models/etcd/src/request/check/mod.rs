@@ -1,7 +1,8 @@
-//! Stateless command validation: empty keys, too many operations, duplicate keys, excessive lease TTLs.
+//! Stateless command validation, which rejects empty keys, too many operations, duplicate keys and
+//! excessive lease TTLs.
 //!
-//! The proposer validates so that an invalid command costs no log entry. Apply validates again so that it need not
-//! trust the proposer.
+//! The proposer validates commands so that invalid ones never reach the log. They are validated
+//! again when applied, so that replicas do not have to trust the proposer.
 
 mod spans;
 
@@ -12,7 +13,7 @@ use base::limits::{LEASE_TTL_S_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX};
 use model::KeyRange;
 use spans::SpanSet;
 
-/// Refuses a command that no state would accept.
+/// Rejects a command that is invalid regardless of the state.
 pub fn check(command: &Command) -> Result<(), KvError> {
     match command {
         Command::Put(put) => check_key(&put.key),
@@ -42,8 +43,8 @@ pub(crate) fn check_range(range: &KeyRange) -> Result<(), KvError> {
     check_key(range.start())
 }
 
-/// Refuses a transaction that is too big, names an empty key, or would change
-/// a key twice in one revision.
+/// Rejects a transaction that is too large, contains an empty key, or would change a key twice in
+/// one revision.
 pub(crate) fn check_txn(txn: &Txn) -> Result<(), KvError> {
     check_size(txn, TXN_OPS_MAX, TXN_DEPTH_MAX)?;
     writes(txn).map(|_| ())
@@ -53,7 +54,8 @@ fn check_key(key: &[u8]) -> Result<(), KvError> {
     if key.is_empty() { Err(KvError::EmptyKey) } else { Ok(()) }
 }
 
-/// A transaction's size is the length of its longest list. A nested transaction gets the remaining budget.
+/// Checks the size of a transaction, which is the length of its longest list. Nested transactions
+/// get the remaining budget.
 fn check_size(txn: &Txn, budget: usize, depth: usize) -> Result<(), KvError> {
     let size = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     let left = budget.checked_sub(size).ok_or(KvError::TooManyOps)?;
@@ -74,14 +76,16 @@ struct WriteSet<'a> {
     deletes: SpanSet<'a>,
 }
 
-/// The writes of both branches. Only one of them runs, so they may share keys.
+/// Returns the combined writes of both branches. Only one branch runs, so the two may write the
+/// same keys.
 fn writes(txn: &Txn) -> Result<WriteSet<'_>, KvError> {
     let mut either = branch(&txn.success)?;
     either.add(branch(&txn.failure)?);
     Ok(either)
 }
 
-/// The writes of one branch. No key may be put twice, or both put and deleted, in any order. Deletions may overlap.
+/// Returns the writes of one branch. Fails if a key is put twice, or is both put and deleted in
+/// either order. Deletions may overlap.
 fn branch(ops: &[TxnOp]) -> Result<WriteSet<'_>, KvError> {
     let mut all = WriteSet::default();
     for op in ops {

@@ -1,7 +1,7 @@
-//! A set of key ranges in which a key is found in logarithmic time.
+//! A set of key ranges with logarithmic-time lookups.
 //!
-//! Nested transactions may hold hundreds of thousands of deletions and puts in
-//! one request; comparing each with each would stall the lane.
+//! With nested transactions, a single request can contain hundreds of thousands of deletions and
+//! puts. Comparing them pairwise would stall the lane.
 
 use crate::request::KeyRange;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ enum SpanEnd<'a> {
 }
 
 impl<'a> SpanEnd<'a> {
-    /// Whether `key` lies before the end.
+    /// Returns true if `key` is within this upper bound.
     fn admits(self, key: &[u8]) -> bool {
         match self {
             Self::Before(end) => key < end,
@@ -50,14 +50,14 @@ impl<'a> SpanEnd<'a> {
 }
 
 impl<'a> Span<'a> {
-    /// The first of `keys` in the span.
+    /// Returns the first of `keys` that is in the span.
     pub(super) fn first_of(&self, keys: &BTreeSet<&'a [u8]>) -> Option<&'a [u8]> {
         let bounds = (Bound::Included(self.start), self.end.bound());
         keys.range::<[u8], _>(bounds).next().copied()
     }
 }
 
-/// Spans that do not overlap, by their start.
+/// A set of non-overlapping spans, indexed by start key.
 #[derive(Default, Debug)]
 pub(super) struct SpanSet<'a>(BTreeMap<&'a [u8], SpanEnd<'a>>);
 
@@ -83,7 +83,8 @@ impl<'a> SpanSet<'a> {
         self.0.iter().map(|(start, end)| Span { start, end: *end })
     }
 
-    /// Adds a span and merges it with the spans that it overlaps. Merged spans are removed, so the cost is amortised.
+    /// Adds a span, merging it with any spans that it overlaps. Each span can only be merged away
+    /// once, so the cost of merging is amortized.
     pub(super) fn insert(&mut self, span: Span<'a>) {
         let Span { mut start, mut end } = span;
         if let Some((before, its)) = self.0.range(..=start).next_back()

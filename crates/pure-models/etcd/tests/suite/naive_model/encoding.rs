@@ -86,7 +86,7 @@ fn decoder_limits_txn_nesting_depth() {
     let body = |depth| encode(&Envelope::default(), &nested(depth));
     assert!(decode(body(TXN_DEPTH_MAX)).is_ok());
     let refused = decode(body(TXN_DEPTH_MAX + 1));
-    assert!(matches!(refused, Err(CodecError::Invalid { what: "depth of transactions", .. })));
+    assert!(matches!(refused, Err(CodecError::Invalid { what: "transaction depth", .. })));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn expiry_of_too_many_leases_is_rejected() {
     let mut bytes = vec![2, 0, 0, 0, 0, 0, 1, 8, 0xf5, 3];
     bytes.extend([0; 8 * 501]);
     let refused = decode(bytes.into());
-    assert!(matches!(refused, Err(CodecError::Invalid { what: "leases of one entry", got: 501 })));
+    assert!(matches!(refused, Err(CodecError::Invalid { what: "lease count", got: 501 })));
 }
 
 #[test]

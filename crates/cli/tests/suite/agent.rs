@@ -1,4 +1,5 @@
-//! The agent of a host as a process: its files, its directory, its tokens, and what it does when it or a server fails.
+//! Tests the agent as a real process: configuration files, the data directory, tokens, and failures
+//! of the agent or a server.
 
 use crate::certificates::{N1, authority, files, serving};
 use crate::consul::{CONSUL, node, served};
@@ -25,7 +26,7 @@ const SCRIPT: &str = r#"service {
   }
 }"#;
 
-/// A cluster of one server, named `n1`.
+/// A single-node cluster whose server is named `n1`.
 struct Server {
     process: Running,
     at: String,
@@ -45,7 +46,8 @@ impl Server {
         served(&self.at, &format!("PUT /v1/{path}"), &body.to_string()).json()
     }
 
-    /// Waits until the catalog has exactly these services on a node, beside that of the servers.
+    /// Waits until the catalog lists exactly these services for a node, ignoring the servers' own
+    /// service.
     fn wait_for_services(&self, node: &str, wanted: &[&str]) {
         wait_until(&format!("{node} has {wanted:?}"), || {
             let found = self.get(&format!("catalog/node/{node}"));
@@ -54,7 +56,7 @@ impl Server {
         });
     }
 
-    /// The secret of a new token with these rules.
+    /// Creates a token with these rules and returns its secret.
     fn token(&self, management: &str, name: &str, rules: &str) -> String {
         let policy = json!({ "Name": name, "Rules": rules });
         self.put(&format!("acl/policy?token={management}"), &policy);
@@ -71,7 +73,8 @@ fn secret(token: &Value) -> String {
     token["SecretID"].as_str().unwrap().to_owned()
 }
 
-/// Takes the lock `lock` with a session that depends only on the host. Returns its id.
+/// Acquires the lock `lock` with a session that depends only on the host's health. Returns the
+/// session ID.
 fn take_lock(agent: &Agent) -> Value {
     let session = agent.put("session/create", "")["ID"].clone();
     assert_eq!(agent.put(&format!("kv/lock?acquire={}", session.as_str().unwrap()), ""), true);
@@ -82,7 +85,7 @@ fn lock_holder(at: &str) -> Value {
     get(at, "kv/lock?consistent")[0]["Session"].clone()
 }
 
-/// The check `serfHealth` of a node.
+/// Returns the `serfHealth` check of a node.
 fn node_check(at: &str, node: &str) -> Value {
     let checks = get(at, &format!("health/node/{node}"));
     let found = checks.as_array().unwrap().iter().find(|it| it["CheckID"] == "serfHealth");
@@ -112,7 +115,7 @@ fn services_and_a_script_check_from_files_reach_the_catalog_and_dns() {
 }
 
 #[test]
-fn a_reload_takes_new_files_and_a_broken_one_is_named_with_its_line_and_changes_nothing() {
+fn a_reload_applies_new_files_and_rejects_an_invalid_one_with_its_line_number() {
     let server = Server::start("agent-reload", &[]);
     let mut agent = Agent::new("agent-reload", &server.at);
     agent.write("conf/a.hcl", r#"service { name = "old" }"#);
@@ -147,14 +150,14 @@ fn a_reload_takes_new_files_and_a_broken_one_is_named_with_its_line_and_changes_
 }
 
 #[test]
-fn scripts_are_refused_without_the_switch_and_always_over_http() {
+fn script_checks_need_a_flag_and_are_always_rejected_over_http() {
     let server = Server::start("agent-scripts", &[]);
     let mut agent = Agent::new("agent-scripts", &server.at);
     agent.write("conf/web.hcl", SCRIPT);
     let refusal = agent.refusal();
     assert!(refusal.contains("web.hcl:1: Scripts are disabled"), "{refusal}");
 
-    // Whoever can add a service file must not be able to allow scripts by a reload.
+    // Write access to a service file must not be enough to enable scripts with a reload.
     agent.write("conf/web.hcl", "");
     agent.start();
     agent.wait_until_heard();
@@ -188,7 +191,8 @@ fn a_restart_keeps_services_statuses_and_sessions() {
     agent.put(&format!("kv/lock?acquire={}", session["ID"].as_str().unwrap()), "");
     let id = agent.get("agent/self")["Config"]["NodeID"].clone();
 
-    // The first stop saves the status. A registration is on disk before its response.
+    // The first shutdown saves the check status. A registration is persisted before it is
+    // acknowledged.
     for (signal, code, added) in [(Signal::TERM, Some(0), "a"), (Signal::KILL, None, "b")] {
         agent.put(REGISTER, &json!({ "Name": added }).to_string());
         let services = agent.services();
@@ -200,14 +204,14 @@ fn a_restart_keeps_services_statuses_and_sessions() {
         let check = &agent.get("agent/checks")["service:web"];
         assert_eq!((&check["Status"], &check["Output"]), (&json!("passing"), &json!("fine")));
     }
-    // The new process has been through a reconciliation when this is in the catalog.
+    // Once this change reaches the catalog, the new process has completed a reconciliation.
     agent.put("agent/service/deregister/a", "");
     server.wait_for_services("h1", &["b", "web"]);
     assert_eq!(lock_holder(&server.at), session["ID"]);
 }
 
 #[test]
-fn an_acknowledged_status_outlasts_a_crash_of_the_agent() {
+fn an_acknowledged_check_status_survives_an_agent_crash() {
     let server = Server::start("agent-crash", &[]);
     let mut agent = Agent::up("agent-crash", &server.at);
     agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
@@ -219,7 +223,7 @@ fn an_acknowledged_status_outlasts_a_crash_of_the_agent() {
     agent.wait_until_heard();
     assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "warning");
 
-    // Another check with the same id has not reported yet.
+    // A new check with the same ID must not inherit the saved status.
     agent.put("agent/service/deregister/web", "");
     agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
     agent.stop(Signal::KILL);
@@ -228,10 +232,11 @@ fn an_acknowledged_status_outlasts_a_crash_of_the_agent() {
     assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "critical");
 }
 
-/// Each server is killed in turn, so the leader is among them, and so is the only one that the agent was told.
+/// Kills each server in turn. This covers both the leader and the only server that the agent was
+/// configured with.
 #[test]
 #[ignore = "long"]
-fn a_killed_server_or_leader_changes_nothing_for_a_host() {
+fn killing_any_server_does_not_affect_a_host() {
     let cluster = Cluster::up("agent-failover", 3);
     let agent = Agent::up("agent-failover", &cluster.endpoints()[0]);
     let at = agent.address();
@@ -251,7 +256,8 @@ fn a_killed_server_or_leader_changes_nothing_for_a_host() {
 
     for server in cluster.ps() {
         cluster.dev(&["kill", &server.name]).ok();
-        // By then a host that was unheard since the kill would be critical too.
+        // By the time the killed server is critical, the host would be too if its heartbeats had
+        // been lost.
         wait_until("the server's own node is critical", || {
             assert_eq!(agent.count_instances("web"), 1);
             node_check(&at, &server.name)["Status"] == "critical"
@@ -266,7 +272,7 @@ fn a_killed_server_or_leader_changes_nothing_for_a_host() {
 
 #[test]
 #[ignore = "long"]
-fn a_frozen_host_leaves_dns_first_and_loses_its_lock_later_and_then_comes_back() {
+fn a_paused_host_is_removed_from_dns_then_loses_its_lock_and_recovers_when_resumed() {
     let server = Server::start("agent-frozen", &[]);
     let agent = Agent::up("agent-frozen", &server.at);
     let mut other = Agent::new("agent-frozen-other", &server.at);
@@ -293,7 +299,7 @@ fn a_frozen_host_leaves_dns_first_and_loses_its_lock_later_and_then_comes_back()
 }
 
 #[test]
-fn a_second_agent_with_the_same_name_is_refused_and_changes_nothing() {
+fn a_second_agent_with_the_same_name_is_rejected_and_changes_nothing() {
     let server = Server::start("agent-name", &[]);
     let first = Agent::up("agent-name", &server.at);
     first.put(REGISTER, WEB);
@@ -312,7 +318,8 @@ fn a_second_agent_with_the_same_name_is_refused_and_changes_nothing() {
     assert_eq!(lock_holder(&server.at), session);
 }
 
-/// Such a session used to be created, and ended as soon as the agent was accepted.
+/// Regression test: the agent used to create such a session, which was then invalidated as soon as
+/// the servers accepted the agent.
 #[test]
 #[ignore = "long"]
 fn an_agent_creates_no_session_for_its_host_until_the_servers_accept_it() {
@@ -337,7 +344,7 @@ fn a_second_agent_with_the_same_directory_does_not_start() {
 }
 
 #[test]
-fn a_damaged_file_in_the_data_directory_is_named_and_left_as_it_is() {
+fn a_damaged_file_in_the_data_directory_is_reported_and_left_unchanged() {
     let server = Server::start("agent-damage", &[]);
     let mut agent = Agent::up("agent-damage", &server.at);
     agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
@@ -359,7 +366,7 @@ fn a_damaged_file_in_the_data_directory_is_named_and_left_as_it_is() {
         }
         fs::write(&path, good).unwrap();
     }
-    // Without its saved status a check starts anew.
+    // If its saved status is unreadable, a check starts from its initial status.
     agent.write("data/statuses", "damaged");
     agent.start();
     agent.wait_until_heard();
@@ -367,7 +374,7 @@ fn a_damaged_file_in_the_data_directory_is_named_and_left_as_it_is() {
 }
 
 #[test]
-fn an_emptied_file_is_set_aside_unless_it_is_the_hosts_identity() {
+fn an_empty_file_is_quarantined_unless_it_holds_the_node_id() {
     let mut agent = Agent::new("agent-emptied", "127.0.0.1:1");
     fs::create_dir(agent.path("data")).unwrap();
     for content in ["", "\n", "\0\0\0\0"] {
@@ -383,10 +390,10 @@ fn an_emptied_file_is_set_aside_unless_it_is_the_hosts_identity() {
 }
 
 #[test]
-fn with_a_full_data_directory_nothing_is_registered_and_a_service_can_still_be_removed() {
+fn a_full_data_directory_rejects_registrations_but_allows_deregistration() {
     let server = Server::start("agent-full", &[]);
     let mut agent = Agent::new("agent-full", &server.at);
-    // The next write of a file finds no room.
+    // Makes the next write of a file fail with ENOSPC.
     let fill = |agent: &Agent, name: &str| {
         symlink("/dev/full", agent.path(&format!("data/{name}.new"))).unwrap();
     };
@@ -413,7 +420,7 @@ fn with_a_full_data_directory_nothing_is_registered_and_a_service_can_still_be_r
 }
 
 #[test]
-fn a_join_from_another_host_is_refused_without_acls() {
+fn a_join_from_another_host_is_rejected_without_acls() {
     let server = Server::start("agent-remote-join", &[]);
     let agent = Agent::up("agent-remote-join", &server.at);
     for query in ["", "?token=invented"] {
@@ -436,7 +443,7 @@ fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
         let check = json!({ "Name": id, "TCP": target, "Interval": "1s" }).to_string();
         assert_eq!(agent.call_with(headers, "PUT /v1/agent/check/register", &check).status, 200);
     }
-    // The rule is saved with the check.
+    // The restriction is persisted with the check.
     agent.stop(Signal::KILL);
     _ = fs::remove_file(agent.path("data/statuses"));
     agent.start();
@@ -450,7 +457,7 @@ fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_check_reaches_loopback_from_the_hosts_own_address_and_not_from_another_machine() {
+fn a_check_may_reach_loopback_only_if_registered_from_the_local_host() {
     let output = play(
         r#"
 start n1 'trimaran server --insecure --listen-client-urls http://10.0.0.1:2379 --listen-consul-urls http://0.0.0.0:8500'
@@ -473,7 +480,7 @@ on n1 curl -sf 127.0.0.1:8500/v1/catalog/node/h1
 }
 
 #[test]
-fn without_servers_dns_uses_its_last_answers_and_fails_for_other_names() {
+fn without_servers_dns_serves_cached_responses_and_fails_for_other_names() {
     let server = Server::start("agent-dns", &[]);
     let agent = Agent::up("agent-dns", &server.at);
     let mut strict = Agent::new("agent-dns-strict", &server.at);
@@ -494,7 +501,7 @@ fn without_servers_dns_uses_its_last_answers_and_fails_for_other_names() {
 }
 
 #[test]
-fn what_is_registered_during_an_outage_reaches_the_catalog_after_it() {
+fn registrations_during_an_outage_reach_the_catalog_afterwards() {
     let cluster = Cluster::up("agent-outage", 1);
     let agent = Agent::up("agent-outage", &cluster.endpoints()[0]);
     agent.put(REGISTER, r#"{"Name":"old"}"#);
@@ -509,7 +516,7 @@ fn what_is_registered_during_an_outage_reaches_the_catalog_after_it() {
 }
 
 #[test]
-fn heartbeats_need_a_token_that_may_write_the_node() {
+fn heartbeats_require_a_token_with_node_write_permission() {
     let server = Server::start("agent-token", &["--open"]);
     let management = secret(&server.put("acl/bootstrap", &json!({})));
     let rules = r#"node "h1" { policy = "read" } node "h2" { policy = "write" }"#;
@@ -539,7 +546,7 @@ fn heartbeats_need_a_token_that_may_write_the_node() {
 }
 
 #[test]
-fn a_request_without_a_token_has_the_default_token_and_a_service_keeps_its_own() {
+fn requests_fall_back_to_the_default_token_and_services_keep_their_own_token() {
     let server = Server::start("agent-default", &["--open"]);
     let management = secret(&server.put("acl/bootstrap", &json!({})));
     let own = server.token(&management, "own", r#"node "h1" { policy = "write" }"#);
@@ -563,7 +570,8 @@ fn a_request_without_a_token_has_the_default_token_and_a_service_keeps_its_own()
     wait_until("DNS has the default token", || agent.count_instances("web") == 1);
     assert_eq!(agent.count_instances("db"), 0);
 
-    // Neither of the agent's tokens may write `db`, so only the saved one can bring it back.
+    // Neither of the agent's tokens may write `db`, so only the token saved with the service can
+    // register it again.
     agent.stop(Signal::TERM);
     let service = json!({ "Node": "h1", "ServiceID": "db" });
     server.put(&format!("catalog/deregister?token={management}"), &service);
@@ -575,7 +583,7 @@ fn a_request_without_a_token_has_the_default_token_and_a_service_keeps_its_own()
 
 #[test]
 #[ignore = "long"]
-fn a_deleted_token_loses_its_rights_at_the_agent() {
+fn the_agent_stops_accepting_a_deleted_token() {
     let server = Server::start("agent-revoked", &["--open"]);
     let management = secret(&server.put("acl/bootstrap", &json!({})));
     let token = server.token(&management, "web", r#"service "web" { policy = "write" }"#);
@@ -599,7 +607,7 @@ fn a_deleted_token_loses_its_rights_at_the_agent() {
 }
 
 #[test]
-fn an_agent_verifies_the_servers_and_shows_them_its_certificate() {
+fn an_agent_verifies_the_servers_and_presents_its_own_certificate() {
     let dir = authority("agent-tls", &["h1"]);
     let stranger = authority("agent-tls-stranger", &[]);
     let flags = [files(&dir, &N1), vec![CONSUL.into()]].concat();
@@ -625,7 +633,7 @@ fn an_agent_verifies_the_servers_and_shows_them_its_certificate() {
 }
 
 #[test]
-fn the_name_in_an_agents_certificate_gives_its_callers_no_rights() {
+fn the_name_in_an_agent_certificate_grants_no_permissions_to_its_callers() {
     let dir = authority("agent-user", &["root"]);
     fs::write(dir.join("password"), "secret").unwrap();
     let mut flags = files(&dir, &[&N1[..], &[("root-password-file", "password")]].concat());
@@ -644,7 +652,7 @@ fn the_name_in_an_agents_certificate_gives_its_callers_no_rights() {
 }
 
 #[test]
-fn a_leave_removes_the_host_and_ends_its_sessions_and_the_next_start_brings_it_back() {
+fn a_leave_deregisters_the_host_and_ends_its_sessions_until_the_agent_restarts() {
     let server = Server::start("agent-leave", &[]);
     let mut agent = Agent::new("agent-leave", &server.at);
     agent.add_flags(&["--leave-on-terminate"]);
@@ -685,7 +693,7 @@ fn a_server_reads_and_reloads_the_services_in_its_consul_config_dir() {
 }
 
 #[test]
-fn the_proxy_refuses_consuls_api_and_names_the_agent() {
+fn the_proxy_rejects_the_consul_api_and_suggests_the_agent() {
     let server = Server::start("agent-proxy", &[]);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", server.at)]);
     for request in ["GET /v1/kv/k", "PUT /v1/kv/k", "POST /v1/query", "GET /v1/agent/self"] {
@@ -708,9 +716,10 @@ fn an_agent_serves_no_other_api() {
     assert!(agent.call("GET /metrics", "").body.contains("trimaran_agent_heard 1"));
 }
 
-/// A server took every `POST` over HTTP/2 for a call of gRPC, so the agent's clients got 415.
+/// Regression test: a server treated every HTTP/2 `POST` as a gRPC call, so requests forwarded by
+/// an agent failed with status 415.
 #[test]
-fn a_post_gets_the_same_response_at_an_agent_as_at_a_server() {
+fn a_post_gets_the_same_response_from_an_agent_and_a_server() {
     let server = Server::start("agent-post", &[]);
     let agent = Agent::up("agent-post", &server.at);
     for request in ["POST /v1/query", "POST /v1/acl/login", "POST /v1/kv/k"] {
@@ -721,7 +730,7 @@ fn a_post_gets_the_same_response_at_an_agent_as_at_a_server() {
 }
 
 #[test]
-fn an_agent_listens_beyond_loopback_only_if_told_that_it_is_safe() {
+fn an_agent_listens_on_non_loopback_addresses_only_if_explicitly_allowed() {
     for flag in ["--listen-consul-urls=http://0.0.0.0:0", "--listen-dns-urls=dns://0.0.0.0:0"] {
         let mut agent = Agent::new("agent-open", "127.0.0.1:1");
         agent.add_flags(&[flag]);

@@ -1,9 +1,12 @@
-//! What an agent does when its host reboots or changes its address. The hosts are network namespaces, and a reboot is a
-//! restart with another file mounted over the kernel's boot ID.
+//! Tests how an agent handles a reboot or an address change of its host.
+//!
+//! The hosts are network namespaces. A reboot is simulated by restarting the agent with a different
+//! file mounted over the kernel's boot ID.
 
 use crate::machines::play;
 
-/// Shell functions for the scripts below. The server is on n1, and the agent on n2 is called h1.
+/// Shell functions for the scripts below. The server runs on n1. The agent runs on n2 and is named
+/// h1.
 const FUNCTIONS: &str = r#"
 fail() { echo "failed: $*"; tail -n 20 "$MACHINES"/n?/log/trimaran.log; exit 1; }
 eventually() {
@@ -42,8 +45,10 @@ fn run(script: &str) -> Vec<String> {
     play(&format!("{FUNCTIONS}{script}")).lines().map(|line| line.trim().to_owned()).collect()
 }
 
-/// Each restart is followed at once by a new lock, which must survive. A reboot that was shorter than 20 s used to leave
-/// the old locks with dead processes forever.
+/// Checks that a reboot releases the host's locks, and that a lock acquired right after each
+/// restart survives.
+///
+/// Regression test: after a reboot of less than 20 s, dead processes kept their locks forever.
 fn check_reboots(machine: &str, start: &str) {
     let lines = run(&format!(
         r#"
@@ -75,10 +80,10 @@ fn only_a_reboot_ends_the_sessions_of_a_server() {
     check_reboots("n1", "start_server");
 }
 
-/// DNS used to return the old address as passing.
+/// Regression test: DNS kept returning the old address as passing.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_running_agent_follows_its_hosts_address_and_keeps_its_lock() {
+fn a_running_agent_follows_an_address_change_and_keeps_its_lock() {
     let lines = run(r#"
 start_server; start_agent; register n2; lock n2 held
 eventually serves_web_at 10.0.0.2
@@ -90,7 +95,7 @@ holders held
     assert_eq!(lines, ["0", "held"]);
 }
 
-/// The agent used to keep the address of `docker0`.
+/// Regression test: the agent kept using the address of `docker0`.
 #[test]
 #[ignore = "needs network namespaces"]
 fn an_agent_that_starts_before_its_network_is_up_switches_to_the_real_interface() {
@@ -108,10 +113,11 @@ eventually serves_web_at 10.0.0.2
 "#);
 }
 
-/// The second address lets the agent reach the server throughout. The lost one used to stay in DNS as passing.
+/// Regression test: the lost address stayed in DNS as passing. The host has a second address, so
+/// the agent can reach the server throughout the test.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_configured_address_is_never_replaced_and_is_critical_while_the_host_lacks_it() {
+fn a_configured_address_is_never_replaced_and_is_critical_while_it_is_missing() {
     let lines = run(r#"
 on n2 ip address add 10.9.0.2/32 dev eth0
 start_server; start_agent --advertise-address 10.9.0.2; register n2; lock n2 held
@@ -127,7 +133,8 @@ holders held
     assert_eq!(lines, ["critical", "kept", "held"]);
 }
 
-/// A server's address belongs to its membership, so its agent cannot follow the host.
+/// A server's address is part of the cluster membership, so its agent cannot switch to the host's
+/// new address.
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_server_that_loses_its_address_turns_critical() {

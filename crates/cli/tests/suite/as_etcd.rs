@@ -1,4 +1,5 @@
-//! The program under etcd's names: start lines, configuration files, joining by peer URLs, and systemd.
+//! Tests the binary when invoked as `etcd`: command lines, configuration files, joining by peer
+//! URL, and systemd integration.
 
 use crate::certificates::request;
 use crate::gateway::open;
@@ -15,7 +16,7 @@ use std::process::Command;
 
 const READY: &str = "ready to serve client requests";
 
-/// As through a link of this name in the directory.
+/// Returns a command that runs the binary in `dir` as if through a symlink with this name.
 pub(crate) fn called(name: &str, dir: &Path) -> Command {
     fs::create_dir_all(dir).expect("a directory");
     let mut command = without_our_words(Command::new(program()));
@@ -27,7 +28,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-/// Starts `etcd --name NAME FLAGS`, with everything that it prints in one file.
+/// Starts `etcd --name NAME FLAGS` and redirects all of its output to one file.
 pub(crate) fn etcd(dir: &Path, name: &str, flags: &str) -> (Running, PathBuf) {
     let mut command = called("etcd", dir);
     let log = dir.join(format!("{name}.log"));
@@ -97,7 +98,7 @@ fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
         )
     };
     configure("warn").expect("it is written");
-    // The path of a socket must be short.
+    // Unix socket paths have a short length limit.
     let socket = std::env::temp_dir().join(format!("trimaran-notify-{}", std::process::id()));
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
     systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");

@@ -1,4 +1,5 @@
-//! The audit log names what was changed or attempted, and an unauthenticated caller cannot fill it.
+//! Tests that the audit log records successful and rejected changes, and that unauthenticated
+//! callers cannot flood it.
 
 use crate::encryption::KeyFile;
 use crate::harness::{Output, Running, directory, run, text, wait_until};
@@ -11,7 +12,8 @@ use std::path::PathBuf;
 use std::time::Instant;
 use tokio::runtime::Runtime;
 
-/// A node with an audit log and the users `root` and `ann`, who may use the keys that begin with `a`.
+/// A node with an audit log and two users: `root`, and `ann`, who may access keys with the prefix
+/// `a`.
 struct Audited {
     _server: Running,
     at: String,
@@ -50,7 +52,7 @@ impl Audited {
         fs::read_to_string(&self.file).unwrap_or_default()
     }
 
-    /// Everything that has been logged so far.
+    /// Waits for the audit log to be flushed and returns its contents.
     fn flushed(&self, marker: &str) -> String {
         self.call("root", &format!("ctl role add {marker}")).ok();
         wait_until("the marker is logged", || self.text().contains(marker));
@@ -64,7 +66,7 @@ fn has_line(log: &str, parts: &[&str]) -> bool {
 
 #[test]
 #[ignore = "long"]
-fn administration_outside_the_log_is_logged_with_its_result() {
+fn unreplicated_admin_operations_are_logged_with_their_result() {
     let node = Audited::start("audit-results", &[]);
     node.call("root", "ctl defrag").ok();
     assert_ne!(node.call("ann", "ctl defrag").code, Some(0));
@@ -81,7 +83,7 @@ fn administration_outside_the_log_is_logged_with_its_result() {
 
 #[test]
 #[ignore = "long"]
-fn the_keys_that_a_revocation_deletes_are_logged() {
+fn keys_deleted_by_a_lease_revocation_are_logged() {
     let node = Audited::start("audit-lease", &["--audit-also=writes", "--audit-prefix=a/"]);
     node.call("root", "keyspace create wide --shards 4").ok();
     for (user, keyspace) in [("ann", "default"), ("root", "wide")] {
@@ -102,12 +104,12 @@ fn the_keys_that_a_revocation_deletes_are_logged() {
 }
 
 #[test]
-fn the_target_of_a_refused_change_is_logged() {
+fn the_target_of_a_rejected_change_is_logged() {
     let node = Audited::start("audit-target", &[]);
     for words in ["ctl user add mallory:pw", "ctl compaction 17", "ctl user get root", "defrag"] {
         assert_ne!(node.call("ann", words).code, Some(0), "{words}");
     }
-    // Forty permitted writes come before the one that is refused.
+    // The denied write comes after forty permitted ones.
     let keys = (0..40).map(|number| format!("a{number}")).chain(["secret".to_owned()]);
     Runtime::new().expect("a runtime").block_on(async {
         let client = client::Client::builder([&node.at]).user("ann", "pw").build();
@@ -126,7 +128,7 @@ fn puts(keys: impl Iterator<Item = String>) -> TxnRequest {
     TxnRequest { success, ..Default::default() }
 }
 
-/// 577 kB of requests wrote 117 MB.
+/// Regression test: 577 kB of unauthenticated requests produced 117 MB of audit log.
 #[test]
 fn unauthenticated_flood_neither_fills_the_audit_log_nor_hides_a_user() {
     let node = Audited::start("audit-flood", &[]);
@@ -142,7 +144,7 @@ fn unauthenticated_flood_neither_fills_the_audit_log_nor_hides_a_user() {
     });
     assert_ne!(node.call("ann", "put secret v").code, Some(0));
     let log = node.flushed("marker");
-    // The burst, one line beyond it, and the rate.
+    // Allow for the burst, one extra line, and the sustained rate.
     let allowed = (64 + 48 + began.elapsed().as_secs()) << 10;
     assert!(((log.len() - before) as u64) < allowed, "{} bytes", log.len() - before);
     assert!(has_line(&log, &["\"secret\"", "\"ann\""]) && log.contains("missing_before"));

@@ -1,4 +1,4 @@
-//! Backups of real processes, and clusters that begin with them.
+//! Tests saving backups from real processes and restoring clusters from them.
 
 use crate::harness::{
     Cluster, Output, Running, command, directory, etcdctl, ports, run, send, text, wait_until,
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Runs `words` at `endpoint`.
+/// Runs `program` against `endpoint` with the arguments `words`.
 fn output(mut program: Command, endpoint: &str, words: &[&str]) -> Output {
     program.args(["--endpoints", endpoint]).args(words);
     program.output().expect("the program runs").into()
@@ -18,7 +18,7 @@ fn ours(endpoint: &str, words: &[&str]) -> Output {
     output(command(), endpoint, words)
 }
 
-/// A cluster of so many nodes with two revisions of a key and one of another.
+/// Starts a cluster of `nodes` nodes, and writes one key twice and another key once.
 fn filled(name: &str, nodes: usize) -> (Cluster, String) {
     let cluster = Cluster::up(name, nodes);
     let at = cluster.endpoints().remove(0);
@@ -34,7 +34,7 @@ fn home(name: &str) -> PathBuf {
     home
 }
 
-/// A member that is restored from `file` and started, and where its clients find it.
+/// Restores a member from `file` and starts it. Returns the process and its client endpoint.
 fn member(file: &Path, home: &Path, name: &str, all: &str, peer: &str) -> (Running, String) {
     let data = home.join(name);
     let words = [
@@ -148,15 +148,17 @@ fn backup_saved_by_etcdctl_is_restored() {
     reads(&endpoint, &["get", "answer"], "answer\n42\n");
 }
 
-/// Everybody is killed, and one starts again: it knows what was committed, and says that it does
-/// not know what else was. It began with nothing once.
+/// Kills all nodes and restarts one. Its backup must contain the entries that it knows to be
+/// committed, and must be marked as partial.
+///
+/// Regression test: the restarted node used to come up with an empty state.
 #[test]
 #[ignore = "needs etcdctl"]
 fn member_without_a_quorum_saves_a_backup_marked_partial() {
     let (cluster, first) = filled("backup-survivor", 3);
     let at = cluster.node("n3").endpoint;
     let here = |key: &str| ours(&at, &["get", key, "--consistency", "s", "--print-value-only"]);
-    // Whoever writes an entry to its log writes beside it what it knows to be committed.
+    // A node persists its commit index with the next log entry, so write a few more entries.
     for key in ["next", "last"] {
         ours(&first, &["put", key, "x"]).ok();
         wait_until("it is everywhere", || here(key).out == "x\n");
@@ -177,13 +179,14 @@ fn member_without_a_quorum_saves_a_backup_marked_partial() {
     let columns: Vec<&str> = status.trim_end().split(", ").collect();
     let revision: u64 = columns[1].parse().expect("a revision");
     assert!((4..=6).contains(&revision) && columns[4].starts_with("partial"), "{status}");
-    // etcdctl cannot report a partial snapshot, so it gets none.
+    // etcdctl cannot mark a snapshot as partial, so its request is rejected.
     let file = home.join("backup.db");
     let refused = output(etcdctl(), &at, &["snapshot", "save", text(&file)]);
     assert!(refused.code != Some(0) && refused.err.contains("no leader"), "{refused:?}");
 }
 
-/// A follower that has just started once gave a backup of nothing, and called it whole.
+/// Regression test: a follower that had just restarted served an empty backup and reported it as
+/// complete.
 #[test]
 fn just_restarted_follower_serves_a_complete_backup() {
     let (cluster, _) = filled("backup-started", 3);
@@ -196,7 +199,7 @@ fn just_restarted_follower_serves_a_complete_backup() {
     let file = home.join("backup.snap");
     let starting = std::thread::scope(|scope| {
         let starting = scope.spawn(|| cluster.dev(&["start", &follower.name]));
-        // The first answer that there is.
+        // Use the first successful response.
         let save = || ours(&follower.endpoint, &["snapshot", "save", text(&file)]);
         wait_until("it answers", || save().code == Some(0));
         starting.join()
@@ -206,7 +209,7 @@ fn just_restarted_follower_serves_a_complete_backup() {
     assert!(status.contains(", 5, 3, "), "{status}");
 }
 
-/// Every further try was refused once, for what the first had left.
+/// Regression test: files left by an interrupted restore caused every retry to be rejected.
 #[test]
 fn interrupted_restore_can_be_retried() {
     let (_cluster, at) = filled("backup-interrupted", 1);
@@ -215,7 +218,7 @@ fn interrupted_restore_can_be_retried() {
     let slow = home.join("slow");
     let data = home.join("data");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
-    // A restore first hashes its file, and this sparse one takes long.
+    // A restore starts by hashing the file, which takes a long time for this huge sparse file.
     fs::copy(&file, &slow).expect("a copy");
     fs::File::options()
         .write(true)
@@ -266,12 +269,12 @@ fn interrupted_restore_can_be_retried() {
         "{output:?}"
     );
 
-    // What is whole may be somebody's.
+    // A completed restore may be in use, so it must not be overwritten.
     let output = Output::from(restore(&file).output().expect("it runs"));
     assert!(output.code == Some(1) && data.join("member/snap/db/node.id").exists(), "{output:?}");
 }
 
-/// What a member says of all keys of a keyspace, and of each key as it was first.
+/// Returns all keys of a keyspace, followed by each key as of its create revision.
 fn all_of(endpoint: &str, keyspace: &str) -> String {
     let all = ours(endpoint, &["--keyspace", keyspace, "get", "--prefix", ""]).ok();
     let firsts = (0..12).map(|number| {
@@ -287,7 +290,7 @@ fn all_of(endpoint: &str, keyspace: &str) -> String {
 
 #[test]
 #[ignore = "long"]
-fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
+fn all_keyspaces_are_saved_and_restored_with_one_command_each() {
     let (cluster, at) = filled("backup-all", 3);
     for (name, shards) in [("orders", "4"), ("users", "1")] {
         ours(&at, &["keyspace", "create", name, "--shards", shards]).ok();
@@ -313,7 +316,7 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
         let status = run(&["snapshot", "status", text(file)]).ok();
         let row = |line: &str| {
             let cells: Vec<&str> = line.split(", ").collect();
-            // Keyspace, shard, revision and keys.
+            // The columns are keyspace, shard, revision and key count.
             [0, 1, 3, 5].map(|at| cells[at].to_owned())
         };
         status.lines().map(row).collect::<Vec<_>>()
@@ -341,7 +344,7 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
     ours(&at, &["snapshot", "save", text(&again)]).ok();
     assert_eq!(rows(&again), saved);
 
-    // One keyspace alone.
+    // Restore a single keyspace.
     let [peer] = ports::<1>().map(|port| format!("http://127.0.0.1:{port}"));
     let (_c, at) = member(&one, &home, "c", &format!("c={peer}"), &peer);
     wait_until("it serves", || ours(&at, &["get", "greeting"]).code == Some(0));
@@ -351,7 +354,8 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
     );
 }
 
-/// No file was written although other shards had a copy, and the advice was `trimaran dev`.
+/// Regression test: if one shard was unavailable, no file was written at all, and the error
+/// suggested running `trimaran dev`.
 #[test]
 #[ignore = "long"]
 fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
@@ -412,10 +416,10 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     assert_eq!(keys(), 12);
 }
 
-/// A member that was cut off replaced a good backup by its older data.
+/// Regression test: a backup from a partitioned member overwrote a good backup with older data.
 #[test]
 #[ignore = "long"]
-fn a_partial_backup_replaces_no_file() {
+fn a_partial_backup_does_not_overwrite_an_existing_file() {
     let cluster = Cluster::relayed("backup-cut-off", 3, &[]);
     let home = home("backup-cut-off-home");
     let file = home.join("all.snap");
@@ -444,9 +448,10 @@ fn a_partial_backup_replaces_no_file() {
     assert!(!home.join("all.snap.part").exists());
 }
 
-/// The second command replaced the temporary file of the first, which then gave that unfinished file the final name.
+/// Regression test: a second `snapshot save` replaced the temporary file of the first, which then
+/// renamed the unfinished file to the final name.
 #[test]
-fn a_save_leaves_the_temporary_file_of_a_running_one_alone() {
+fn a_save_does_not_touch_the_temporary_file_of_a_concurrent_save() {
     let (_cluster, at) = filled("backup-twice", 1);
     let home = home("backup-twice-home");
     let file = home.join("all.snap");
@@ -458,10 +463,11 @@ fn a_save_leaves_the_temporary_file_of_a_running_one_alone() {
     ours(&at, &["snapshot", "save", text(&file)]).ok();
 }
 
-/// Each shard waited for the frozen member again, without a word.
+/// Regression test: the backup waited for the paused member again for every shard, and printed
+/// nothing.
 #[test]
 #[ignore = "long"]
-fn a_frozen_member_is_named_and_then_skipped() {
+fn a_paused_member_is_reported_and_then_skipped() {
     let (cluster, at) = filled("backup-frozen", 3);
     ours(&at, &["keyspace", "create", "orders", "--shards", "12", "--replicas", "1"]).ok();
     let file = home("backup-frozen-home").join("all.snap");

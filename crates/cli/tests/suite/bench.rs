@@ -1,4 +1,4 @@
-//! `bench`: a real load on a real cluster, whatever its speed.
+//! Tests `bench` against a real cluster. The assertions do not depend on the machine's speed.
 
 use crate::harness::{Cluster, run};
 use serde_json::Value;
@@ -20,14 +20,14 @@ fn bench_counts_its_puts_and_gets() {
     }
     let output = run(&[&["bench", "put", "--rate", "123"], &common[..]].concat()).ok();
     let seen: Value = serde_json::from_str(&output).expect("a line of JSON");
-    // What is late is not left out, so the count does not depend on the machine.
+    // Late operations are still sent, so the count does not depend on the machine's speed.
     assert_eq!(seen["operations"], 123, "{output}");
 
     let spread = ["bench", "get", "--rate=90", "--policy=round-robin", "--consistency=bounded=1m"];
     let output = run(&[&spread, &common[..]].concat()).ok();
     let seen: Value = serde_json::from_str(&output).expect("a line of JSON");
     let shares = ["n1", "n2", "n3"].map(|node| seen["nodes"][node].as_u64().unwrap_or_default());
-    // The writes that come first are not counted.
+    // The initial writes that populate the keys are not counted.
     assert!(shares.iter().sum::<u64>() == 90 && !shares.contains(&0), "{output}");
     assert_eq!(
         seen["levels"].as_object().map(|levels| levels.values().filter_map(Value::as_u64).sum()),

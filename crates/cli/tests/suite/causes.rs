@@ -1,4 +1,4 @@
-//! The cause of an error on its way from a member, through a proxy, to the client.
+//! Tests that the cause of an error is preserved from a member, through a proxy, to the client.
 
 use crate::harness::Cluster;
 use crate::harness::proxy::proxy;
@@ -32,7 +32,8 @@ async fn channel(url: &str) -> Channel {
     Channel::from_shared(url.to_owned()).expect("a URL").connect().await.expect("it listens")
 }
 
-/// The error that the client reports for a write, which a member behind a proxy has failed with this cause.
+/// Returns the error that the client reports when a member behind a proxy fails a write with this
+/// cause.
 async fn proxied_error(name: &str, code: Code) -> Error {
     let mut status = Status::new(code, "a text that no table has");
     status.metadata_mut().insert(CAUSE, name.parse().expect("ASCII"));
@@ -50,7 +51,8 @@ async fn proxied_error(name: &str, code: Code) -> Error {
 #[ignore = "long"]
 async fn every_cause_survives_the_proxy_and_the_client() {
     for &cause in Cause::ALL {
-        // No member sends this cause: for a write, it means that the proxy had no room for the response.
+        // Members never send this cause. For a write, it means that the response exceeded the
+        // proxy's memory budget.
         if cause == Cause::OverBudget {
             continue;
         }
@@ -58,7 +60,7 @@ async fn every_cause_survives_the_proxy_and_the_client() {
         let code = if is_final { Code::FailedPrecondition } else { Code::Unavailable };
         let error = proxied_error(cause.name(), code).await;
         let is_kept = match error {
-            // A write without a number is not repeated after the code `Unavailable`.
+            // A write without a sequence number is not retried after `Unavailable`.
             Error::UnknownOutcome { .. } => cause.effect() == CallEffect::Unknown || !is_final,
             Error::Unreachable { .. } => cause == Cause::Unreachable,
             Error::Login { .. } => cause == Cause::LoginFailed,
@@ -70,13 +72,13 @@ async fn every_cause_survives_the_proxy_and_the_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cause_of_a_later_release_is_an_unknown_outcome() {
+async fn a_cause_from_a_later_release_is_treated_as_an_unknown_outcome() {
     let error = proxied_error("of-a-later-release", Code::FailedPrecondition).await;
     assert!(matches!(error, Error::UnknownOutcome { .. }), "{error:?}");
 }
 
 #[test]
-fn a_member_names_the_cause_beside_the_code_and_text_of_etcd() {
+fn a_member_sends_the_cause_along_with_the_etcd_code_and_message() {
     let cluster = Cluster::up("causes", 1);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {

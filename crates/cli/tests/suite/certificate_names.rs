@@ -1,4 +1,4 @@
-//! What the names in a certificate mean to Consul's agents and to ZooKeeper's ACLs.
+//! Tests how Consul agents and ZooKeeper ACLs interpret the names in a certificate.
 
 use crate::as_etcd::{called, words};
 use crate::certificates::{N1, authority, files, request, serving};
@@ -13,9 +13,10 @@ use tls::{Files, KeyPair, Options, Security};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
-/// Any host with a certificate for its own address could act as a server, and got the agent's tokens.
+/// Regression test: any host with a certificate for its own address could impersonate a server and
+/// receive the agent's tokens.
 #[test]
-fn with_verify_server_hostname_an_agent_refuses_a_certificate_for_an_address() {
+fn with_verify_server_hostname_an_agent_rejects_a_certificate_for_an_address() {
     let dir = authority("names-agent", &[]);
     certs(&dir, &words("node host 127.76.1.1")).ok();
     let tls =
@@ -33,10 +34,11 @@ fn with_verify_server_hostname_an_agent_refuses_a_certificate_for_an_address() {
 }
 
 #[test]
-fn flags_that_would_bypass_verify_server_hostname_are_refused() {
+fn flags_that_would_bypass_verify_server_hostname_are_rejected() {
     let dir = authority("names-flags", &[]);
     write(&dir, "tls.hcl", "verify_server_hostname = true");
-    // The data directory cannot be made, so a start that is not refused ends too.
+    // The data directory cannot be created, so the process exits even if it wrongly accepts the
+    // flags.
     let agent = "agent --data-dir ca.crt/d --config-dir tls.hcl --join HTTP://127.0.0.1:1";
     let server = "server --data-dir ca.crt/d --consul-config-dir tls.hcl --listen-consul-urls http://127.0.0.1:0 \
         --listen-client-urls https://127.0.0.1:0 --cert-file n1.crt --key-file n1.key \
@@ -49,7 +51,8 @@ fn flags_that_would_bypass_verify_server_hostname_are_refused() {
     );
 }
 
-/// Waits until a command logs `text`. It joins a server whose certificate has only an address.
+/// Runs a command that joins a server whose certificate contains only an IP address, and waits
+/// until the command logs `text`.
 fn join_logs(name: &str, line: &str, text: &str) {
     let dir = authority(name, &[]);
     write(&dir, "tls.hcl", r#"ca_file = "ca.crt" verify_server_hostname = true"#);
@@ -63,20 +66,21 @@ fn join_logs(name: &str, line: &str, text: &str) {
 }
 
 #[test]
-fn the_servers_name_follows_the_flags_of_an_agent() {
+fn agent_flags_determine_the_expected_server_name() {
     let line = "agent --config-dir tls.hcl --listen-dns-urls none --consul-datacenter east --consul-domain example";
     join_logs("names-datacenter", line, "is not valid for server.east.example");
 }
 
-/// It trusted the system's CAs. A name is checked only after its chain was accepted.
+/// Regression test: the agent trusted the system CAs instead. The name is only checked after the
+/// chain is verified, so a name error proves that the right CA was used.
 #[test]
-fn an_agent_with_a_certificate_in_its_flags_keeps_the_ca_of_its_files() {
+fn an_agent_with_certificate_flags_still_uses_the_ca_from_its_config_files() {
     let line = "agent --config-dir tls.hcl --listen-dns-urls none --cert n1.crt --key n1.key";
     join_logs("names-ca", line, "is not valid for server.dc1.consul");
 }
 
 #[test]
-fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
+fn with_verify_server_hostname_a_joining_server_verifies_the_server_name() {
     let [client, peer] = ports();
     let line = format!(
         "server --name n2 --consul-config-dir tls.hcl --listen-client-urls https://127.0.0.1:{client} --cert-file n1.crt --key-file n1.key \
@@ -87,7 +91,8 @@ fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
     join_logs("names-plain", &format!("{line} --join http://127.0.0.1:1"), "does not use TLS");
 }
 
-/// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.
+/// Connects a ZooKeeper client through a relay on `runtime` that presents the certificate
+/// `NAME.crt`.
 fn client(runtime: &Runtime, dir: &Path, name: &str, port: u16) -> Client {
     let [certificate, key] = ["crt", "key"].map(|end| dir.join(format!("{name}.{end}")));
     let own = Some(KeyPair { certificate, key });
@@ -105,10 +110,11 @@ fn client(runtime: &Runtime, dir: &Path, name: &str, port: u16) -> Client {
     Client::connect(relay, 0, None)
 }
 
-/// After an import, a client with an e-mail address or a `UID` in its subject got NoAuth on its own znodes.
+/// Regression test: after an import, a client with an email address or a `UID` in its subject got
+/// NoAuth on its own znodes.
 #[test]
 #[ignore = "needs openssl"]
-fn an_acl_names_a_subject_as_java_or_as_release_0_1_writes_it() {
+fn an_acl_matches_a_subject_in_java_format_or_in_release_0_1_format() {
     let of_java = "1.2.840.113549.1.9.1=#1603614062,UID=7,CN=ann";
     let of_v1 = "Email=a@b,uid=7,CN=ann";
     let dir = authority("names-subject", &["bob"]);
@@ -128,7 +134,8 @@ fn an_acl_names_a_subject_as_java_or_as_release_0_1_writes_it() {
             .unwrap();
         assert_eq!([ann.get(path).err(), bob.get(path).err()], [None, Some(NO_AUTH)], "{path}");
     }
-    // The way back, to ZooKeeper or to 0.1, needs the one or the other.
+    // Both formats are stored, because rolling back to ZooKeeper needs one and downgrading to 0.1
+    // needs the other.
     let both = [vec![0, 0, 0, 2], entry("x509", of_java), entry("x509", of_v1)].concat();
     assert!(ann.call(6, &[&string("/own")]).unwrap().starts_with(&both));
 }
@@ -147,7 +154,7 @@ fn a_node_warns_if_its_own_chain_is_too_large() {
 }
 
 #[test]
-fn the_handshakes_of_peers_are_reported_once() {
+fn the_peer_handshake_metric_is_exported_once() {
     let dir = authority("names-pools", &[]);
     let peer = [
         ("peer-cert-file", "n1.crt"),

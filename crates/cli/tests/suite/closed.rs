@@ -1,4 +1,5 @@
-//! Settings that close ZooKeeper or Consul close the whole cluster.
+//! Tests that enabling access control for the ZooKeeper or Consul API also closes the rest of the
+//! cluster to anonymous callers.
 
 use crate::consul::CONSUL;
 use crate::harness::consul::call;
@@ -9,7 +10,7 @@ use crate::tls::logged;
 use std::fs;
 use std::path::PathBuf;
 
-/// A cluster of one, which keeps its data and its ports over restarts.
+/// A single-node cluster that keeps its data and ports across restarts.
 struct Machine {
     home: PathBuf,
     url: String,
@@ -68,7 +69,8 @@ impl Machine {
         assert!(token.contains("SecretID"), "{token}");
     }
 
-    /// Replaces the data by its backup. Returns the notes of the restore.
+    /// Backs up the node and replaces its data with the restored backup. Returns the notes printed
+    /// by the restore.
     fn restore_without_users(&self, node: Running) -> String {
         self.as_administrator("snapshot save backup").ok();
         drop(node);
@@ -91,9 +93,10 @@ impl Machine {
     }
 }
 
-/// A caller without a token filled `default`, and the writes of Consul's and ZooKeeper's clients stopped.
+/// Regression test: a caller without a token could fill the `default` keyspace, which blocked
+/// writes from Consul and ZooKeeper clients.
 #[test]
-fn with_acls_that_deny_a_stranger_cannot_write_through_the_api_of_etcd() {
+fn default_deny_acls_block_anonymous_writes_through_the_etcd_api() {
     let machine = Machine::new("closed-deny");
     let [port] = ports();
     let listen = format!("--listen-consul-urls=http://127.0.0.1:{port}");
@@ -108,9 +111,10 @@ fn with_acls_that_deny_a_stranger_cannot_write_through_the_api_of_etcd() {
     assert_eq!(put(&format!("kv/key?token={secret}")).status, 200);
 }
 
-/// Any local user saved and deleted the tree through the client port.
+/// Regression test: any local user could back up and delete the ZooKeeper tree through the client
+/// port.
 #[test]
-fn a_zoo_cfg_that_needs_client_certificates_leaves_no_way_around_them() {
+fn client_certificates_required_by_zoo_cfg_cannot_be_bypassed() {
     let machine = Machine::new("closed-zoo-cfg");
     let home = text(&machine.home);
     let [secure] = ports();
@@ -139,7 +143,7 @@ fn a_zoo_cfg_that_needs_client_certificates_leaves_no_way_around_them() {
 
 #[test]
 #[ignore = "long"]
-fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_work() {
+fn a_start_that_would_lock_out_etcd_clients_fails_and_both_suggested_fixes_work() {
     let machine = Machine::new("closed-start");
     let log = machine.home.join("log");
     let node = machine.start(&[]);
@@ -173,7 +177,7 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     machine.as_stranger("ctl role add app").ok();
 }
 
-/// Ignoring the setting would lock etcd clients out without a word.
+/// Ignoring the setting would silently lock out etcd clients.
 #[test]
 fn a_node_that_still_has_anonymous_etcd_refuses_to_start() {
     let machine = Machine::new("closed-anonymous-etcd");
@@ -193,9 +197,10 @@ fn a_node_that_still_has_anonymous_etcd_refuses_to_start() {
     machine.start(&["--anonymous-etcd=false"]);
 }
 
-/// `snapshot save` left the metadata out if the cluster had neither users nor keyspaces.
+/// Regression test: `snapshot save` omitted the metadata if the cluster had neither users nor
+/// keyspaces.
 #[test]
-fn the_backup_of_a_closed_cluster_without_keyspaces_restores_a_closed_one() {
+fn a_closed_cluster_without_keyspaces_stays_closed_after_a_restore() {
     let machine = Machine::new("closed-backup");
     let node = machine.start(&["--listen-zookeeper-urls=tcp://127.0.0.1:0"]);
     assert!(!machine.restore_without_users(node).contains("had users"));
@@ -203,16 +208,18 @@ fn the_backup_of_a_closed_cluster_without_keyspaces_restores_a_closed_one() {
     machine.assert_refuses("put key value");
 }
 
-/// The restored cluster served ZooKeeper's and Consul's data to anybody, without a warning.
+/// Regression test: the restored cluster served ZooKeeper and Consul data to anyone, without a
+/// warning.
 #[test]
-fn the_restore_of_a_closed_cluster_warns_of_lost_users() {
+fn restoring_a_closed_cluster_warns_about_lost_users() {
     let machine = Machine::new("closed-lost-users");
     let node = machine.start(&["--listen-zookeeper-urls=tcp://127.0.0.1:0", "--bcrypt-cost=4"]);
     machine.enable_users();
     assert!(machine.restore_without_users(node).contains("had users"));
 }
 
-/// The backup and the restore both left out metadata that had only the memory of the ACLs.
+/// Regression test: both backup and restore omitted the metadata if it only recorded that ACLs had
+/// been bootstrapped.
 #[test]
 fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     let machine = Machine::new("closed-second-bootstrap");
@@ -222,7 +229,7 @@ fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     let node = machine.start(&flags);
     assert_eq!(bootstrap().status, 200);
     drop(node);
-    // A node that serves Consul's API would create the keyspace again.
+    // A node that serves the Consul API would recreate the keyspace.
     let node = machine.start(&[]);
     machine.as_administrator("keyspace remove consul --yes").ok();
     machine.restore_without_users(node);
@@ -231,9 +238,10 @@ fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     assert_eq!(bootstrap().status, 403);
 }
 
-/// Any local user read Consul's keys and bootstrapped its ACLs through the client port.
+/// Regression test: any local user could read Consul keys and bootstrap ACLs through the client
+/// port.
 #[test]
-fn a_plain_port_beside_consuls_client_certificates_stops_the_start() {
+fn a_plaintext_port_prevents_startup_if_consul_requires_client_certificates() {
     let machine = Machine::new("closed-consul-certificates");
     let home = text(&machine.home);
     run(&["certs", "--dir", home, "init"]).ok();
@@ -255,9 +263,10 @@ fn a_plain_port_beside_consuls_client_certificates_stops_the_start() {
     machine.start(&Vec::from_iter(tls.split(' ').chain(["--open"])));
 }
 
-/// Only a token permitted the removal, and without ACLs nobody has one.
+/// Regression test: removing a server required a token, but there are no tokens when ACLs are
+/// disabled.
 #[test]
-fn without_acls_a_client_of_consul_removes_a_server_of_a_closed_cluster() {
+fn without_acls_a_consul_client_can_remove_a_server_from_a_closed_cluster() {
     let machine = Machine::new("closed-remove-peer");
     let [port] = ports();
     let listen = format!("--listen-consul-urls=http://127.0.0.1:{port}");
@@ -274,10 +283,11 @@ fn without_acls_a_client_of_consul_removes_a_server_of_a_closed_cluster() {
     assert!(!machine.as_stranger("ctl member list").ok().contains(&address));
 }
 
-/// Without the users the cluster was open, and a stranger saved Consul's keyspace.
+/// Regression test: once the users were gone, the cluster was open and an anonymous caller could
+/// back up the Consul keyspace.
 #[test]
 #[ignore = "needs curl"]
-fn acls_that_only_the_users_permitted_keep_the_cluster_closed_without_them() {
+fn acls_bootstrapped_under_authentication_keep_the_cluster_closed_after_it_is_disabled() {
     let machine = Machine::new("closed-by-users");
     let flags = [CONSUL, "--bcrypt-cost=4"];
     let steal = "--keyspace=consul snapshot save stolen";
@@ -304,7 +314,7 @@ fn acls_that_only_the_users_permitted_keep_the_cluster_closed_without_them() {
 
 #[test]
 #[ignore = "needs curl"]
-fn with_the_open_flag_a_bootstrap_under_users_closes_nothing() {
+fn with_the_open_flag_an_acl_bootstrap_under_authentication_does_not_close_the_cluster() {
     let machine = Machine::new("closed-not-by-users");
     let _node = machine.start(&[CONSUL, "--bcrypt-cost=4", "--open"]);
     machine.enable_users();
@@ -313,9 +323,10 @@ fn with_the_open_flag_a_bootstrap_under_users_closes_nothing() {
     machine.as_stranger("ctl role add app").ok();
 }
 
-/// The flag had no effect once a role existed, so the node served everybody and accepted any password.
+/// Regression test: the flag had no effect once a role existed, so the node served everyone and
+/// accepted any password.
 #[test]
-fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
+fn a_root_password_that_cannot_enable_authentication_prevents_startup() {
     let machine = Machine::new("closed-root-password");
     let password = machine.home.join("password");
     fs::write(&password, "pw").expect("a file");
@@ -347,9 +358,10 @@ fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
     assert_start_fails();
 }
 
-/// Only keys counted, so clients that take locks were shut out.
+/// Regression test: the check only looked for keys, so clients that only take locks were locked
+/// out.
 #[test]
-fn a_lease_without_keys_stops_a_start_that_would_close_the_cluster() {
+fn a_lease_without_keys_prevents_a_start_that_would_close_the_cluster() {
     let machine = Machine::new("closed-lease");
     let node = machine.start(&[]);
     machine.as_stranger("ctl lease grant 600").ok();
@@ -359,10 +371,10 @@ fn a_lease_without_keys_stops_a_start_that_would_close_the_cluster() {
     assert_eq!(node.wait(), Some(1));
 }
 
-/// The command that the refusal named got "ACL support disabled".
+/// Regression test: the command suggested by the error failed with "ACL support disabled".
 #[test]
 #[ignore = "needs curl"]
-fn an_administrator_bootstraps_a_restored_open_cluster_and_so_closes_it() {
+fn bootstrapping_acls_as_administrator_closes_a_restored_open_cluster() {
     let machine = Machine::new("closed-by-bootstrap");
     let node = machine.start(&[]);
     machine.as_stranger("keyspace create consul").ok();

@@ -1,4 +1,5 @@
-//! An operator's tasks with the shortest command lines, and the spellings of the previous release.
+//! Tests common operator tasks with minimal command lines, and the command names of the previous
+//! release.
 
 use crate::as_etcd::words;
 use crate::harness::http::{Request, page};
@@ -10,7 +11,8 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Members on loopback addresses of their own, so that they can use the default ports.
+/// A set of members that each have their own loopback address, so that they can all use the default
+/// ports.
 struct Site {
     dir: PathBuf,
     subnet: &'static str,
@@ -44,7 +46,7 @@ impl Site {
         binary
     }
 
-    /// Starts a member with six flags, of which `cluster` is the last.
+    /// Starts a member with six flags. `cluster` is the last of them.
     fn start(&self, number: usize, data: &str, cluster: &str) -> Running {
         let line = format!(
             "server --name n{number} --data-dir {data}/n{number} --address {} --certs-dir certs --root-password-file password {cluster}",
@@ -67,7 +69,8 @@ impl Site {
         output(self.binary(), &words(&format!("--endpoints {endpoints} --certs-dir certs {line}")))
     }
 
-    /// The role, health and mode of a member, once `status` and `member list` agree on them.
+    /// Waits until `status` and `member list` both show the expected role, health and mode for a
+    /// member.
     fn wait_for_member(&self, name: &str, expected: [&str; 3]) {
         let shows = |line: &str, key: &str| {
             let listed: Value = serde_json::from_str(&self.call(line).out).unwrap_or_default();
@@ -89,7 +92,7 @@ impl Site {
 
 #[test]
 #[ignore = "long"]
-fn a_secure_cluster_needs_six_flags_and_every_mode_has_one_way_back() {
+fn a_secure_cluster_needs_six_flags_and_activate_ends_every_maintenance_mode() {
     let site = Site::new("six-flags", "127.97.1");
     let mut members = site.start_all("data");
     let at_first =
@@ -118,7 +121,8 @@ fn a_secure_cluster_needs_six_flags_and_every_mode_has_one_way_back() {
     assert!(events.contains("shard 0 of orders") && !events.contains(" g0 "), "{events}");
 }
 
-/// The guide's formula was easy to get wrong, and without it both restores continued at the same revision.
+/// Regression test: the guide's formula for the revision bump was easy to get wrong, and without a
+/// bump both restores continued from the same revision.
 #[test]
 #[ignore = "long"]
 fn restoring_one_backup_twice_never_reuses_a_revision() {
@@ -141,7 +145,8 @@ fn restoring_one_backup_twice_never_reuses_a_revision() {
     }
 }
 
-/// Each restore added the whole clock to the revision of the one before, so a later `recover cluster` went back.
+/// Regression test: each restore added the full clock value to the revision of the previous
+/// restore, so a later `recover cluster` moved revisions backwards.
 #[test]
 fn restoring_keyspaces_does_not_put_revisions_ahead_of_the_clock() {
     let cluster = Cluster::up("restore-clock", 1);
@@ -176,7 +181,8 @@ fn call(cluster: &Cluster, line: &str) -> Output {
     output(command(), &words(&format!("--endpoints {endpoints} {line}")))
 }
 
-/// With `--partition /`, every key that started with a slash was in one shard.
+/// Regression test: with `--partition /`, all keys that started with a slash were placed in the
+/// same shard.
 #[test]
 fn keys_with_a_leading_delimiter_are_spread_over_the_shards() {
     let cluster = Cluster::up("leading-delimiter", 1);
@@ -205,7 +211,7 @@ fn keys_with_a_leading_delimiter_are_spread_over_the_shards() {
 fn doctor_reports_a_shard_with_most_of_the_keys() {
     let cluster = Cluster::up("skewed-data", 1);
     call(&cluster, "keyspace create orders --shards 3 --partition /").ok();
-    // The benchmark's keys all start with `bench/`, and `get` writes each of them first.
+    // All benchmark keys start with `bench/`, and `bench get` writes each key before reading it.
     call(&cluster, "bench get --keyspace orders --keys 1000 --seconds 1 --val-size 1KiB").ok();
     let report = call(&cluster, "doctor").out;
     assert!(report.contains("has 1000 of the keyspace's 1000 keys"), "{report}");
@@ -214,7 +220,7 @@ fn doctor_reports_a_shard_with_most_of_the_keys() {
 }
 
 #[test]
-fn an_old_spelling_works_and_prints_one_notice() {
+fn a_renamed_command_still_works_and_prints_one_notice() {
     let cluster = Cluster::up("old-spellings", 1);
     let old = call(&cluster, "node ls");
     assert_eq!(old.err.lines().count(), 1, "{old:?}");

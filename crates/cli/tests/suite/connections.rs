@@ -1,5 +1,4 @@
-//! Connections of which there are more than a server may have open: none of them lock out
-//! the others, nor health, metrics and peers.
+//! Tests that excess connections cannot lock out other clients, health checks, metrics or peers.
 
 use crate::harness::http::page;
 use crate::harness::{Running, command, wait_until, without_our_words};
@@ -8,10 +7,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-/// What a client of HTTP/2 says first.
+/// The HTTP/2 client preface, followed by an empty SETTINGS frame.
 const HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// A server that may have 400 files open, its client port and its peer port.
+/// Starts a server with a limit of 400 open files. Returns it with its client and peer addresses.
 fn small_server(name: &str) -> (Running, String, String) {
     let mut shell = without_our_words(Command::new("sh"));
     shell.args(["-c", "ulimit -n 400; exec \"$0\" \"$@\""]).arg(command().get_program());
@@ -25,16 +24,17 @@ fn connect(address: &str) -> TcpStream {
     TcpStream::connect(address).expect("it listens")
 }
 
-/// Whether the server has closed it, as soon as it says something or does.
+/// Blocks until the server sends data or closes the connection. Returns true if it closed the
+/// connection.
 pub(crate) fn is_closed(mut socket: &TcpStream) -> bool {
     !matches!(socket.read(&mut [0]), Ok(1))
 }
 
 #[test]
 #[ignore = "long"]
-fn silent_connections_do_not_block_clients_and_time_out() {
+fn idle_connections_time_out_and_do_not_block_clients() {
     let (_server, client, _) = small_server("connections-silent");
-    // As a health check that only looks whether the port is open.
+    // Connect and disconnect immediately, like a TCP health check.
     (0..1000).for_each(|_| drop(connect(&client)));
     let silent: Vec<_> = (0..600).map(|_| connect(&client)).collect();
     assert!(serves(&client));

@@ -1,4 +1,4 @@
-//! Consul's API through the program: `dev`, `service`, `import`, `agent` and backups.
+//! End-to-end tests of the Consul API with `dev`, `service`, `import`, `agent` and backups.
 
 use crate::harness::agent::Agent;
 use crate::harness::consul::{Response, count_instances, send};
@@ -22,7 +22,7 @@ pub(crate) fn http(at: &str, request: &str, body: &str) -> Response {
     Response::read(begin(at, request, body)).expect("a response")
 }
 
-/// Repeats a request until the cluster has a leader for it.
+/// Retries a request until the cluster has a leader that can serve it.
 pub(crate) fn served(at: &str, request: &str, body: &str) -> Response {
     let mut last = None;
     wait_until(request, || last.insert(http(at, request, body)).status != 500);
@@ -41,7 +41,7 @@ fn failure(output: Output) -> String {
     output.err
 }
 
-/// A node with these further flags, and its client address.
+/// Starts a node with these extra flags. Returns it with its client address.
 pub(crate) fn node(data: &Path, flags: &[&str]) -> (Running, String) {
     let [port] = ports();
     let mut server = command();
@@ -59,7 +59,7 @@ pub(crate) fn node(data: &Path, flags: &[&str]) -> (Running, String) {
 pub(crate) const CONSUL: &str = "--listen-consul-urls=http://127.0.0.1:0";
 
 #[test]
-fn dev_prints_the_addresses_at_which_it_serves_consul_and_dns() {
+fn dev_prints_its_consul_and_dns_addresses() {
     let cluster = Cluster { dir: directory("consul-banner") };
     let banner = cluster.dev(&["-d", "-n", "1", "--ports", "auto"]).ok();
     let after = |start| banner.split_once(start).and_then(|it| it.1.split_whitespace().next());
@@ -148,7 +148,8 @@ fn consul_import_keeps_flags_and_replaces_keys_only_with_overwrite() {
     assert!(failure(import(&pairs, &["--data-dir", "nowhere"])).contains("running cluster"));
 }
 
-/// Each member is killed in turn, so the one that holds the query is among them, and so is the leader.
+/// Kills each member in turn. This covers both the leader and the member that holds the blocking
+/// query.
 #[test]
 #[ignore = "long"]
 fn a_blocking_query_and_a_session_at_an_agent_survive_each_member_restart() {
@@ -169,7 +170,7 @@ fn a_blocking_query_and_a_session_at_an_agent_survive_each_member_restart() {
     for node in cluster.ps() {
         cluster.dev(&["kill", &node.name]).ok();
         served(&url, &format!("PUT /v1/session/renew/{session}"), "").json();
-        // A second application of this write would return false.
+        // This write would return false if it were applied twice.
         assert_eq!(http(&url, &format!("PUT /v1/kv/{}?cas=0", node.name), "").json(), true);
         cluster.dev(&["start", &node.name]).ok();
         served(&node.endpoint, "GET /v1/kv/lock?consistent", "").json();
@@ -182,7 +183,7 @@ fn a_blocking_query_and_a_session_at_an_agent_survive_each_member_restart() {
     assert!(metric("retries_total") > 0 && metric("writers_total") > 0);
 }
 
-/// The retries of an agent rely on this, and on the echo of the number.
+/// Agent retries depend on this deduplication, and on the response echoing the sequence number.
 #[test]
 fn retry_with_the_same_sequence_number_creates_no_second_session() {
     let (_node, at) = node(&directory("consul-once"), &[CONSUL]);
@@ -194,7 +195,8 @@ fn retry_with_the_same_sequence_number_creates_no_second_session() {
         Response::read(socket).expect("a response")
     };
     served(&at, "PUT /v1/kv/k", "").json();
-    // It needs no entry in the log, so its number stays free, and the response must not say otherwise.
+    // A read-only transaction creates no log entry and does not consume its sequence number, so the
+    // response must not echo the number.
     let read = r#"[{"KV":{"Verb":"get","Key":"k"}}]"#;
     assert!(!numbered(1, "txn", read).head.contains("trimaran-number"));
     let create = |sequence| {
@@ -207,10 +209,11 @@ fn retry_with_the_same_sequence_number_creates_no_second_session() {
     assert_eq!(http(&at, "GET /v1/session/list", "").json().as_array().map(Vec::len), Some(2));
 }
 
-/// A service of an agent is in the backup too, but the agent decides: the matrix has that row.
+/// The backup also contains services registered through an agent, but the agent is authoritative
+/// for those. The `matrix` tests cover that case.
 #[test]
 #[ignore = "long"]
-fn a_backup_keeps_the_keys_and_services_of_consul() {
+fn a_backup_preserves_consul_keys_and_services() {
     let home = directory("consul-backup");
     let (old, at) = node(&home.join("old"), &[CONSUL]);
     assert_eq!(served(&at, "PUT /v1/kv/k?flags=7", "v").json(), true);
@@ -229,7 +232,7 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     assert_eq!(entry(&restored), entry(&at));
     assert!(ours(&restored, &["service", "show", "web"]).ok().contains("10.0.0.1:80"));
 
-    // A restore in place keeps what the server's own agent holds.
+    // An in-place restore keeps the services of the server's built-in agent.
     assert_eq!(http(&at, "PUT /v1/agent/service/register", r#"{"Name":"db"}"#).status, 200);
     drop(old);
     fs::remove_dir_all(home.join("old/member")).expect("it is removed");
@@ -239,8 +242,9 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     });
 }
 
-/// Any caller of the client port got the keys by `snapshot save`, or deleted them by `keyspace remove`. A proxy stands for
-/// all callers that the node cannot recognize as its owner.
+/// Regression test: any caller on the client port could read the keys with `snapshot save` or
+/// delete them with `keyspace remove`. The proxy represents any caller that the node cannot
+/// identify as its owner.
 #[test]
 fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     let home = directory("consul-owner");
@@ -273,7 +277,7 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
 }
 
 #[test]
-fn rules_for_services_nodes_and_sessions_ignore_case_as_the_catalog_does() {
+fn service_node_and_session_rules_are_case_insensitive_like_the_catalog() {
     let cluster = Cluster::up("consul-case", 1);
     let at = format!("127.0.0.1:{}", cluster.ports("consul")[0]);
     let put = |path: &str, token: &str, body: Value| {

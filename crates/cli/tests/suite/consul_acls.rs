@@ -1,4 +1,4 @@
-//! Consul's ACLs hold through changes of the configuration and of the data.
+//! Tests that Consul ACLs stay in force across configuration changes and restores.
 
 use crate::as_etcd::words;
 use crate::consul_link::{SECRET, write};
@@ -17,7 +17,7 @@ use std::process::Command;
 const WEB: &str = r#"{"Node":"x","Address":"10.0.0.1","Service":{"Service":"web","Port":80}}"#;
 const ALLOW: &str = "--consul-acl-default-policy=allow";
 
-/// A single server, whose directory has the files `allow.hcl` and `deny.hcl`.
+/// A single server whose directory contains the files `allow.hcl` and `deny.hcl`.
 struct Server {
     dir: PathBuf,
     port: u16,
@@ -60,7 +60,7 @@ impl Server {
         self.process = Some(Running::start(server));
     }
 
-    /// The status of the first response that does not ask for a retry.
+    /// Retries a request while it fails with a retryable error, and returns the final status.
     fn status(&self, request: &str, body: &str) -> u16 {
         let mut status = 500;
         wait_until(request, || {
@@ -78,7 +78,7 @@ impl Server {
         restore_unchecked(file, |line| self.run(line));
     }
 
-    /// Checks that a stranger gets nothing, and returns the command that the refusal names.
+    /// Asserts that anonymous requests are denied. Returns the command that the error suggests.
     fn assert_locked(&self) -> String {
         for request in ["GET /v1/kv/k?stale", "PUT /v1/kv/k", "GET /v1/agent/services"] {
             assert_eq!(self.status(request, ""), 403, "{request}");
@@ -103,7 +103,7 @@ impl Server {
         self.status(&request, &format!(r#"{{"DefaultPolicy":"{policy}"}}"#))
     }
 
-    /// The lines of the log about that, in lower case.
+    /// Returns the log lines that report a change of the default policy to `deny`, in lower case.
     fn changes_to_deny(&self) -> Vec<String> {
         let log = fs::read_to_string(self.dir.join("log")).unwrap();
         log.lines().filter(|it| it.contains("from allow to deny")).map(str::to_lowercase).collect()
@@ -124,7 +124,7 @@ impl Server {
     }
 }
 
-/// Restores without the command's own check of the ACLs.
+/// Restores a backup, bypassing the command's own ACL check.
 fn restore_unchecked(file: &str, run: impl Fn(&str) -> Output) {
     let line = format!("recover keyspace consul --yes --from {file}");
     let mut result = run(&line);
@@ -134,9 +134,9 @@ fn restore_unchecked(file: &str, run: impl Fn(&str) -> Output) {
     result.ok();
 }
 
-/// The policy that the bootstrap had stored held whatever the files said.
+/// Regression test: the default policy stored at bootstrap overrode the configuration files.
 #[test]
-fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
+fn a_configured_deny_overrides_a_stored_allow_but_not_the_reverse() {
     let mut server = Server::up("acls-deny", "--consul-config-dir=allow.hcl");
     assert_eq!(server.bootstrap(), 200);
     assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
@@ -159,7 +159,7 @@ fn deny_in_the_files_replaces_a_stored_allow_and_allow_does_not_replace_deny() {
     assert!(both.err.contains("is deny in the Consul configuration"), "{both:?}");
 }
 
-/// Each request proposed a write of its own.
+/// Regression test: each request proposed its own write of the policy.
 #[test]
 fn concurrent_requests_store_deny_once() {
     let mut server = Server::up("acls-once", ALLOW);
@@ -177,9 +177,10 @@ fn concurrent_requests_store_deny_once() {
     assert_eq!(server.changes_to_deny().len(), 1);
 }
 
-/// Until the bootstrap the flag only caused a warning, and DNS answered also with `deny` in the files.
+/// Regression test: before the ACL bootstrap, the flag only logged a warning, and DNS served
+/// results even with `deny` in the configuration files.
 #[test]
-fn deny_closes_http_and_dns_before_the_bootstrap() {
+fn deny_blocks_http_and_dns_before_the_acl_bootstrap() {
     let mut server = Server::up("acls-unbootstrapped", "");
     assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
     for flag in ["--consul-config-dir=deny.hcl", "--consul-acl-default-policy=deny"] {
@@ -191,9 +192,9 @@ fn deny_closes_http_and_dns_before_the_bootstrap() {
     server.run("service show web").ok();
 }
 
-/// Root was refused until the bootstrap.
+/// Regression test: `root` was rejected until the ACLs were bootstrapped.
 #[test]
-fn deny_serves_users_before_the_bootstrap() {
+fn deny_allows_authenticated_users_before_the_acl_bootstrap() {
     let mut server = Server::up("acls-users", "");
     assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
     server.run("ctl user add root:pw").ok();
@@ -204,10 +205,11 @@ fn deny_serves_users_before_the_bootstrap() {
     server.run("--user=root:pw service show web").ok();
 }
 
-/// A backup from before the bootstrap switched the ACLs off, and anybody could bootstrap them again.
+/// Regression test: restoring a backup taken before the bootstrap disabled ACLs, and anyone could
+/// bootstrap them again.
 #[test]
 #[ignore = "long"]
-fn a_restore_that_would_open_the_keyspace_is_refused() {
+fn a_restore_that_would_open_the_keyspace_is_rejected() {
     let mut server = Server::up("acls-restore", ALLOW);
     let restore = "recover keyspace consul --yes --from";
     assert_eq!(server.status("PUT /v1/kv/k", ""), 200);
@@ -215,7 +217,8 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
     assert_eq!(server.bootstrap(), 200);
     server.run("snapshot save allow.snap").ok();
     server.run(&format!("{restore} allow.snap")).ok();
-    // With one rule, the anonymous token may read and write something under both policies.
+    // Add a rule, so that the anonymous token has some read and write access under both default
+    // policies.
     let policy = r#"{"Name":"p","Rules":"key \"public\" { policy = \"write\" }"}"#;
     assert_eq!(server.status(&format!("PUT /v1/acl/policy?token={SECRET}"), policy), 200);
     let anonymous =
@@ -232,7 +235,7 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
     }
     server.run(&format!("{restore} deny.snap")).ok();
 
-    // The configuration holds also against that flag.
+    // The configuration file takes precedence even over that flag.
     server.restart("--consul-config-dir=deny.hcl");
     assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
     for file in ["allow.snap", "without.snap"] {
@@ -241,7 +244,8 @@ fn a_restore_that_would_open_the_keyspace_is_refused() {
     }
 }
 
-/// After a restore or a removal, members served everybody, and anybody could bootstrap.
+/// Regression test: after the keyspace was restored or removed, members served everyone, and anyone
+/// could bootstrap ACLs.
 #[test]
 #[ignore = "needs curl"]
 fn a_keyspace_that_has_lost_its_acls_waits_for_an_administrator() {
@@ -260,12 +264,12 @@ fn a_keyspace_that_has_lost_its_acls_waits_for_an_administrator() {
     server.run("keyspace remove consul --yes").ok();
     let bootstrap = server.assert_locked();
     server.assert_grants_token(&bootstrap);
-    // So an operator gets in whose bootstrap has lost its response.
+    // This is how an operator regains access if the bootstrap response was lost.
     let token = r#"acl/token -d '{"Policies": [{"Name": "global-management"}]}'"#;
     server.assert_grants_token(&bootstrap.replace("acl/bootstrap", token));
 }
 
-/// The default policy was that of the backup.
+/// Regression test: a restore reset the default policy to the one in the backup.
 #[test]
 #[ignore = "long"]
 fn a_restore_does_not_change_deny_to_allow_but_a_token_does() {
@@ -280,7 +284,8 @@ fn a_restore_does_not_change_deny_to_allow_but_a_token_does() {
     }
 }
 
-/// The first caller of a restored cluster could take its data.
+/// Regression test: the first caller of a restored cluster could bootstrap ACLs and take over its
+/// data.
 #[test]
 #[ignore = "needs curl"]
 fn only_an_administrator_bootstraps_a_restored_cluster() {
@@ -298,10 +303,11 @@ fn only_an_administrator_bootstraps_a_restored_cluster() {
     server.assert_grants_token(&server.assert_locked());
 }
 
-/// A query that a member held during the restore got the restored value, whatever its token.
+/// Regression test: a blocking query that was pending during the restore returned the restored
+/// value, regardless of its token.
 #[test]
 #[ignore = "long"]
-fn no_member_agent_or_held_query_serves_a_restore_without_acls() {
+fn data_restored_without_acls_is_hidden_from_members_agents_and_blocking_queries() {
     let cluster = Cluster::up("acls-members", 3);
     let ports = cluster.ports("consul");
     let endpoints = cluster.endpoints().remove(0);
@@ -348,10 +354,11 @@ fn no_member_agent_or_held_query_serves_a_restore_without_acls() {
     });
 }
 
-/// ACLs in the data looked like a protection, in a cluster that anybody could back up.
+/// Regression test: restored ACLs gave a false sense of security in a cluster that anyone could
+/// back up.
 #[test]
 #[ignore = "long"]
-fn an_open_cluster_gets_acls_only_with_the_operators_consent() {
+fn restoring_acls_into_an_open_cluster_requires_confirmation() {
     let mut server = Server::up("acls-open", "");
     assert_eq!(server.bootstrap(), 401);
     server.restart("--open");
@@ -368,7 +375,7 @@ fn an_open_cluster_gets_acls_only_with_the_operators_consent() {
 
 #[test]
 #[ignore = "long"]
-fn doctor_names_the_agents_that_deny_would_take_out_of_dns() {
+fn doctor_lists_the_agents_that_deny_would_remove_from_dns() {
     let mut server = Server::up("acls-doctor", "");
     let agent = Agent::up("acls-doctor", &format!("127.0.0.1:{}", server.port));
     let is_named = |server: &Server| server.run("doctor").out.contains("1 agent has no token (h1)");
@@ -389,10 +396,10 @@ fn doctor_names_the_agents_that_deny_would_take_out_of_dns() {
     });
 }
 
-/// They said "healthy" and "no problems found".
+/// Regression test: the commands reported "healthy" and "no problems found".
 #[test]
 #[ignore = "long"]
-fn status_and_doctor_report_an_api_that_is_locked_for_lack_of_acls() {
+fn status_and_doctor_report_an_api_that_is_locked_because_its_acls_are_missing() {
     let server = Server::up("acls-locked", "--consul-acl-default-policy=deny");
     assert_eq!(server.status("GET /v1/kv/k", ""), 403);
     server.run("status --wait").ok();

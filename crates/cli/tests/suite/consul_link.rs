@@ -1,4 +1,5 @@
-//! The program under the name `consul`. Each test has loopback addresses of its own, and so can use Consul's ports.
+//! Tests the binary when invoked as `consul`. Each test uses its own loopback addresses, so it can
+//! use Consul's default ports.
 
 use crate::as_etcd::{called, words};
 use crate::harness::consul::Response;
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) const SECRET: &str = "5f0b1c8e-3a47-4d52-9c61-7e2a90b4d3f1";
 
-/// A process at an address of its own, whose name is that address.
+/// A process with its own IP address, which is also its node name.
 pub(crate) struct Host {
     pub(crate) process: Running,
     pub(crate) ip: String,
@@ -32,7 +33,8 @@ impl Host {
     ) -> Self {
         let log = dir.join(format!("{ip}.log"));
         let line = format!("agent -node {ip} -data-dir {ip} -bind {ip} -client {ip} {flags}");
-        // It stands for another machine, which cannot join through the socket of a member.
+        // The process simulates a separate machine, so it must not join through a member's Unix
+        // socket.
         command.env("TRIMARAN_SOCKET", "off");
         command.args(words(&line)).env("TMPDIR", dir).stderr(fs::File::create(&log).unwrap());
         Self { process: Running::start(command), ip: ip.into(), log }
@@ -48,7 +50,7 @@ impl Host {
         wait_until(&what, || self.call(request, "").is_some_and(|it| it.status == status));
     }
 
-    /// Waits until the list at `path` has so many items.
+    /// Waits until the list at `path` has `count` items.
     pub(crate) fn wait_for_count(&self, path: &str, count: usize) {
         let list = || {
             let response = self.call(&format!("GET {path}"), "")?;
@@ -74,7 +76,7 @@ pub(crate) fn write(dir: &Path, name: &str, text: &str) {
 }
 
 #[test]
-fn other_commands_than_the_agents_point_to_consuls_program() {
+fn non_agent_commands_point_to_the_consul_binary() {
     let dir = directory("consul-link-commands");
     assert!(consul(&dir, "version").ok().starts_with("Consul v1."));
     assert!(consul(&dir, "agent -h").ok().contains("-bootstrap-expect"));
@@ -91,7 +93,7 @@ fn other_commands_than_the_agents_point_to_consuls_program() {
 }
 
 #[test]
-fn dev_serves_its_files_until_it_is_told_to_leave_and_keeps_nothing() {
+fn dev_mode_serves_its_config_files_until_it_leaves_and_persists_nothing() {
     let dir = directory("consul-link-dev");
     write(&dir, "a.hcl", r#"service { name = "web" } datacenter = "east""#);
     let mut host = Host::start(&dir, "127.56.1.1", "-dev -config-file a.hcl -pid-file pid");
@@ -110,7 +112,7 @@ fn dev_serves_its_files_until_it_is_told_to_leave_and_keeps_nothing() {
 }
 
 #[test]
-fn a_client_leaves_at_a_signal_unless_its_files_say_otherwise() {
+fn a_client_leaves_on_a_signal_unless_configured_otherwise() {
     let dir = directory("consul-link-client");
     write(&dir, "a.hcl", r#"service { name = "web" }"#);
     let server = Host::start(&dir, "127.56.2.1", "-dev");
@@ -132,7 +134,7 @@ fn a_client_leaves_at_a_signal_unless_its_files_say_otherwise() {
 
 #[test]
 #[ignore = "long"]
-fn servers_with_one_configuration_form_one_cluster_that_a_further_one_joins() {
+fn servers_with_identical_configuration_form_one_cluster_and_an_extra_server_joins_it() {
     let dir = directory("consul-link-servers");
     let flags = "-server -bootstrap-expect 3 -retry-join 127.56.3.1 -retry-join 127.56.3.2:8301 -retry-join 127.56.3.3";
     let start = |number: u8| Host::start(&dir, &format!("127.56.3.{number}"), flags);
@@ -153,7 +155,7 @@ fn servers_with_one_configuration_form_one_cluster_that_a_further_one_joins() {
 
 #[test]
 #[ignore = "long"]
-fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving() {
+fn servers_that_share_one_join_address_form_a_cluster_and_can_be_replaced_by_leaving() {
     let dir = directory("consul-link-hub");
     let start = |number: u8, join: u8| {
         let flags = format!("-server -bootstrap-expect 3 -retry-join 127.56.9.{join}");
@@ -186,7 +188,7 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
     start(1, 3).wait_for_status("GET /v1/kv/k", 200);
 }
 
-/// The agent knew only its configured server after a restart.
+/// Regression test: after a restart, the agent only knew the server in its configuration.
 #[test]
 #[ignore = "long"]
 fn an_agent_remembers_the_other_servers() {
@@ -212,10 +214,11 @@ fn an_agent_remembers_the_other_servers() {
     client().wait_for_status("PUT /v1/kv/k", 200);
 }
 
-/// It trusted a remembered server only if most of the remembered ones were still members.
+/// Regression test: the agent only trusted a saved server if most of the saved servers were still
+/// members.
 #[test]
 #[ignore = "long"]
-fn an_agent_finds_the_one_server_that_is_left_of_those_it_remembers() {
+fn an_agent_finds_the_last_remaining_server_in_its_saved_list() {
     let dir = directory("consul-link-left");
     let join = "-retry-join 127.56.30.1";
     let first = Host::start(&dir, "127.56.30.1", "-server -bootstrap");
@@ -240,7 +243,7 @@ fn an_agent_finds_the_one_server_that_is_left_of_those_it_remembers() {
 
 #[test]
 #[ignore = "long"]
-fn a_default_token_holds_only_at_the_agents_listener_and_outlasts_a_restart_if_the_files_say_so() {
+fn a_default_token_applies_only_to_the_agent_listener_and_persists_if_configured() {
     let dir = directory("consul-link-tokens");
     let acl = r#"enabled = true default_policy = "deny" enable_token_persistence = true"#;
     write(&dir, "a.hcl", &format!(r#"acl {{ {acl} tokens {{ master = "{SECRET}" }} }}"#));
@@ -292,7 +295,7 @@ fn the_initial_management_token_closes_a_cluster_before_its_first_request() {
 }
 
 #[test]
-fn the_acls_of_the_files_also_hold_for_a_keyspace_that_is_created_again() {
+fn configured_acls_also_apply_to_a_recreated_keyspace() {
     let dir = directory("consul-link-again");
     write(
         &dir,
@@ -317,7 +320,7 @@ fn the_acls_of_the_files_also_hold_for_a_keyspace_that_is_created_again() {
 }
 
 #[test]
-fn a_server_whose_files_deny_by_default_serves_only_the_bootstrap_until_then() {
+fn a_default_deny_server_serves_only_the_acl_bootstrap_until_it_is_bootstrapped() {
     let dir = directory("consul-link-embedded");
     write(
         &dir,
@@ -344,7 +347,7 @@ fn a_server_whose_files_deny_by_default_serves_only_the_bootstrap_until_then() {
 }
 
 #[test]
-fn servers_and_clients_use_the_certificates_of_their_files() {
+fn servers_and_clients_use_the_certificates_in_their_config_files() {
     let dir = directory("consul-link-tls");
     fs::create_dir_all(&dir).unwrap();
     for line in ["init", "node s server.dc1.consul", "node other 127.56.6.1", "client c"] {
@@ -375,7 +378,7 @@ fn servers_and_clients_use_the_certificates_of_their_files() {
 }
 
 #[test]
-fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
+fn unsafe_configurations_are_rejected_with_a_hint() {
     let dir = directory("consul-link-refused");
     fs::create_dir_all(dir.join("old/raft")).unwrap();
     write(&dir, "down.hcl", r#"acl { enabled = true down_policy = "deny" }"#);

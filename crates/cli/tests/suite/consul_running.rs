@@ -1,4 +1,5 @@
-//! What the setups of Consul rely on once they run: DNS settings, logs and health checks, at servers and at agents.
+//! Tests runtime features that Consul deployments depend on: DNS settings, logging and health
+//! checks, on both servers and agents.
 
 use crate::as_etcd::{called, words};
 use crate::consul_link::{Host, write};
@@ -15,7 +16,8 @@ fn consul(dir: &Path, line: &str) -> Output {
     output(called("consul", dir), &words(line))
 }
 
-/// A server and an agent in the network `127.57.NUMBER`, once they know each other.
+/// Starts a server and an agent in the network `127.57.NUMBER`, and waits until they have
+/// discovered each other.
 fn server_and_agent(dir: &Path, number: u8, [of_server, of_agent]: [&str; 2]) -> [Host; 2] {
     let server = Host::start(dir, &format!("127.57.{number}.2"), &format!("-dev {of_server}"));
     server.wait_for_status("PUT /v1/kv/k", 200);
@@ -25,7 +27,7 @@ fn server_and_agent(dir: &Path, number: u8, [of_server, of_agent]: [&str; 2]) ->
     [server, agent]
 }
 
-/// The records of all sections. The response must come from `at`.
+/// Sends a DNS query and returns the records of all sections. The response must come from `at`.
 fn resolve(at: &str, name: &str, kind: TYPE) -> Vec<ResourceRecord<'static>> {
     let mut query = Packet::new_query(1);
     query.questions.push(Question::new(
@@ -46,7 +48,7 @@ fn resolve(at: &str, name: &str, kind: TYPE) -> Vec<ResourceRecord<'static>> {
 }
 
 #[test]
-fn dns_obeys_its_settings() {
+fn dns_settings_take_effect() {
     let dir = directory("consul-dns-settings");
     let settings = r#"dns_config {
         only_passing = true
@@ -95,9 +97,10 @@ fn dns_obeys_its_settings() {
     }
 }
 
-/// The kernel chose the source, and the clients in containers dropped the response.
+/// Regression test: the kernel chose the source address of the response, so clients in containers
+/// dropped it.
 #[test]
-fn dns_on_all_addresses_answers_from_the_one_that_was_asked() {
+fn dns_on_a_wildcard_address_responds_from_the_queried_address() {
     let dir = directory("consul-dns-source");
     write(&dir, "a.hcl", r#"addresses { dns = "0.0.0.0" }"#);
     let ports: [u16; 2] = ports();
@@ -122,7 +125,7 @@ fn the_log_goes_to_its_file_and_is_rotated() {
 }
 
 #[test]
-fn a_log_that_takes_no_lines_stops_nothing() {
+fn an_unwritable_log_file_does_not_stop_the_process() {
     let dir = directory("consul-log-full");
     fs::create_dir_all(&dir).unwrap();
     std::os::unix::fs::symlink("/dev/full", dir.join("full")).unwrap();
@@ -133,7 +136,7 @@ fn a_log_that_takes_no_lines_stops_nothing() {
 }
 
 #[test]
-fn the_reason_of_a_failed_start_is_in_the_log_file() {
+fn a_startup_error_is_written_to_the_log_file() {
     let dir = directory("consul-log-failure");
     write(&dir, "a.hcl", r#"log_file = "a.log""#);
     write(&dir, "broken.json", "{");
@@ -156,7 +159,7 @@ fn the_reason_of_a_failed_start_is_in_the_log_file() {
 }
 
 #[test]
-fn members_has_consuls_columns_and_exit_codes_and_needs_no_server() {
+fn members_matches_consul_columns_and_exit_codes_and_works_without_a_server() {
     let dir = directory("consul-members");
     let [server, agent] = server_and_agent(&dir, 6, [""; 2]);
     let members =
@@ -175,11 +178,13 @@ fn members_has_consuls_columns_and_exit_codes_and_needs_no_server() {
     assert_eq!(members("").code, Some(1));
 }
 
-/// It failed, and the other servers of a compose file waited for that health check.
+/// Regression test: `consul members` failed, and the other servers in a Compose file waited for
+/// that health check.
 #[tokio::test]
-async fn members_lists_a_server_that_seeks_its_cluster_and_nothing_calls_it_healthy() {
+async fn members_lists_a_server_that_is_still_bootstrapping_but_it_is_not_reported_healthy() {
     let dir = directory("consul-members-seeking");
-    // The first has no lane while it collects the founders. The second knows them, and waits in its lane.
+    // The first server has no lane yet, because it is still discovering the initial members. The
+    // second already knows them and waits in its lane.
     for [ip, other, more] in [
         ["127.57.20.1", "127.57.20.2", ""],
         ["127.57.21.1", "127.57.21.2", "-retry-join 127.57.21.1 -retry-join 127.57.21.2"],
@@ -213,7 +218,7 @@ async fn members_lists_a_server_that_seeks_its_cluster_and_nothing_calls_it_heal
 }
 
 #[test]
-fn members_reads_consuls_variables_for_tls() {
+fn members_reads_the_consul_tls_environment_variables() {
     let dir = directory("consul-members-tls");
     write(&dir, "a.hcl", r#"cert_file = "s.crt" key_file = "s.key" ports { https = 8501 }"#);
     for line in ["init", "node s client.dc1.consul"] {
@@ -235,14 +240,15 @@ fn members_reads_consuls_variables_for_tls() {
 }
 
 #[test]
-fn the_refusal_of_a_snapshot_names_our_command() {
+fn the_consul_snapshot_error_suggests_the_trimaran_command() {
     let refusal = consul(&directory("consul-snapshot"), "snapshot save a.snap");
     assert!(refusal.code == Some(4) && refusal.err.contains("snapshot save FILE"), "{refusal:?}");
 }
 
-/// Over HTTP/2 the response had a body, so an agent reset the stream, retried, and answered with 500.
+/// Regression test: over HTTP/2 the response to `HEAD` had a body, so the agent reset the stream,
+/// retried, and finally returned status 500.
 #[tokio::test]
-async fn head_gets_consuls_status_and_no_body() {
+async fn head_returns_the_same_status_as_consul_and_no_body() {
     let dir = directory("consul-head");
     for host in &server_and_agent(&dir, 8, [""; 2]) {
         let socket = tokio::net::TcpStream::connect((host.ip.as_str(), 8500)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Servers under the name `consul` leave, are removed by Consul's own program, and come back.
+//! Tests servers invoked as `consul` that leave, are removed with the real Consul CLI, and rejoin.
 
 use crate::as_etcd::words;
 use crate::consul_link::{Host, SECRET, write};
@@ -10,14 +10,14 @@ use rustix::process::Signal;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Servers with one configuration, at the addresses `127.56.NETWORK.NUMBER`.
+/// Servers that share one configuration, at the addresses `127.56.NETWORK.NUMBER`.
 struct Site {
     dir: PathBuf,
     network: u8,
 }
 
 impl Site {
-    /// The first three servers found the cluster.
+    /// Creates the shared configuration. The first three servers bootstrap the cluster.
     fn new(network: u8, settings: &str) -> Self {
         let site = Self { dir: directory(&format!("consul-servers-{network}")), network };
         let join = [1, 2, 3].map(|number| site.ip(number));
@@ -40,7 +40,7 @@ impl Site {
     }
 }
 
-/// Runs Consul's own program.
+/// Runs the real Consul CLI.
 fn consul(at: &Host, token: &str, line: &str) -> Output {
     let mut program = Command::new("consul");
     program.env("CONSUL_HTTP_ADDR", format!("{}:8500", at.ip)).env("CONSUL_HTTP_TOKEN", token);
@@ -57,10 +57,10 @@ fn peers(at: &Host) -> String {
     consul(at, SECRET, "operator raft list-peers").ok()
 }
 
-/// Servers ignored `leave_on_terminate`.
+/// Regression test: servers ignored `leave_on_terminate`.
 #[test]
 #[ignore = "needs consul"]
-fn servers_that_get_a_signal_together_leave_down_to_the_floor_and_come_back() {
+fn servers_signalled_together_leave_down_to_min_quorum_and_can_rejoin() {
     let settings =
         "leave_on_terminate = true\nskip_leave_on_interrupt = false\nautopilot { min_quorum = 4 }";
     let site = Site::new(40, settings);
@@ -80,7 +80,7 @@ fn servers_that_get_a_signal_together_leave_down_to_the_floor_and_come_back() {
     let _fourth = site.start(4);
     wait_for_voters(&first, 5);
 
-    // The reply permits the destruction of the machine.
+    // Once `consul leave` returns, it must be safe to destroy the machine.
     consul(&third, "", "leave").ok();
     third.process.child.kill().unwrap();
     drop(third);
@@ -90,10 +90,11 @@ fn servers_that_get_a_signal_together_leave_down_to_the_floor_and_come_back() {
     wait_for_voters(&first, 5);
 }
 
-/// `force-leave` left a server's vote, `remove-peer` was not served, and with ACLs no removed server came back.
+/// Regression test: `force-leave` did not remove a server's vote, `remove-peer` was not
+/// implemented, and with ACLs enabled a removed server could never rejoin.
 #[test]
 #[ignore = "needs consul"]
-fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() {
+fn with_acls_a_removed_server_stays_out_until_an_operator_adds_it_again() {
     let acl = format!(
         r#"acl {{ enabled = true default_policy = "deny" tokens {{ master = "{SECRET}" }} }}"#
     );
@@ -125,7 +126,7 @@ fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() 
     }
     assert!(consul(&first, &operator, &force_leave).err.contains("is still alive"));
 
-    // The management token would admit a server that comes back.
+    // Remove the management token, because it would let the server rejoin automatically.
     let file = std::fs::read_to_string(site.dir.join("server.hcl")).unwrap();
     write(&site.dir, "server.hcl", &file.replace(&format!(r#"master = "{SECRET}""#), ""));
     drop(third);
@@ -159,7 +160,7 @@ fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() 
     wait_for_voters(&first, 2);
 }
 
-/// The setting was ignored.
+/// Regression test: the setting that disables dead server cleanup was ignored.
 #[test]
 #[ignore = "needs consul"]
 fn without_cleanup_a_dead_server_keeps_its_vote_until_it_is_forced_to_leave() {
@@ -179,10 +180,11 @@ fn without_cleanup_a_dead_server_keeps_its_vote_until_it_is_forced_to_leave() {
     wait_until("the new server votes", || votes(&fourth.ip));
 }
 
-/// The server that hung still counted as alive, and writes stopped.
+/// Regression test: a server that had just hung was still counted as alive, so the leave broke the
+/// quorum.
 #[test]
 #[ignore = "long"]
-fn a_server_does_not_stop_at_a_leave_just_after_another_has_begun_to_hang() {
+fn a_server_does_not_leave_right_after_another_server_hangs() {
     let site = Site::new(43, "");
     let [mut first, second, _third] = [1, 2, 3].map(|it| site.start(it));
     wait_for_voters(&first, 3);
@@ -197,7 +199,7 @@ fn a_server_does_not_stop_at_a_leave_just_after_another_has_begun_to_hang() {
 
 #[test]
 #[ignore = "long"]
-fn of_three_servers_that_are_told_to_leave_together_at_most_one_stops() {
+fn at_most_one_of_three_servers_stops_when_all_are_asked_to_leave() {
     let site = Site::new(44, "");
     let servers = [1, 2, 3].map(|it| site.start(it));
     servers.iter().for_each(|it| wait_for_voters(it, 3));

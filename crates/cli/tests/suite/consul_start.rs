@@ -1,4 +1,5 @@
-//! Configurations with which Consul starts, and the agreement of dry runs with the start.
+//! Tests that configurations accepted by Consul also start here, and that dry runs agree with a
+//! real start.
 
 use crate::as_etcd::{called, words};
 use crate::consul_link::{Host, SECRET, consul, write};
@@ -8,7 +9,7 @@ use rustix::process::Signal;
 use std::fs;
 
 #[test]
-fn a_server_starts_with_what_consul_tolerates() {
+fn a_server_starts_with_any_configuration_that_consul_tolerates() {
     let dir = directory("consul-start-tolerated");
     let settings = r#"ports { https = 8501 } pid_file = "127.78.41.1/pid" bootstrap_expect = 1
         check { name = "c" ttl = "1h" status = "failing" shell = "/bin/sh" }"#;
@@ -37,7 +38,7 @@ fn a_server_starts_with_what_consul_tolerates() {
 }
 
 #[test]
-fn a_client_without_a_server_is_joined_later_and_remembers_that() {
+fn a_client_without_a_server_can_be_joined_later_and_remembers_the_server() {
     let dir = directory("consul-start-join");
     write(&dir, "a.hcl", r#"service { name = "web" } ports { https = 8501 }"#);
     let start = || Host::start(&dir, "127.78.42.3", "-config-file a.hcl");
@@ -59,13 +60,13 @@ fn a_client_without_a_server_is_joined_later_and_remembers_that() {
     let client = start();
     client.wait_for_count("/v1/catalog/service/web", 1);
 
-    // A leave that no server confirms made the unit fail.
+    // A leave that no server confirmed used to make the systemd unit fail.
     server.stop(Signal::TERM);
     client.stop(Signal::TERM);
 }
 
 #[test]
-fn acls_start_without_tls_after_consent_and_the_recovery_token_joins_a_client() {
+fn acls_start_without_tls_if_allowed_and_the_recovery_token_can_join_a_client() {
     let dir = directory("consul-start-acls");
     let tokens = format!(r#"master = "{SECRET}" agent = "{SECRET}" agent_recovery = "rescue""#);
     write(
@@ -110,9 +111,9 @@ fn https_needs_no_client_certificate_if_only_rpc_is_verified() {
     consul(&dir, &format!("{reload}:8301 -client-cert s.crt -client-key s.key")).ok();
 }
 
-/// `validate` only parsed the files.
+/// Regression test: `validate` only parsed the files.
 #[test]
-fn dry_runs_fail_as_the_start_does_and_write_nothing() {
+fn dry_runs_fail_like_a_real_start_and_write_nothing() {
     for role in ["server = false", "server = true bootstrap = true"] {
         let dir = directory(&format!("consul-start-dry-{}", role.len()));
         let valid = format!(

@@ -1,5 +1,5 @@
-//! A real server and more connections than it likes, and addresses and directories that
-//! are taken.
+//! Tests a real server with very many connections, and with ports and directories that are already
+//! in use.
 
 use crate::harness::{PATIENCE, Running, command, directory, port, text, wait_until};
 use client::Client;
@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tokio::runtime::Runtime;
 
-/// What an HTTP/2 client says first: the preface and settings without content.
+/// The HTTP/2 client preface, followed by an empty SETTINGS frame.
 const HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-/// As many as a busy cluster has clients.
+/// The number of clients in a busy cluster.
 const CROWD: usize = 10_000;
 
 struct Server {
@@ -21,7 +21,7 @@ struct Server {
     log: PathBuf,
 }
 
-/// Words for a server of one node.
+/// Returns the arguments for a single-node server.
 fn words(dir: &Path, port: u16) -> Vec<String> {
     let client = format!("http://127.0.0.1:{port}");
     let all = [
@@ -40,7 +40,7 @@ fn words(dir: &Path, port: u16) -> Vec<String> {
 }
 
 impl Server {
-    /// A server that may have so many descriptors, if that is said.
+    /// Starts a server, optionally with a limit on file descriptors.
     fn up(name: &str, descriptors: Option<u32>) -> Self {
         let dir = directory(name);
         let port = port();
@@ -72,7 +72,7 @@ impl Server {
             .expect("an endpoint")
     }
 
-    /// A connection that has begun and does nothing more; `None` if it was closed.
+    /// Opens an HTTP/2 connection and leaves it idle. Returns `None` if the server closed it.
     fn idle(&self) -> Option<TcpStream> {
         let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).ok()?;
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -87,7 +87,7 @@ impl Server {
         }
     }
 
-    /// Descriptors that the process has open, as the system says.
+    /// Returns the number of file descriptors that the process has open.
     fn descriptors(&self) -> usize {
         let open = std::fs::read_dir(format!("/proc/{}/fd", self.running.pid()));
         open.expect("it runs").count()
@@ -117,7 +117,7 @@ fn at_the_descriptor_limit_new_connections_close_and_old_ones_are_served() {
         assert!(crowd.len() < 300, "it takes more than it can have");
     }
     assert!(crowd.len() > 50, "only {} were taken", crowd.len());
-    // Whoever comes now is told so at once, as often as it comes.
+    // Every further connection is closed immediately.
     assert!((0..50).all(|_| server.idle().is_none()));
     assert!(server.descriptors() < 300 - 64, "peers and files have theirs");
     assert_eq!(put(&runtime, &client, "full"), first + 1);
@@ -148,7 +148,7 @@ fn ten_thousand_idle_connections_do_not_block_writes() {
     wait_until("their descriptors are free", || server.descriptors() <= before + 8);
 }
 
-/// What a server says that does not start.
+/// Runs a server that is expected to refuse to start, and returns its error output.
 fn refusal(words: &[String]) -> String {
     let mut second = command();
     let output = second.args(words).stdin(Stdio::null()).output().expect("the program runs");

@@ -1,5 +1,5 @@
-//! A real node whose log lost something to its disk starts, is healed from the
-//! others without anybody's help, and has what they have. One that lost large values says so.
+//! Tests disk damage on real nodes. A node with a damaged log must start and repair it from its
+//! peers automatically. A node that lost large values must report the loss.
 
 use crate::harness::{Cluster, Output, command, run, send, text, wait_until};
 use client::wire::{DeleteRangeRequest, PutRequest};
@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What `trimaran --endpoints … WORDS` prints, if all goes well.
+/// Runs `trimaran --endpoints … WORDS` and returns its output, or `None` if it fails.
 fn at(endpoint: &str, words: &[&str]) -> Option<String> {
     let all = [&["--endpoints", endpoint], words].concat();
     let output = command().args(all).output().expect("the program runs");
@@ -47,7 +47,7 @@ fn corrupt_log_is_repaired_from_peers() {
         let place = content.windows(16).position(|it| it == b"value 7 of fifty")?;
         Some((segment, content, place))
     };
-    // One of the segments may have been made ahead, and is empty.
+    // One of the segments may be preallocated and still empty.
     let found = files(&dir, "wal-0-").into_iter().find_map(holds);
     let (segment, mut content, place) = found.expect("the value is in the log");
     content.get_mut(place..place + 3).expect("it is there").fill(b'X');
@@ -70,13 +70,14 @@ fn corrupt_log_is_repaired_from_peers() {
     let get = at(&hurt.endpoint, &["get", "key7"]).expect("a read");
     assert!(get.contains("value 7 of fifty"), "{get}");
 
-    // It counts again: with another node gone, it makes the majority.
+    // Check that the repaired node votes again: with another node down, it is needed for a
+    // majority.
     let other = cluster.ps().into_iter().find(|node| node.name != hurt.name).expect("another");
     send(other.pid.expect("it runs"), Signal::KILL);
     wait_until("it takes writes", || at(&hurt.endpoint, &["put", "after", "wards"]).is_some());
 }
 
-/// What `status` says of a member that lacks values.
+/// The message that `status` prints for a member with missing values.
 const UNREADABLE: &str = "this member cannot read some large values";
 
 const SMALL_CHECKPOINTS: [&str; 2] = ["--with", "checkpoint-bytes=65536"];
@@ -89,7 +90,8 @@ fn large(key: &str) -> String {
     key.repeat(2_000 / key.len())
 }
 
-/// Writes large values, and then log entries until both checkpoints of each node have them all.
+/// Writes large values, and then more log entries until both checkpoints on every node include the
+/// values.
 fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let _entered = runtime.enter();
@@ -100,7 +102,7 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
         let put = PutRequest { key: key.clone().into(), value, ..Default::default() };
         runtime.block_on(client.send(put)).expect("it is written");
     }
-    // Deleting long keys that do not exist fills the log, and leaves the state as it is.
+    // Deleting long keys that do not exist fills the log without changing the state.
     let fill_log = || {
         for key in keys.iter().take(8) {
             let delete = DeleteRangeRequest { key: key.repeat(2_000).into(), ..Default::default() };
@@ -113,7 +115,7 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
             let of_data = all.filter(|it| !text(it).contains("/state-0-"));
             Vec::from_iter(of_data.map(|it| fs::read(it).unwrap_or_default()))
         };
-        // The first of these checkpoints may have begun before the last value came.
+        // The first of these checkpoints may have started before the last value was written.
         for _ in 0..6 {
             let before = manifests();
             wait_until("it writes a checkpoint", || {
@@ -146,7 +148,8 @@ fn wait_until_complete(cluster: &Cluster, node: &str) {
     assert_eq!(ask(cluster, node, &["doctor", "--lost-keys"]).ok(), "");
 }
 
-/// The member repaired its values without a word, and was healthy meanwhile.
+/// Regression test: the member repaired its values silently, and was reported as healthy during the
+/// repair.
 #[test]
 #[ignore = "long"]
 fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
@@ -158,7 +161,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     }
     lose_values(&cluster, "n1");
 
-    // Its peers are down, so the repair cannot end before the test has looked.
+    // The peers are down, so the repair cannot finish before the test observes it.
     cluster.dev(&["start", "n1"]).ok();
     let mut status = String::new();
     wait_until("it answers", || {
@@ -179,7 +182,8 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     }
 }
 
-/// The only node loses the values of so many keys. It lists them all, and they are deleted.
+/// Destroys the values of `count` keys on the only node, checks that all of the keys are listed,
+/// and deletes them.
 fn lose_list_and_delete(cluster: &Cluster, keyspace: &str, count: usize) {
     let endpoint = cluster.node("n1").endpoint;
     let ask = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
@@ -203,12 +207,13 @@ fn lose_list_and_delete(cluster: &Cluster, keyspace: &str, count: usize) {
     }
 }
 
-/// The log named 16 of 140 keys, and nothing named the others.
+/// Regression test: the log listed only 16 of 140 lost keys, and there was no way to find the
+/// others.
 #[test]
 #[ignore = "long"]
-fn all_lost_keys_are_listed_and_the_remedy_makes_a_lone_node_healthy() {
+fn all_lost_keys_are_listed_and_the_suggested_fix_makes_a_single_node_healthy() {
     let cluster = Cluster::up_with("lost-keys", 1, &SMALL_CHECKPOINTS);
-    // These are two pages.
+    // 600 keys span two pages of results.
     lose_list_and_delete(&cluster, "default", 600);
     let get = ask(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
     let get: serde_json::Value = serde_json::from_str(&get).expect("it is JSON");
@@ -218,7 +223,7 @@ fn all_lost_keys_are_listed_and_the_remedy_makes_a_lone_node_healthy() {
 
 #[test]
 #[ignore = "long"]
-fn lost_keys_of_several_shards_are_listed_and_leave_with_automatic_compaction() {
+fn lost_keys_in_several_shards_are_listed_and_cleared_by_automatic_compaction() {
     let flags = [SMALL_CHECKPOINTS, ["--with", "auto-compaction-retention=1s"]].concat();
     let cluster = Cluster::up_with("lost-keys-of-shards", 1, &flags);
     ask(&cluster, "n1", &["keyspace", "create", "orders", "--shards", "2"]).ok();
@@ -226,8 +231,9 @@ fn lost_keys_of_several_shards_are_listed_and_leave_with_automatic_compaction() 
     wait_until_complete(&cluster, "n1");
 }
 
-/// Linux keeps the pages of a failed write in its cache, and a later sync succeeds. The restarted node appended behind
-/// records that were not on the disk, and its log was damaged after the next reboot.
+/// Regression test: Linux keeps the pages of a failed write in the page cache, and a later sync
+/// succeeds. The restarted node appended after records that were not on disk, so its log was
+/// damaged after the next reboot.
 #[test]
 #[ignore = "needs a target directory on a disk, and /proc/PID/io"]
 fn a_restart_after_a_failed_write_cannot_read_its_log_from_the_page_cache() {

@@ -1,11 +1,12 @@
-//! The dashboard's API, at nodes and at `dev`. `cargo xtask interop dashboard` drives the page in a browser.
+//! Tests the dashboard API of nodes and of `dev`. `cargo xtask interop dashboard` tests the page
+//! itself in a browser.
 
 use crate::harness::http::Request;
 use crate::harness::{Cluster, lives, run, text, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 
-/// The status, the headers and the body. A request with a body is a POST.
+/// Sends a request and returns the status, headers and body. Uses POST if there is a body.
 fn fetch(at: &str, path: &str, headers: &str, body: &str) -> (u16, String, String) {
     let line = format!("{} {path}", if body.is_empty() { "GET" } else { "POST" });
     let socket = Request { headers, body, ..Request::new(&line) }.send(at).expect("it listens");
@@ -18,7 +19,7 @@ fn fetch(at: &str, path: &str, headers: &str, body: &str) -> (u16, String, Strin
     )
 }
 
-/// A call as the page makes it. `Value::Null` stands for no body.
+/// Calls the API the way the dashboard page does. `Value::Null` means no body.
 fn call(at: &str, path: &str, token: Option<&str>, body: Value) -> (u16, Value) {
     let token = token.map(|it| format!("authorization: {it}\r\n")).unwrap_or_default();
     let headers = format!("trimaran-dashboard: 1\r\norigin: http://{at}\r\n{token}");
@@ -37,7 +38,7 @@ pub(crate) fn view_when(at: &str, what: &str, holds: impl Fn(&Value) -> bool) ->
     view
 }
 
-/// The address and the process id of the page of `dev`.
+/// Returns the address and process ID of the `dev` dashboard.
 fn page_of(cluster: &Cluster) -> (String, i32) {
     let state = fs::read_to_string(cluster.dir.join("cluster")).expect("a state");
     let page = serde_json::from_str::<Value>(&state).expect("JSON")["page"].take();
@@ -91,7 +92,7 @@ fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
 #[ignore = "long"]
 fn each_protocol_reports_why_its_leader_changed() {
     for protocol in ["raft", "paxos", "zab"] {
-        // The timeout is long, so that a busy machine causes no election of its own.
+        // Use a long election timeout, so that a busy machine does not cause spurious elections.
         let cluster = Cluster::up_with(
             &format!("ui-{protocol}"),
             3,
@@ -146,7 +147,7 @@ fn each_protocol_reports_why_its_leader_changed() {
 }
 
 #[test]
-fn dev_dashboard_outlives_its_nodes_and_alone_has_fault_controls() {
+fn only_the_dev_dashboard_has_fault_controls_and_it_outlives_its_nodes() {
     let cluster = Cluster::up("ui-dev", 1);
     let (page, pid) = page_of(&cluster);
     let node = cluster.node("n1").endpoint;

@@ -1,4 +1,4 @@
-//! `dev`: real processes that come, are broken, and leave nothing behind.
+//! Tests that `dev` starts real processes, injects faults, and cleans up afterwards.
 
 use crate::harness::{
     Cluster, PATIENCE, Running, command, consul, directory, lives, run, send, text, wait_until,
@@ -41,10 +41,10 @@ fn background_cluster_supports_kill_start_pause_resume_and_stop() {
     assert!(pids.into_iter().chain(all).all(|pid| !lives(pid)), "something was left running");
 }
 
-/// With TLS, because a relay cannot read there which node has opened a connection.
+/// Uses TLS, because the relay then cannot see which node opened a connection.
 #[test]
 #[ignore = "long"]
-fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
+fn a_partitioned_node_serves_no_linearizable_read_until_the_partition_heals() {
     let cluster = Cluster::relayed("dev-partition", 3, &["--secure"]);
     let on = |node: &str, words: &[&str]| cluster.dev(&[&["on", node], words].concat());
     let cut = cluster.leader().name;
@@ -64,7 +64,7 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
     assert!(cluster.dev(&["list"]).ok().contains(&format!("network: partition {cut} / ")));
     assert!(cluster.dev(&["join"]).err.contains("`heal` first"));
 
-    // The partition outlasts a restart, which opens new connections.
+    // The partition persists across a restart, even though the node opens new connections.
     let output = cluster.dev(&["kill", other]).ok();
     assert!(
         output.contains("1 of 3 members are connected, but a quorum requires 2; try `heal`"),
@@ -84,7 +84,7 @@ fn slow_command_delays_client_and_peer_traffic() {
     let leader = cluster.leader().name;
     let follower = if leader == "n1" { "n2" } else { "n1" };
     cluster.dev(&["slow", follower, "300ms"]).ok();
-    // Only lower bounds, which hold on a machine of any speed.
+    // Check only lower bounds, which hold regardless of the machine's speed.
     for words in [["on", follower, "get", "k", "--consistency=s"], ["on", &leader, "put", "k", "v"]]
     {
         let begun = Instant::now();
@@ -98,7 +98,7 @@ fn slow_command_delays_client_and_peer_traffic() {
     assert_eq!(cluster.dev(&read).ok(), "k\nv\n");
 }
 
-/// Of two nodes both are needed for everything, also for the first vote.
+/// A two-node cluster needs both nodes for every quorum, including the first election.
 #[test]
 fn two_node_cluster_accepts_writes() {
     let cluster = Cluster::up("dev-two", 2);
@@ -107,9 +107,9 @@ fn two_node_cluster_accepts_writes() {
     cluster.dev(&["stop"]).ok();
 }
 
-/// The refused protocol was stored, and every later start failed with it.
+/// Regression test: the rejected protocol was saved, so every later start failed too.
 #[test]
-fn a_refused_protocol_leaves_the_cluster_startable() {
+fn a_rejected_protocol_leaves_the_cluster_startable() {
     let cluster = Cluster::up_with("dev-protocol", 1, &["--protocol", "raft"]);
     cluster.dev(&["stop"]).ok();
     for flag in ["--protocol=zab", "--with=protocol=paxos"] {
@@ -120,7 +120,7 @@ fn a_refused_protocol_leaves_the_cluster_startable() {
 }
 
 #[test]
-fn kill_leader_finds_the_node_that_leads() {
+fn kill_leader_kills_the_current_leader() {
     let cluster = Cluster::up("dev-kill-leader", 3);
     cluster.leader();
     let output = cluster.dev(&["kill", "leader"]).ok();
@@ -164,7 +164,7 @@ fn invalid_dev_commands_fail_with_an_explanation() {
 }
 
 #[test]
-fn data_is_kept_between_runs_and_deleted_only_when_asked() {
+fn data_is_kept_between_runs_and_deleted_only_on_request() {
     let cluster = Cluster::up("dev-kept", 1);
     let endpoint = cluster.endpoints().remove(0);
     run(&["put", "kept", "yes", "--endpoints", &endpoint]).ok();
@@ -221,7 +221,7 @@ fn dev_reports_a_port_in_use() {
     assert!(output.err.contains(&part), "{output:?}");
 }
 
-/// `trimaran dev` in the foreground, with a pipe for a keyboard.
+/// Starts `trimaran dev` in the foreground, with stdin connected to a pipe.
 fn foreground(name: &str) -> (Running, Cluster) {
     let cluster = Cluster { dir: directory(name) };
     let mut command = command();
@@ -260,10 +260,10 @@ fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
     assert!(pids.into_iter().all(|pid| !lives(pid)), "something was left running");
 }
 
-/// Two listeners once shared Ctrl-C: the verb ended first, and the other took the
-/// same signal for a wish to stop the cluster.
+/// Regression test: two handlers listened for Ctrl-C. The running command ended first, and the
+/// other handler then took the same signal as a request to stop the cluster.
 #[test]
-fn ctrl_c_ends_a_watch_and_not_the_cluster() {
+fn ctrl_c_ends_a_watch_but_not_the_cluster() {
     let (mut dev, _cluster) = foreground("dev-watch");
     dev.tell("put watched 1");
     dev.until("OK");
@@ -281,7 +281,7 @@ fn ctrl_c_ends_a_watch_and_not_the_cluster() {
 
 #[test]
 #[ignore = "long"]
-fn a_signal_to_the_foreground_stops_every_node_even_a_paused_one() {
+fn signalling_foreground_dev_stops_every_node_including_paused_ones() {
     for signal in [Signal::TERM, Signal::INT] {
         let (mut dev, cluster) = foreground(&format!("dev-signal-{}", signal.as_raw()));
         let pids = cluster.pids();
@@ -298,20 +298,20 @@ fn nodes_exit_when_foreground_dev_is_killed() {
     let (mut dev, cluster) = foreground("dev-killed");
     let leader = cluster.leader().name;
     cluster.dev(&["kill", &leader]).ok();
-    // Started by another process than the foreground, yet it ends with it.
+    // This node is started by a separate command, but must still exit with the foreground process.
     cluster.dev(&["start", &leader]).ok();
     let pids = cluster.pids();
     assert_eq!(pids.len(), 3);
     send(dev.pid(), Signal::KILL);
     dev.wait();
-    // A new one waits for the nodes of the old one to notice.
+    // A new `dev` waits for the nodes of the previous one to exit.
     cluster.dev(&["-d"]).ok();
     wait_until("its nodes are gone", || pids.iter().all(|pid| !lives(*pid)));
     assert_eq!(cluster.pids().len(), 3);
 }
 
 #[test]
-fn dev_stop_ends_a_foreground_too() {
+fn dev_stop_also_stops_a_foreground_dev() {
     let (mut dev, cluster) = foreground("dev-stop");
     let pids = cluster.pids();
     assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 members; data is kept\n");

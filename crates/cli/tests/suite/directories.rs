@@ -1,4 +1,5 @@
-//! Directories that hold other people's files: nothing is removed or replaced that the program has not made.
+//! Tests data directories that contain unrelated files. The binary must never remove or replace a
+//! file that it did not create.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::harness::{Cluster, Output, command, directory, output, run, text, wait_until};
@@ -25,7 +26,7 @@ fn assert_kept(files: &[PathBuf]) {
     }
 }
 
-/// Every dot file was deleted at the start, and `dev remove` deleted whole directories.
+/// Regression test: startup deleted every dotfile, and `dev remove` deleted entire directories.
 #[test]
 fn a_node_and_dev_remove_only_their_own_files() {
     let cluster = Cluster { dir: directory("own-files") };
@@ -47,9 +48,10 @@ fn a_node_and_dev_remove_only_their_own_files() {
     assert_eq!(fs::read_dir(&data).expect("it stays").count(), names.len() + 1);
 }
 
-/// It started an empty cluster there and reported ready.
+/// Regression test: the server bootstrapped an empty cluster in the etcd directory and reported
+/// that it was ready.
 #[test]
-fn the_data_directory_of_etcd_is_refused_and_not_touched() {
+fn an_etcd_data_directory_is_rejected_and_left_unchanged() {
     let home = directory("of-etcd");
     let data = home.join("n1.etcd");
     let names = ["member/snap/db", "member/wal/0-0.wal", "fixtures/client/cert.pem"];
@@ -59,7 +61,7 @@ fn the_data_directory_of_etcd_is_refused_and_not_touched() {
         &["server", "--data-dir", text(&data)][..],
         &[&["server", "--data-dir", text(&data)][..], &https].concat(),
         &["server", "--data-dir", text(&data.join("member/wal"))],
-        // etcd's own default, as when only the program was replaced.
+        // Use etcd's default directory, as happens when only the binary is replaced.
         &["server", "--name", "n1"],
         &["recover", "quorum", text(&data)],
     ] {
@@ -82,7 +84,7 @@ fn the_data_directory_of_etcd_is_refused_and_not_touched() {
     }
 }
 
-/// A mounted volume exists already, cannot be replaced, and holds `lost+found`.
+/// A mounted volume already exists, cannot be replaced, and contains `lost+found`.
 #[test]
 fn a_backup_is_restored_into_an_empty_volume() {
     use std::os::unix::fs::MetadataExt;
@@ -114,10 +116,11 @@ fn a_backup_is_restored_into_an_empty_volume() {
     assert_kept(&files);
 }
 
-/// The node served the newer data after each of these scripts, or began without any.
+/// Regression test: after each of these scripts, the node either served the newer data or started
+/// with no data.
 #[test]
 #[ignore = "long"]
-fn what_scripts_do_to_the_directory_of_etcd_has_the_same_effect_or_fails() {
+fn scripts_written_for_the_etcd_data_directory_work_or_fail_visibly() {
     let dir = directory("scripts");
     let flags =
         "--data-dir D --listen-client-urls unix://socket:0 --listen-peer-urls http://127.0.0.1:0";
@@ -144,7 +147,7 @@ fn what_scripts_do_to_the_directory_of_etcd_has_the_same_effect_or_fails() {
         .into_iter()
         .for_each(|it| drop(ctl(it).ok()));
     drop(node);
-    // Start scripts wipe a directory that lacks these.
+    // Startup scripts wipe the directory if these subdirectories are missing.
     assert!(shell("test -d D/member/snap; test -d D/member/wal; cp -a D kept"));
     assert!(!shell("cp D/member/snap/db backup.db"), "it would be no backup");
     for (script, expected) in [

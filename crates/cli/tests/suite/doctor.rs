@@ -1,8 +1,10 @@
-//! `doctor`: silent about a healthy cluster, and not about one that lost a node or is full.
+//! Tests that `doctor` reports nothing for a healthy cluster, and reports a lost node or a full
+//! keyspace.
 
 use crate::harness::{Cluster, Output, command, run, text, wait_until};
 
-/// Nobody is called silent because the machine is slow.
+/// Runs a command with long timeouts, so that a slow machine does not make members look
+/// unresponsive.
 fn at(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let mut command = command();
@@ -10,14 +12,14 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
     command.args(words).output().expect("the program runs").into()
 }
 
-/// The checks that judge the machine which runs the test: its disk may be slow or nearly full.
+/// The checks that depend on the test machine, whose disk may be slow or nearly full.
 const MACHINE_CHECKS: [&str; 4] = ["disks", "space", "files", "memory"];
 
-/// The names of the other checks that have findings.
+/// Returns the names of the checks with findings, excluding `MACHINE_CHECKS`.
 fn found(cluster: &Cluster) -> Vec<String> {
     let output = at(cluster, &["doctor", "-w", "json"]).out;
     if !output.contains("\"unknown\":[]") {
-        // Whoever has just started may not say everything yet.
+        // A member that has just started may not report all of its data yet.
         return vec!["unknown".into()];
     }
     let names = output.split("\"check\":\"").skip(1).filter_map(|rest| rest.split('"').next());
@@ -73,7 +75,7 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     cluster.dev(&["start", "n2"]).ok();
     wait_until("all is well again", || found(&cluster).is_empty());
 
-    // The machine itself: a directory that is taken, and one that nobody has made.
+    // Run the local checks on a directory that is in use, and on one that does not exist.
     let taken = run(&["doctor", "--data-dir", text(&cluster.dir.join("n1"))]);
     assert_eq!(taken.code, Some(5), "{taken:?}");
     assert!(taken.out.contains("a second server cannot use the same data directory"), "{taken:?}");

@@ -1,4 +1,5 @@
-//! `doctor -- COMMAND_LINE` and the start agree, and both report the settings that are warned of.
+//! Tests that `doctor -- COMMAND_LINE` agrees with a real start, including the warnings about
+//! settings.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::certificates::authority;
@@ -26,7 +27,8 @@ fn dry_run(dir: &Path, line: &str) -> Output {
     found
 }
 
-/// Runs the line until it serves or exits. The error is what it has printed.
+/// Runs the command line until the process is ready or exits. If it exits, returns its output as
+/// the error.
 fn start(dir: &Path, line: &str) -> Result<(), String> {
     let words = words(line);
     let log = File::create(dir.join("start.log")).unwrap();
@@ -54,10 +56,11 @@ fn assert_both_refuse(dir: &Path, line: &str, cause: &str) {
     assert!(printed.contains(cause), "{line}: {printed}");
 }
 
-/// `doctor` once looked only at flags and certificates, and passed most of these.
+/// Regression test: `doctor` only checked flags and certificates, so it accepted most of these
+/// command lines.
 #[test]
 #[ignore = "long"]
-fn the_dry_run_refuses_what_the_start_refuses() {
+fn the_dry_run_rejects_whatever_a_real_start_rejects() {
     let dir = authority("dry-run-broken", &["app"]);
     fs::create_dir(dir.join("other")).unwrap();
     certs(&dir.join("other"), &["init"]).ok();
@@ -154,7 +157,7 @@ fn assert_other_programs_refuse(dir: &Path) {
 
 #[test]
 #[ignore = "long"]
-fn the_dry_run_accepts_what_the_start_accepts() {
+fn the_dry_run_accepts_whatever_a_real_start_accepts() {
     let dir = authority("dry-run-good", &[]);
     write(&dir, "key", &"ab12".repeat(16));
     write(&dir, "zoo.cfg", "dataDir=zk\nclientPort=0\nclientPortAddress=127.0.0.1");
@@ -176,14 +179,14 @@ fn the_dry_run_accepts_what_the_start_accepts() {
     write(&dir, "alone.cfg", standalone);
     let alone = "--data-dir alone/trimaran --zookeeper-config alone.cfg";
     assert_both_accept(&dir, &format!("trimaran server {NODE} {alone}"));
-    // These contradict the directories that exist now.
+    // These flags conflict with the data directories created above.
     assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was created for raft");
     assert_both_refuse(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");
 }
 
-/// All words before the first flag were skipped, so any line passed.
+/// Regression test: all words before the first flag were skipped, so any command line passed.
 #[test]
-fn a_line_that_starts_no_server_does_not_pass() {
+fn a_command_line_that_starts_no_server_fails_the_dry_run() {
     let dir = directory("dry-run-other");
     for line in ["./start.sh zoo.cfg", "trimaran dev", "consul members", "A=/bin/etcd"] {
         let found = doctor(&dir, &format!("-- {line}"));
@@ -192,7 +195,7 @@ fn a_line_that_starts_no_server_does_not_pass() {
 }
 
 #[test]
-fn the_log_the_dry_run_and_the_doctor_of_the_cluster_give_the_same_warning() {
+fn the_log_the_dry_run_and_cluster_doctor_give_the_same_warning() {
     let dir = directory("dry-run-warned");
     let [port] = ports();
     let flags =

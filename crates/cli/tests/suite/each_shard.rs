@@ -1,4 +1,4 @@
-//! Deletions and watches over all shards of a keyspace, and the load of shards.
+//! Tests deletes and watches that span all shards of a keyspace, and per-shard load reporting.
 
 use crate::harness::http::page;
 use crate::harness::proxy::proxy;
@@ -26,7 +26,8 @@ async fn write(client: &Client, value: &str) {
     }
 }
 
-/// The values of the next `count` changes, by key; `-` for a deletion. Each shard's revisions must not fall.
+/// Returns the values of the next `count` changes by key, with `-` for a deletion. Asserts that the
+/// revisions of each shard never decrease.
 async fn changes(watch: &mut ShardWatch, count: usize) -> BTreeMap<String, String> {
     let mut all = BTreeMap::<_, String>::new();
     let mut newest = BTreeMap::new();
@@ -185,7 +186,8 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     let lines: Vec<String> = (0..40).flat_map(|_| resumed.until("DELETE")).collect();
     assert_eq!(lines.iter().filter(|line| *line == "PUT").count(), 40);
 
-    // A new password voids the token of all streams at once. They must not each log in.
+    // A password change invalidates the token of all streams at once. The client must not log in
+    // separately for each stream.
     runtime.block_on(async {
         let root = Client::builder(&all).keyspace("orders").user("root", "pw").timeout(PATIENCE);
         let root = root.build().expect("a client");
@@ -230,7 +232,7 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     assert!(sum("written_bytes_total") > 40 * 5);
     wait_until("the leaders have all keys", || sum("keys") == 40 && sum("bytes") > 0);
 
-    // The read of all shards makes each active.
+    // Reading from all shards makes each of them active.
     wait_until("one shard is hot, and ten have a series", || {
         read_hot();
         runtime.block_on(clients[0].get("").prefix().into_future()).expect("it is read");
@@ -246,9 +248,10 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     });
 }
 
-/// The watch went to the shard's leader instead, and was 13 s late when that one froze.
+/// Regression test: the watch was sent to the shard leader instead, and was delayed by 13 s when
+/// that leader was paused.
 #[test]
-fn a_watch_of_one_key_stays_at_the_given_member() {
+fn a_single_key_watch_stays_on_the_given_member() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("watch-member", 3);
     let all = cluster.endpoints();
@@ -256,7 +259,7 @@ fn a_watch_of_one_key_stays_at_the_given_member() {
     let serving = all.iter().map(|endpoint| {
         runtime.block_on(async {
             let orders = client(std::slice::from_ref(endpoint), "orders");
-            // The client then knows the leader, and that it responds.
+            // After this write, the client knows the leader and considers it responsive.
             write(&orders, "0").await;
             let request = WatchCreateRequest { key: "k0".into(), ..Default::default() };
             let created = orders.send_watch(request).next().await.expect("it opens");

@@ -1,4 +1,4 @@
-//! Members of a cluster of real processes return on empty disks, with the flags that they had.
+//! Tests members that restart with a wiped disk and unchanged flags, using real processes.
 
 use crate::harness::{
     Cluster, PATIENCE, Running, command, consul, directory, output, ports, run, text, wait_until,
@@ -16,7 +16,7 @@ fn member_id(cluster: &Cluster, name: &str) -> String {
     line.split(',').next().unwrap().to_owned()
 }
 
-/// Returns once the node is ready under a new id.
+/// Wipes and restarts a node, and waits until it is ready with a new ID.
 fn empty_and_start(cluster: &Cluster, name: &str) {
     let old = member_id(cluster, name);
     cluster.dev(&["kill", name]).ok();
@@ -25,7 +25,7 @@ fn empty_and_start(cluster: &Cluster, name: &str) {
     assert_ne!(member_id(cluster, name), old);
 }
 
-/// Writes through every API at one node, and asserts that each had the value `before`.
+/// Writes `value` through every API on one node, and asserts that the previous value was `before`.
 fn replace_values(cluster: &Cluster, at: usize, before: Option<&str>, value: &str) {
     let endpoint = cluster.node(NAMES[at]).endpoint;
     let etcd = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
@@ -55,10 +55,11 @@ fn filled(name: &str) -> Cluster {
     cluster
 }
 
-/// The first stayed without a vote for ever, and the second ended the cluster.
+/// Regression test: the first wiped member never regained its vote, so wiping the second made the
+/// cluster permanently unavailable.
 #[test]
 #[ignore = "long"]
-fn two_of_three_members_are_emptied_in_turn_and_every_api_survives_the_loss_of_the_third() {
+fn every_api_survives_wiping_two_members_in_turn_and_then_losing_the_third() {
     let cluster = filled("emptied-two");
     empty_and_start(&cluster, "n1");
     empty_and_start(&cluster, "n2");
@@ -67,10 +68,10 @@ fn two_of_three_members_are_emptied_in_turn_and_every_api_survives_the_loss_of_t
     replace_values(&cluster, 1, Some("second"), "third");
 }
 
-/// At last no id that the flags give to any member is in use.
+/// By the end, none of the member IDs derived from the flags is in use anymore.
 #[test]
 #[ignore = "long"]
-fn a_member_is_replaced_again_after_all_have_been() {
+fn a_member_can_be_replaced_again_after_every_member_was_replaced() {
     let cluster = filled("emptied-all");
     for name in ["n1", "n2", "n3", "n1"] {
         empty_and_start(&cluster, name);
@@ -78,10 +79,10 @@ fn a_member_is_replaced_again_after_all_have_been() {
     replace_values(&cluster, 0, Some("first"), "second");
 }
 
-/// After a change of the membership, `dev` starts its nodes with `--join`.
+/// After a membership change, `dev` starts its nodes with `--join`.
 #[test]
 #[ignore = "long"]
-fn a_member_that_has_joined_is_replaced_and_its_old_disk_stops() {
+fn a_joined_member_is_replaced_and_a_node_with_its_old_disk_exits() {
     let cluster = filled("emptied-joined");
     cluster.dev(&["join"]).ok();
     let old = member_id(&cluster, "n4");
@@ -99,7 +100,7 @@ fn a_member_that_has_joined_is_replaced_and_its_old_disk_stops() {
     assert!(started.err.contains("replaced after it started on another disk"), "{started:?}");
 }
 
-/// A restore gives the cluster and its members other ids than their flags do.
+/// After a restore, the cluster and member IDs differ from the ones derived from the flags.
 #[test]
 #[ignore = "long"]
 fn a_member_of_a_restored_cluster_is_replaced() {
@@ -125,7 +126,8 @@ fn a_member_of_a_restored_cluster_is_replaced() {
     replace_values(&cluster, 1, Some("first"), "second");
 }
 
-/// A node of a cluster whose nodes all have the same flags. `localhost` is a signal that is given.
+/// Returns the command for a node in a cluster where all nodes share the same flags. The bootstrap
+/// signal is `localhost`, which always resolves.
 fn with_shared_flags(
     dir: &Path,
     name: &str,
@@ -144,7 +146,7 @@ fn with_shared_flags(
 
 #[test]
 #[ignore = "long"]
-fn only_a_listed_node_creates_the_cluster_at_the_bootstrap_signal() {
+fn only_a_listed_node_bootstraps_on_the_bootstrap_signal() {
     let dir = directory("emptied-signal");
     let founder = ports::<2>();
     let later = ports();
@@ -156,10 +158,11 @@ fn only_a_listed_node_creates_the_cluster_at_the_bootstrap_signal() {
     wait_until("both are members", || list().matches("started, n").count() == 2);
 }
 
-/// The second took the first, which waited for it, for a running cluster.
+/// Regression test: the second member mistook the first, which was waiting for it, for a running
+/// cluster.
 #[test]
 #[ignore = "long"]
-fn initial_members_that_start_in_turn_form_a_cluster_at_the_bootstrap_signal() {
+fn initial_members_started_one_by_one_form_a_cluster_on_the_bootstrap_signal() {
     let dir = directory("emptied-signal-turns");
     let first = ports::<2>();
     let second = ports::<2>();
@@ -176,10 +179,11 @@ fn initial_members_that_start_in_turn_form_a_cluster_at_the_bootstrap_signal() {
     wait_until("they serve", || call(&["put", "k", "v"]).code == Some(0));
 }
 
-/// They created an empty cluster, whose answers the survivor passed on.
+/// Regression test: the wiped members bootstrapped an empty cluster, and the surviving member
+/// forwarded its responses to clients.
 #[test]
 #[ignore = "long"]
-fn emptied_initial_members_ignore_the_bootstrap_signal_while_a_later_member_answers() {
+fn wiped_initial_members_ignore_the_bootstrap_signal_while_a_later_member_responds() {
     let dir = directory("emptied-signal-grown");
     let [first, second, later] = [(); 3].map(|()| ports::<2>());
     let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);
@@ -201,10 +205,11 @@ fn emptied_initial_members_ignore_the_bootstrap_signal_while_a_later_member_answ
     assert!(!logged("starting as an initial member"));
 }
 
-/// They served an empty store for as long as they ran, and the later member passed on their answers.
+/// Regression test: the initial members kept serving an empty store, and the later member forwarded
+/// their responses to clients.
 #[test]
 #[ignore = "long"]
-fn initial_members_that_have_bootstrapped_again_stop_when_a_later_member_calls() {
+fn rebootstrapped_initial_members_exit_when_a_later_member_connects() {
     let dir = directory("emptied-all-initial");
     let [first, second, later] = [(); 3].map(|()| ports::<2>());
     let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);

@@ -1,4 +1,4 @@
-//! Encryption at rest, with real files, keys and crashes.
+//! Tests encryption at rest with real files, keys and crashes.
 
 use crate::harness::agent::Agent;
 use crate::harness::{
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 const MARKER: &str = "m4rk3r";
 
-/// A file with a new master key, in a directory of its own.
+/// A file with a new master key, in its own directory.
 pub(crate) struct KeyFile(PathBuf);
 
 impl KeyFile {
@@ -47,7 +47,8 @@ impl KeyFile {
     }
 }
 
-/// Visits every file below a directory with its content. One that is removed meanwhile is skipped.
+/// Calls `each` with the path and contents of every file under `dir`. Skips files that are removed
+/// concurrently.
 fn visit(dir: &Path, each: &mut dyn FnMut(PathBuf, Vec<u8>)) {
     for path in fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()) {
         if path.is_dir() {
@@ -64,7 +65,7 @@ fn checksums(dir: &Path) -> BTreeMap<PathBuf, u64> {
     all
 }
 
-/// The files below a directory that show this text.
+/// Returns the files under `dir` that contain `part` in plaintext.
 fn files_with(dir: &Path, part: &str) -> String {
     let mut grep = std::process::Command::new("grep");
     grep.args(["--recursive", "--files-with-matches", "--fixed-strings", "--devices=skip"]);
@@ -93,7 +94,7 @@ fn consul_call(cluster: &Cluster, request: &str, body: &str) -> String {
     response.body
 }
 
-/// Writes keys, values and a check's password with the marker, through each API.
+/// Writes the marker through each API: in keys, in values, and in the password of a health check.
 fn write_markers(cluster: &Cluster, name: &str) {
     let key = format!("/{name}-{MARKER}");
     at(cluster, &["put", &key, MARKER]).ok();
@@ -123,7 +124,7 @@ fn assert_has_markers(cluster: &Cluster, name: &str) {
 
 #[test]
 #[ignore = "long"]
-fn no_file_shows_what_any_api_has_written_before_or_after_a_conversion() {
+fn no_file_contains_plaintext_written_before_or_after_enabling_encryption() {
     let cluster = Cluster::up("encrypted-markers", 1);
     let data = cluster.dir.join("n1");
     at(&cluster, &["keyspace", "create", "many", "--shards=3"]).ok();
@@ -154,7 +155,7 @@ fn no_file_shows_what_any_api_has_written_before_or_after_a_conversion() {
 }
 
 #[test]
-fn a_start_without_the_right_key_fails_and_changes_no_byte() {
+fn a_start_without_the_right_key_fails_and_modifies_nothing() {
     let key = KeyFile::new("encrypted-locked");
     let cluster = Cluster::up_with("encrypted-locked", 1, &["--with", &key.setting()]);
     at(&cluster, &["put", "k", MARKER]).ok();
@@ -170,7 +171,7 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
         ("--encryption-key-file=/nowhere".into(), "cannot be read"),
         (format!("--encryption-key-command=echo {secret}; exit 1"), "the key command failed"),
         (format!("--encryption-key-command=echo {}", &secret[1..]), "expected 32 raw bytes"),
-        // Any 32 bytes were taken for a key.
+        // Any 32 bytes of output used to be accepted as a key.
         ("--encryption-key-command=echo 'Error: the vault is sealed now.'".into(), "bytes of text"),
         ("--encryption-key-command=head -c 32 /dev/zero".into(), "bytes of text"),
     ] {
@@ -185,10 +186,11 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
     assert_eq!(checksums(&data), before);
 }
 
-/// The usual line of `etcdutl` has no key, and wrote plaintext onto the disk of an encrypted member.
+/// Regression test: a typical `etcdutl` command line has no key, so the restore wrote plaintext to
+/// the disk of an encrypted member.
 #[test]
 #[ignore = "long"]
-fn the_backup_of_an_encrypted_cluster_is_restored_only_with_a_key_or_consent() {
+fn restoring_an_encrypted_cluster_requires_a_key_or_explicit_confirmation() {
     let key = KeyFile::new("encrypted-origin");
     let cluster = Cluster::up_with("encrypted-origin", 1, &["--with", &key.setting()]);
     at(&cluster, &["put", MARKER, MARKER]).ok();
@@ -264,7 +266,7 @@ fn restore_and_rescue_write_no_plaintext() {
 }
 
 #[test]
-fn an_agent_encrypts_what_was_registered() {
+fn an_agent_encrypts_its_registrations() {
     let key = KeyFile::new("encrypted-agent");
     let mut agent = Agent::new("encrypted", "127.0.0.1:1");
     agent.start();

@@ -1,4 +1,4 @@
-//! The members of an ensemble change in ZooKeeper's ways: by its files, and by `reconfig`.
+//! Tests ZooKeeper-style membership changes, through configuration files and through `reconfig`.
 
 use crate::harness::zookeeper::{Client, NO_AUTH, string, word};
 use crate::harness::{Running, directory, port, run, wait_until};
@@ -51,7 +51,7 @@ impl Ensemble {
         self.home.join(number.to_string())
     }
 
-    /// Starts or restarts a server with these lines in its file.
+    /// Starts or restarts a server with these lines in its configuration file.
     fn start(&mut self, number: usize, lines: &str) {
         self.running.remove(&number);
         let lines = format!("4lw.commands.whitelist=*\n{lines}");
@@ -60,7 +60,7 @@ impl Ensemble {
         self.running.insert(number, node);
     }
 
-    /// Replaces the `server.N` lines of a server that runs.
+    /// Replaces the `server.N` lines in the configuration file of a running server.
     fn edit(&self, number: usize, lines: &str) {
         let file = self.dir(number).join("zoo.cfg");
         let old = std::fs::read_to_string(&file).expect("it was written");
@@ -68,7 +68,7 @@ impl Ensemble {
         std::fs::write(file, format!("{settings}\n{lines}")).expect("a file");
     }
 
-    /// The probe of the usual charts.
+    /// Waits until the server passes the `ruok` probe that common Helm charts use.
     fn wait_for_imok(&self, number: usize) {
         wait_until(&format!("server.{number} answers ruok"), || {
             word(self.ports[&number].client, "ruok").is_ok_and(|it| it == "imok")
@@ -90,7 +90,7 @@ impl Ensemble {
         client
     }
 
-    /// Waits until a server reads this text in a znode, but for the version of a configuration.
+    /// Waits until a server returns `expected` for a znode, ignoring the configuration version.
     fn wait_for(&self, number: usize, path: &str, expected: &str) {
         wait_until(&format!("server.{number} has {expected:?} in {path}"), || {
             self.client(number)
@@ -106,7 +106,8 @@ impl Ensemble {
         });
     }
 
-    /// `mntr` speaks of the tree alone. The other groups may get their voters a moment later.
+    /// Waits until every group can tolerate a member failure. `mntr` only covers the ZooKeeper
+    /// keyspace, and the other groups may gain their voters slightly later.
     fn wait_until_a_loss_is_tolerated(&self, number: usize) {
         wait_until("every group tolerates a loss", || {
             let status = run(&["--endpoints", &self.endpoint(number), "status"]);
@@ -114,7 +115,7 @@ impl Ensemble {
         });
     }
 
-    /// Runs `reconfig` with ZooKeeper's own client.
+    /// Runs `reconfig` with the real ZooKeeper CLI.
     fn zk_cli_reconfig(&self, at: usize, arguments: &str) {
         let script = self.home.join("script");
         let lines = format!("addauth digest super:test\nreconfig {}\nquit\n", arguments.trim());
@@ -137,7 +138,7 @@ impl Ensemble {
     }
 }
 
-/// Returns the new configuration.
+/// Sends a `reconfig` request and returns the new configuration.
 pub(crate) fn reconfig(
     client: &mut Client,
     lists: [Option<&str>; 3],
@@ -152,10 +153,10 @@ fn version_of(config: &str) -> i64 {
     i64::from_str_radix(config.split("version=").nth(1).expect("a version"), 16).expect("a number")
 }
 
-/// The new servers took themselves for another cluster.
+/// Regression test: the new servers bootstrapped a separate cluster.
 #[test]
 #[ignore = "long"]
-fn a_standalone_server_grows_by_new_lines_and_a_stale_file_changes_nothing() {
+fn a_standalone_server_grows_when_lines_are_added_and_ignores_a_stale_file() {
     let mut ensemble = Ensemble::new("ensemble-files", &[1, 5, 9]);
     let port = ensemble.ports[&1].client;
     let alone = format!("clientPort={port}\nserver.1=127.0.0.1:{}:1\n", crate::harness::port());
@@ -174,15 +175,16 @@ fn a_standalone_server_grows_by_new_lines_and_a_stale_file_changes_nothing() {
     ensemble.start(1, &stale);
     logged(&ensemble.dir(1).join("log"), "remains in the cluster");
     ensemble.wait_until_a_loss_is_tolerated(1);
-    // With its file, an emptied server would found other ids than the cluster has.
+    // If the wiped server bootstrapped from its file, it would derive different IDs from those of
+    // the cluster.
     ensemble.empty(9);
     ensemble.start(9, &all);
     ensemble.wait_for(9, "/kept", "old");
     ensemble.wait_for_synced_followers(2);
 }
 
-/// Grows from one server to three and to five. Each new pod must pass its probe before the next starts, and the old ones
-/// get the longer list last.
+/// Scales from one server to three and then five, like a StatefulSet. Each new pod must pass its
+/// probe before the next one starts, and the existing pods get the longer server list last.
 fn grow_as_a_stateful_set(name: &str, own_host: &str, update: fn(&mut Ensemble, usize, &str)) {
     let numbers = [1, 2, 3, 4, 5];
     let mut ensemble = Ensemble::new(name, &numbers);
@@ -218,13 +220,13 @@ fn a_stateful_set_grows_by_restarts() {
 
 #[test]
 #[ignore = "long"]
-fn a_stateful_set_with_wildcards_grows_by_changed_files() {
+fn a_stateful_set_with_wildcard_addresses_grows_by_config_file_changes() {
     grow_as_a_stateful_set("ensemble-edits", "0.0.0.0", |it, number, lines| it.edit(number, lines));
 }
 
 #[test]
 #[ignore = "long"]
-fn a_broken_file_admits_nobody() {
+fn an_invalid_config_file_admits_no_server() {
     let mut ensemble = Ensemble::new("ensemble-broken", &[1, 2]);
     let first = ensemble.line(1);
     let all = ensemble.lines(&[1, 2]);
@@ -244,11 +246,11 @@ fn a_broken_file_admits_nobody() {
     ensemble.wait_for_synced_followers(1);
 }
 
-/// Its start script adds a pod as an observer, and writes the reply to the dynamic file. Its readiness probe then removes
-/// the pod, and adds it as a participant.
+/// The operator's startup script adds a pod as an observer and writes the response to the dynamic
+/// configuration file. Its readiness probe then removes the pod and adds it back as a participant.
 #[test]
 #[ignore = "long"]
-fn an_ensemble_grows_in_the_order_of_pravegas_operator() {
+fn an_ensemble_grows_with_the_steps_of_the_pravega_operator() {
     let mut ensemble = Ensemble::new("ensemble-pravega", &[1, 2, 3]);
     std::fs::create_dir_all(&ensemble.home).unwrap();
     let start = |ensemble: &mut Ensemble, number: usize, lines: &str| {
@@ -281,10 +283,10 @@ fn an_ensemble_grows_in_the_order_of_pravegas_operator() {
     ensemble.wait_for_synced_followers(2);
 }
 
-/// Container images name each server's own address 0.0.0.0.
+/// Container images use 0.0.0.0 as each server's own address.
 #[test]
 #[ignore = "long"]
-fn servers_with_wildcards_and_an_observer_found_one_ensemble() {
+fn servers_with_wildcard_addresses_and_an_observer_bootstrap_one_ensemble() {
     let mut ensemble = Ensemble::new("ensemble-wildcards", &[1, 2, 3]);
     let lines = ensemble.lines(&[1, 2]) + &ensemble.line(3).replace("participant", "observer");
     for number in [3, 2, 1] {
@@ -299,9 +301,10 @@ fn servers_with_wildcards_and_an_observer_found_one_ensemble() {
     ensemble.wait_for_synced_followers(1);
 }
 
-/// The first list was kept for ever, although no cluster had begun with it.
+/// Regression test: the first server list was kept forever, even though no cluster had been
+/// bootstrapped with it.
 #[test]
-fn a_file_can_be_corrected_until_the_ensemble_has_begun() {
+fn a_config_file_can_be_corrected_until_the_ensemble_bootstraps() {
     let mut ensemble = Ensemble::new("ensemble-corrected", &[1, 2, 3]);
     let wrong = ensemble.lines(&[1, 3]);
     ensemble.start(1, &wrong);
@@ -313,7 +316,7 @@ fn a_file_can_be_corrected_until_the_ensemble_has_begun() {
 
 #[test]
 #[ignore = "long"]
-fn reconfig_adds_and_removes_servers_with_its_version_check_and_its_rights() {
+fn reconfig_adds_and_removes_servers_and_checks_version_and_permissions() {
     let mut ensemble = Ensemble::new("ensemble-reconfig", &[1, 2, 3]);
     let first = ensemble.lines(&[1, 2]);
     [1, 2].into_iter().for_each(|number| ensemble.start(number, &format!("{RECONFIG}{first}")));
@@ -349,7 +352,7 @@ fn reconfig_adds_and_removes_servers_with_its_version_check_and_its_rights() {
     ensemble.wait_for_synced_followers(1);
 }
 
-/// A changed role was ignored, and an observer called itself a follower.
+/// Regression test: a role change was ignored, and an observer reported itself as a follower.
 #[test]
 #[ignore = "long"]
 fn a_server_takes_the_role_in_its_own_file() {
@@ -362,17 +365,18 @@ fn a_server_takes_the_role_in_its_own_file() {
     ensemble.start(3, &all);
     ensemble.wait_for(1, "/zookeeper/config", &all);
     ensemble.wait_for_synced_followers(2);
-    // The file of another server changes nothing.
+    // Changing the role in another server's file has no effect.
     ensemble.start(2, &with_observer);
     logged(&ensemble.dir(2).join("log"), "role differs");
     ensemble.start(3, &with_observer);
     ensemble.wait_for_mode(3, "observer");
 }
 
-/// Both were leaders, with the same files and different trees.
+/// Regression test: both servers were leaders, with identical configuration files but different
+/// trees.
 #[test]
 #[ignore = "long"]
-fn a_server_that_has_run_alone_ends_when_its_file_lists_another_cluster() {
+fn a_formerly_standalone_server_exits_when_its_file_lists_another_cluster() {
     let mut ensemble = Ensemble::new("ensemble-split", &[1, 2, 3]);
     for (number, lines) in [(1, [1, 2].as_slice()), (2, &[1, 2]), (3, &[3])] {
         ensemble.start(number, &ensemble.lines(lines));
@@ -388,7 +392,10 @@ fn a_server_that_has_run_alone_ends_when_its_file_lists_another_cluster() {
     ensemble.wait_for_synced_followers(1);
 }
 
-/// An operator's readiness probe read its role there, and removed a voter that it took for an observer.
+/// A Kubernetes operator's readiness probe reads the server's role from the dynamic file.
+///
+/// Regression test: the file was stale, so the probe mistook a voter for an observer and removed
+/// it.
 #[test]
 #[ignore = "long"]
 fn reconfig_rewrites_the_dynamic_files() {
@@ -396,7 +403,7 @@ fn reconfig_rewrites_the_dynamic_files() {
     let lines = ensemble.line(1) + &ensemble.line(2).replace("participant", "observer");
     std::fs::create_dir_all(&ensemble.home).unwrap();
     let files = [1, 2].map(|number| ensemble.home.join(format!("{number}.dynamic")));
-    // Each keeps its own wildcard, and the line of a server that has not started.
+    // Each file keeps its own wildcard address, and the line for a server that has not started yet.
     let late = ensemble.line(3).replace("participant", "observer");
     let file_of = |number: usize, lines: &str| {
         lines.replace(&format!("server.{number}=127.0.0.1"), &format!("server.{number}=0.0.0.0"))
@@ -419,10 +426,11 @@ fn reconfig_rewrites_the_dynamic_files() {
     wait_until("the removed server has no line", || read(&files[0]) == ensemble.line(1) + &late);
 }
 
-/// Pravega's operator does this for each pod. The server exited at every start, but was listed.
+/// Regression test: the server was listed as a member but exited on every start. The Pravega
+/// operator performs these steps for each pod.
 #[test]
 #[ignore = "needs zkCli.sh"]
-fn a_removed_observer_that_is_added_as_a_participant_comes_back_by_itself() {
+fn a_removed_observer_added_back_as_a_participant_rejoins_automatically() {
     let mut ensemble = Ensemble::new("ensemble-readded", &[1, 2, 3]);
     let lines = ensemble.lines(&[1, 2]) + &ensemble.line(3).replace("participant", "observer");
     [1, 2].into_iter().for_each(|number| ensemble.start(number, &format!("{RECONFIG}{lines}")));
@@ -439,7 +447,7 @@ fn a_removed_observer_that_is_added_as_a_participant_comes_back_by_itself() {
 
 #[test]
 #[ignore = "long"]
-fn only_reconfig_brings_a_removed_server_back_whether_it_was_restarted_or_has_missed_its_removal() {
+fn only_reconfig_readmits_a_removed_server_even_if_it_restarted_or_missed_its_removal() {
     let mut ensemble = Ensemble::new("ensemble-returns", &[1, 2, 3]);
     let all = format!("{RECONFIG}{}", ensemble.lines(&[1, 2, 3]));
     [1, 2, 3].into_iter().for_each(|number| ensemble.start(number, &all));
@@ -452,7 +460,8 @@ fn only_reconfig_brings_a_removed_server_back_whether_it_was_restarted_or_has_mi
     let log = ensemble.dir(3).join("log");
     change(&ensemble, None, Some("3"));
     logged(&log, "is waiting to be added again");
-    // All files are outdated now. With the last one a new server would found a cluster.
+    // All configuration files are now stale. A new server would bootstrap its own cluster from the
+    // last one.
     ensemble.start(2, &all);
     for lines in [&all, &third] {
         ensemble.start(3, lines);
@@ -477,7 +486,7 @@ fn only_reconfig_brings_a_removed_server_back_whether_it_was_restarted_or_has_mi
 
 #[test]
 #[ignore = "long"]
-fn an_emptied_server_whose_file_lists_only_itself_hears_its_ensemble() {
+fn a_wiped_server_whose_file_lists_only_itself_rejoins_its_ensemble() {
     let mut ensemble = Ensemble::new("ensemble-forgotten", &[1, 2, 3]);
     let first = ensemble.line(1);
     let all = ensemble.lines(&[1, 2, 3]);
@@ -491,7 +500,8 @@ fn an_emptied_server_whose_file_lists_only_itself_hears_its_ensemble() {
     ensemble.wait_for(1, "/kept", "old");
 }
 
-/// `status` said degraded, and `doctor` gave the remedy for a split cluster.
+/// Regression test: `status` reported the cluster as degraded, and `doctor` suggested the fix for a
+/// split cluster.
 #[test]
 #[ignore = "long"]
 fn a_server_that_waits_for_admission_is_not_reported_as_another_cluster() {
@@ -506,8 +516,8 @@ fn a_server_that_waits_for_admission_is_not_reported_as_another_cluster() {
     }
 }
 
-/// Scales three servers down to one and up again: the second with its volume, the third without. Each must pass its probe
-/// before `admit` is called for it.
+/// Scales from three servers down to one and back up. The second server keeps its volume and the
+/// third loses it. Each must pass its probe before `admit` is called for it.
 fn scale_down_and_up(name: &str, own_host: &str, admit: fn(&Ensemble, usize)) {
     let mut ensemble = Ensemble::new(name, &[1, 2, 3]);
     let all = ensemble.lines(&[1, 2, 3]);
@@ -535,10 +545,11 @@ fn scale_down_and_up(name: &str, own_host: &str, admit: fn(&Ensemble, usize)) {
     ensemble.wait_for_synced_followers(2);
 }
 
-/// A removed server did not answer `ruok`, so its pod was restarted for ever, and the next one never started.
+/// Regression test: a removed server did not respond to `ruok`, so its pod was restarted forever
+/// and the next pod never started.
 #[test]
 #[ignore = "long"]
-fn removed_servers_pass_their_probes_and_return_by_the_command_that_they_print() {
+fn removed_servers_pass_their_probes_and_rejoin_with_the_command_they_print() {
     scale_down_and_up("ensemble-rescaled", "0.0.0.0", |ensemble, number| {
         ensemble.edit(1, &ensemble.lines(&[1, 2, 3]));
         let log = ensemble.dir(number).join("log");
@@ -551,33 +562,36 @@ fn removed_servers_pass_their_probes_and_return_by_the_command_that_they_print()
 
 #[test]
 #[ignore = "long"]
-fn removed_servers_pass_their_probes_and_return_by_the_reconfig_of_pravegas_probe() {
+fn removed_servers_pass_their_probes_and_rejoin_through_the_pravega_reconfig() {
     scale_down_and_up("ensemble-rescaled-pravega", "127.0.0.1", |ensemble, number| {
         let line = ensemble.line(number);
         reconfig(&mut ensemble.administrator(1), [Some(&line), None, None], -1).unwrap();
     });
 }
 
-/// The task that handles signals read the file itself.
+/// Regression test: the signal handler task read the file itself, so a blocked read delayed all
+/// signals.
 #[test]
 #[ignore = "long"]
-fn a_server_whose_file_hangs_still_takes_a_signal() {
+fn a_server_handles_signals_while_reading_its_config_file_blocks() {
     let mut ensemble = Ensemble::new("ensemble-hanging", &[1]);
     ensemble.start(1, &ensemble.line(1));
     ensemble.wait_for_mode(1, "standalone");
     let file = ensemble.dir(1).join("zoo.cfg");
     std::fs::remove_file(&file).unwrap();
     assert!(std::process::Command::new("mkfifo").arg(&file).status().unwrap().success());
-    // It opens when the server reads, and that read lasts until it is closed.
+    // Opening the FIFO returns once the server starts reading. The server's read then blocks until
+    // the FIFO is closed.
     let _pipe = std::fs::File::create(&file).unwrap();
     crate::harness::send(ensemble.running[&1].pid(), rustix::process::Signal::TERM);
     logged(&ensemble.dir(1).join("log"), "stopping");
 }
 
-/// `status` said that there is no quorum, and `doctor` advised to recover, or to empty all members.
+/// Regression test: `status` reported a lost quorum, and `doctor` suggested recovering the cluster
+/// or wiping all members.
 #[test]
 #[ignore = "long"]
-fn status_and_doctor_at_a_waiting_server_say_what_admits_it() {
+fn status_and_doctor_on_a_waiting_server_explain_how_to_admit_it() {
     let mut ensemble = Ensemble::new("ensemble-waiting-status", &[1, 2]);
     ensemble.start(1, &ensemble.line(1));
     ensemble.wait_for_mode(1, "standalone");

@@ -1,4 +1,5 @@
-//! The program as `etcdctl` and `etcdutl` of 3.7, against literals. `compare` holds it to the real programs.
+//! Tests the binary as a replacement for `etcdctl` and `etcdutl` 3.7, against fixed expected
+//! output. The `compare` tests check it against the real tools.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::harness::{Output, Running, directory, output, ports, send};
@@ -27,7 +28,7 @@ impl Node {
         Self { server, dir, port }
     }
 
-    /// The endpoint has no host.
+    /// Runs `etcdctl` against this node, using an endpoint without a host.
     fn ctl(&self, line: &str) -> Output {
         tool("etcdctl", &self.dir, &format!("--endpoints=:{} {line}", self.port))
     }
@@ -38,7 +39,7 @@ fn tool(name: &str, dir: &Path, line: &str) -> Output {
 }
 
 #[test]
-fn flags_are_taken_in_each_form_and_position() {
+fn flags_are_accepted_in_every_form_and_position() {
     let node = Node::start("tools-flags");
     node.ctl("put k 1").ok();
     node.ctl("put k2 2").ok();
@@ -72,7 +73,7 @@ fn flags_are_taken_in_each_form_and_position() {
 }
 
 #[test]
-fn responses_are_printed_as_by_version_3_7() {
+fn responses_are_printed_like_etcdctl_3_7() {
     let node = Node::start("tools-formats");
     node.ctl("put k v").ok();
     let add = "member add b --learner --peer-urls http://127.0.0.1:1";
@@ -96,7 +97,7 @@ fn responses_are_printed_as_by_version_3_7() {
 }
 
 #[test]
-fn a_token_stands_in_for_a_user() {
+fn a_token_can_be_used_instead_of_a_user() {
     let node = Node::start("tools-token");
     node.ctl("user add root:secret").ok();
     node.ctl("auth enable").ok();
@@ -132,7 +133,7 @@ fn etcdutl_succeeds_only_on_a_data_directory_that_is_not_in_use() {
 }
 
 #[test]
-fn unsupported_commands_are_refused_by_name() {
+fn unsupported_commands_are_rejected_by_name() {
     let dir = directory("tools-refused");
     for (name, line) in [
         ("etcdctl", "make-mirror --prefix a 127.0.0.1:1"),

@@ -1,4 +1,5 @@
-//! What `doctor` and `status` say about callers without credentials, and what the front end of a closed cluster gives them.
+//! Tests how `doctor` and `status` report unauthenticated access, and what a closed cluster exposes
+//! to unauthenticated callers.
 
 use crate::harness::agent::Agent;
 use crate::harness::consul::Response;
@@ -65,7 +66,7 @@ impl Exposed {
 }
 
 #[test]
-fn doctor_fails_for_administration_from_the_network_unless_it_was_chosen() {
+fn doctor_fails_on_open_remote_administration_unless_it_was_explicitly_allowed() {
     let problem = "anyone who can reach n1 has full access";
     Exposed::up("exposure-insecure", ANY, LOOPBACK, "").fails_doctor(problem);
     let chosen = Exposed::up("exposure-chosen", ANY, ANY, "--open");
@@ -99,11 +100,11 @@ fn doctor_accepts_a_plain_peer_port_on_a_trusted_network_and_describes_each_api(
 }
 
 #[test]
-fn doctor_fails_until_consuls_acls_are_bootstrapped_and_deny() {
+fn doctor_fails_until_consul_acls_are_bootstrapped_with_default_deny() {
     for policy in ["deny", "allow"] {
         let name = format!("exposure-{policy}");
         let server = Exposed::up(&name, ANY, LOOPBACK, &format!("{CONSUL}={policy}"));
-        // Until their new shard has a leader, the ACLs are unknown.
+        // The ACL state is unknown until the new shard has a leader.
         wait_until("the keyspace serves", || server.http("GET /v1/kv/k", "").status < 500);
         let power = if policy == "deny" { "bootstrap" } else { "remove servers" };
         server.fails_doctor(&format!("anyone who can reach n1 can {power}"));
@@ -116,7 +117,8 @@ fn doctor_fails_until_consuls_acls_are_bootstrapped_and_deny() {
     }
 }
 
-/// The views showed the data of both APIs at a port that has none of their protection.
+/// Regression test: the dashboard exposed ZooKeeper and Consul data on a port that enforces the
+/// access control of neither API.
 #[test]
 fn the_dashboard_of_a_closed_cluster_shows_the_overview_and_no_data() {
     let flags = format!("{ZOOKEEPER} {CONSUL}=allow");
@@ -142,7 +144,7 @@ fn the_dashboard_of_a_closed_cluster_shows_the_overview_and_no_data() {
 }
 
 #[test]
-fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_pass_on_its_refusals() {
+fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_forward_its_rejections() {
     let server = Exposed::up("exposure-proxy", LOOPBACK, LOOPBACK, &format!("{CONSUL}=allow"));
     let (_proxy, proxied) = proxy(&[format!("--endpoints={}", server.at)]);
     let large = format!("put k {}", "v".repeat(50_000));
@@ -155,7 +157,7 @@ fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_pass_on_its_refusals() {
         as_stranger(at, "ctl endpoint health").ok();
         assert!(page(at, "/health").contains("200 OK"));
     }
-    // Consul's API keeps the large budgets.
+    // The Consul API still gets the full-size budgets.
     Agent::up("exposure", &server.at).put("kv/large", &"v".repeat(500_000));
 }
 

@@ -1,7 +1,8 @@
-//! Sixteen writers, the leader killed in the middle: nothing acknowledged is lost.
+//! Kills the leader while sixteen clients are writing, and checks that no acknowledged write is
+//! lost.
 //!
-//! `TRIMARAN_SOAK_TIMES=20` repeats it that often on one cluster; only then is
-//! one second demanded, since a machine that is busy with other tests is slow.
+//! Set `TRIMARAN_SOAK_TIMES=20` to repeat the test 20 times on one cluster. The one-second limit on
+//! the outage is only enforced in that mode, because other tests can slow down the machine.
 
 use crate::harness::{Cluster, Node, PATIENCE, send, wait_until};
 use client::Client;
@@ -16,9 +17,9 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 const WRITERS: usize = 16;
-/// Acknowledged writes before the kill, and again after it.
+/// The number of acknowledged writes to wait for, both before and after the kill.
 const WRITES_EACH_SIDE: u64 = 300;
-/// The longest gap that a soak run forgives.
+/// The longest outage that a soak run allows.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[test]
@@ -40,7 +41,7 @@ fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
     }
 }
 
-/// Keys and values that a server said it keeps.
+/// The keys and values of all acknowledged writes.
 type Acknowledged = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn one_round(
@@ -79,7 +80,7 @@ fn one_round(
     gap
 }
 
-/// All keys, as one node gives them; serializable asks nobody else.
+/// Reads all keys from one node. A serializable read uses only that node's local state.
 async fn everything(node: &Node, serializable: bool) -> Result<Acknowledged, client::Error> {
     let client = Client::builder([&node.endpoint]).timeout(PATIENCE).build()?.plain();
     let key = b"w".to_vec().into();
@@ -94,7 +95,7 @@ fn missing(acknowledged: &Acknowledged, found: &Acknowledged) -> Vec<String> {
     lost.map(|(key, _)| String::from_utf8_lossy(key).into_owned()).collect()
 }
 
-/// Writers that each write one key after another until they are stopped.
+/// A set of tasks that each write a sequence of keys until they are stopped.
 struct Writers {
     shared: Arc<Shared>,
     tasks: Vec<JoinHandle<Acknowledged>>,
@@ -109,7 +110,8 @@ struct Shared {
 }
 
 impl Writers {
-    /// Each begins at another node and has the others for when that fails.
+    /// Starts the writers. Each one connects to a different node first and fails over to the
+    /// others.
     fn start(round: usize, endpoints: &[String], runtime: &Runtime) -> Self {
         let shared = Arc::new(Shared::default());
         let tasks = (0..WRITERS)
@@ -130,7 +132,8 @@ impl Writers {
         *self.shared.killed.lock().expect("no writer panics") = Some(Instant::now());
     }
 
-    /// From the kill to the first acknowledgement of a write that began after it.
+    /// Returns the time from the kill to the first acknowledgement of a write that started after
+    /// it.
     fn first_after_kill(&self) -> Option<Duration> {
         *self.shared.first_after.lock().expect("no writer panics")
     }
@@ -160,7 +163,8 @@ async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Ack
             value: value.clone().into(),
             ..PutRequest::default()
         };
-        // Whatever has no answer may be there or not: each key is written once.
+        // A failed write may or may not have been applied. That is harmless, because each key is
+        // written only once.
         if client.send(request).await.is_ok() {
             shared.note(begun);
             acknowledged.insert(key, value);

@@ -1,11 +1,11 @@
-//! The leader is killed under a client of ZooKeeper's API, and under one of Consul's. `failover` does it for etcd's.
+//! Tests leader failover with ZooKeeper and Consul clients. `failover` covers the etcd API.
 
 use crate::harness::{Cluster, PATIENCE, consul, run, send, wait_until, zookeeper};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// Kills the node that leads the keyspace of an API, once `connect` has used that node. Returns the API's ports at the
-/// other nodes.
+/// Calls `connect` on the node that leads an API's keyspace, and then kills that node. Returns the
+/// API's ports on the remaining nodes.
 fn kill_leader(cluster: &Cluster, api: &str, connect: impl FnOnce(u16)) -> Vec<u16> {
     let nodes = cluster.ps();
     let endpoints = cluster.endpoints().join(",");
@@ -45,7 +45,7 @@ fn a_zookeeper_session_and_its_znodes_survive_a_killed_leader() {
     assert_eq!(other.text("/owner").unwrap(), "first");
 }
 
-/// Repeats a request, which must be idempotent, until it succeeds.
+/// Retries an idempotent request until it succeeds.
 fn served(port: u16, request: &str, body: &str) -> Value {
     let mut response = None;
     wait_until(request, || {

@@ -1,4 +1,4 @@
-//! What the server is told: etcd's flags and variables, and who wins.
+//! Tests server flags and environment variables, including etcd's, and their precedence.
 
 use crate::as_etcd::words;
 use crate::consul_link::write;
@@ -57,7 +57,7 @@ fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
     assert!(output.err.contains("add --insecure"), "{output:?}");
 }
 
-/// A server on whatever ports are free.
+/// Returns the command for a server that listens on arbitrary free ports.
 fn server(name: &str) -> Command {
     let mut command = command();
     command.arg("server");
@@ -69,7 +69,7 @@ fn server(name: &str) -> Command {
     command
 }
 
-/// The line of the block that says where the data is; the server is then stopped.
+/// Starts the server, reads the data directory line from its startup banner, and stops it.
 fn data_line(command: Command) -> String {
     let mut server = Running::start(command);
     let line = server.until("  Data ").pop().unwrap_or_default();
@@ -97,7 +97,8 @@ fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
     assert_eq!(data_line(one), theirs);
 }
 
-/// What starts a server, and a key through it once it serves.
+/// Starts a server with the extra flags `more`, waits until it is ready, and runs the client
+/// command `words` against it.
 fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
     let mut command = server("flags-served");
     let log = dir.with_extension("log");
@@ -116,8 +117,8 @@ fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
     answer
 }
 
-/// It refused to start, and advised another data directory: whoever had added a member to the list,
-/// or written an address in another way, lost a node.
+/// Regression test: the node refused to start and suggested a different data directory. Adding a
+/// member to the list, or spelling an address differently, took the node down.
 #[test]
 #[ignore = "long"]
 fn member_with_data_ignores_bootstrap_flags() {
@@ -155,17 +156,17 @@ fn server_logs_readiness_and_exits_cleanly_on_sigterm_and_sigint() {
     }
 }
 
-/// Each of these counted as not set, so the node ran without its protection.
+/// Regression test: each of these was treated as unset, so the node ran without the protection.
 #[test]
 #[ignore = "long"]
-fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
+fn an_empty_or_invalid_security_setting_prevents_startup() {
     let dir = directory("flags-empty");
     write(&dir, "key.yml", "data-dir: /dev/null/x\nencryption-key-file:");
     write(&dir, "root.yml", "data-dir: /dev/null/x\nroot-password-file: ''");
     write(&dir, "acl.hcl", r#"acl { enabled = true default_policy = "" }"#);
     write(&dir, "jaas", r#"Server { a.Module required user_super=""; };"#);
     write(&dir, "zoo.cfg", "dataDir=.\nclientPort=1\nsslQuorum=yes");
-    // No process can use this data directory, so one that accepts its settings ends too.
+    // The data directory is unusable, so the process exits even if it wrongly accepts its settings.
     let refuses = |line: &str, variable: &str| {
         let mut program = command();
         program.current_dir(&dir).env(variable, "");
@@ -210,9 +211,10 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
     }
 }
 
-/// Each counted as not set, although ZooKeeper or etcd would not have run open.
+/// Regression test: each of these was treated as unset, although ZooKeeper or etcd would not have
+/// run unprotected.
 #[test]
-fn an_empty_protective_key_in_a_file_is_refused() {
+fn an_empty_security_setting_in_a_config_file_is_rejected() {
     let dir = directory("flags-empty-keys");
     let refuses = |flag: &str, text: String| {
         write(&dir, "file", &text);
@@ -236,7 +238,7 @@ fn an_empty_protective_key_in_a_file_is_refused() {
 }
 
 #[test]
-fn an_empty_variable_that_takes_no_protection_away_is_accepted() {
+fn an_empty_variable_is_accepted_if_it_disables_no_protection() {
     let dir = directory("flags-harmless");
     write(&dir, "etcd.yml", "data-dir: /dev/null/x");
     let auto = "server --auto-tls --peer-auto-tls";

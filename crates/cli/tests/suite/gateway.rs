@@ -1,4 +1,4 @@
-//! etcd's JSON API, at a member and through the proxy.
+//! Tests the etcd JSON API, both on a member and through the proxy.
 
 use crate::harness::http::Request;
 use crate::harness::{Cluster, Running, command, run};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 
-/// Sends a request. Returns the status, and the socket at the body.
+/// Sends a request. Returns the status and the socket, positioned at the start of the body.
 pub(crate) fn open(
     endpoint: &str,
     path: &str,
@@ -41,7 +41,7 @@ fn post(endpoint: &str, path: &str, headers: &str, body: &str) -> (u16, Value) {
     (status, next(&mut socket))
 }
 
-/// The member's endpoint and that of a proxy in front of it.
+/// Starts a proxy in front of the member. Returns both endpoints and the proxy process.
 fn both(cluster: &Cluster) -> ([String; 2], Running) {
     let member = cluster.endpoints().remove(0);
     let mut proxy = command();
@@ -52,7 +52,7 @@ fn both(cluster: &Cluster) -> ([String; 2], Running) {
 }
 
 #[test]
-fn json_gateway_responses_streams_and_errors_match_etcds_format() {
+fn json_gateway_responses_streams_and_errors_match_the_etcd_format() {
     let cluster = Cluster::up("gateway-form", 1);
     let (endpoints, _proxy) = both(&cluster);
     for at in &endpoints {

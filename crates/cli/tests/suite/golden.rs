@@ -1,5 +1,8 @@
-//! What the program of each release has written stays readable: an encrypted data directory with large values, users, a keyspace
-//! that was resharded and the files of its agent, and a backup of it. `node` has the fixtures of logs, entries and messages.
+//! Tests that data written by each release stays readable.
+//!
+//! A fixture consists of an encrypted data directory and its backup. It contains large values,
+//! users, a resharded keyspace and the agent's files. The fixtures for logs, entries and messages
+//! are in the `node` crate.
 
 use crate::as_etcd::words;
 use crate::consul::{CONSUL, node, served};
@@ -9,12 +12,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Large enough to stay on disk.
+/// Returns a value that is large enough to be kept on disk instead of in memory.
 fn large_value() -> String {
     "0123456789".repeat(200)
 }
 
-/// The folder of what the program of a release has written.
+/// Returns the fixture directory for a release.
 fn fixtures(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/golden/{release}/program"))
 }
@@ -32,7 +35,7 @@ fn key_flag(folder: &Path) -> String {
     format!("--encryption-key-file={}", text(&folder.join("key")))
 }
 
-/// A node with the fixture's key, and its client address.
+/// Starts a node with the fixture's encryption key. Returns it with its client address.
 fn start(folder: &Path, data: &Path, more: &[&str]) -> (Running, String) {
     node(data, &[&[CONSUL, "--bcrypt-cost=4", &key_flag(folder)], more].concat())
 }
@@ -83,14 +86,14 @@ fn make(folder: &Path) {
     cli(&at, "put last in-the-log").ok();
     cli(&at, &format!("snapshot save {}", text(&folder.join("backup")))).ok();
     stop(server);
-    // The reserve has no content, and a start makes it again.
+    // The reserve file holds no data, and the node recreates it at startup.
     fs::remove_file(dir.join("member/snap/db/.reserve")).unwrap();
     copy(&dir, &folder.join("data"));
 }
 
 #[test]
 #[ignore = "long"]
-fn the_directory_of_release_0_1_is_refused_unchanged_and_its_backup_is_readable() {
+fn a_release_0_1_directory_is_rejected_unchanged_and_its_backup_is_readable() {
     let folder = &fixtures("0.1");
     let dir = directory("golden-program-0.1");
     fs::create_dir_all(&dir).unwrap();
@@ -110,7 +113,8 @@ fn the_encrypted_directory_and_the_backup_of_release_0_2_are_readable() {
     assert_readable("0.2");
 }
 
-/// With `MAKE_GOLDEN=1`, it makes the fixture if there is none.
+/// Asserts that the fixture of a release is readable. With `MAKE_GOLDEN=1`, creates the fixture if
+/// it is missing.
 fn assert_readable(release: &str) {
     let folder = &fixtures(release);
     if std::env::var_os("MAKE_GOLDEN").is_some() && !folder.exists() {

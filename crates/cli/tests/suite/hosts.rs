@@ -1,4 +1,4 @@
-//! What `doctor`, `service` and the dashboard show of the hosts, sessions and keys of Consul's API.
+//! Tests how `doctor`, `service` and the dashboard present Consul hosts, sessions and keys.
 
 use crate::harness::consul::{Response, send};
 use crate::harness::http::Request;
@@ -31,7 +31,7 @@ impl Site {
         site
     }
 
-    /// Starts the agent of a host, and returns its address too.
+    /// Starts the agent for a host. Returns it with its address.
     fn agent(&self, name: &str) -> (Running, String) {
         let [port] = ports();
         let at = format!("127.0.0.1:{port}");
@@ -48,7 +48,7 @@ impl Site {
         run_at(&self.at, "", line)
     }
 
-    /// Repeats a request until the cluster has a leader for it.
+    /// Retries a request until the cluster has a leader that can serve it.
     fn put(&self, path: &str, body: &str) -> Value {
         let mut last = None;
         wait_until(path, || {
@@ -58,7 +58,7 @@ impl Site {
         last.expect("it was served").json()
     }
 
-    /// A request of the dashboard, with one parameter in base64.
+    /// Sends a dashboard request with one base64-encoded parameter.
     fn view(&self, start: &str, parameter: &str) -> Response {
         let line = format!("GET /ui/api/view/consul/{start}{}", BASE64_STANDARD.encode(parameter));
         let request = Request { headers: "trimaran-dashboard: 1\r\n", ..Request::new(&line) };
@@ -79,7 +79,7 @@ fn run_at(endpoints: &str, token: &str, line: &str) -> Output {
 }
 
 #[test]
-fn deregister_reaches_or_names_the_agent_that_holds_the_instance() {
+fn deregister_contacts_or_names_the_agent_that_owns_the_instance() {
     let site = Site::new("hosts-deregister");
     let (_agent, at) = site.agent("h1");
     run_at(&at, "", "service register web --port 80").ok();
@@ -134,7 +134,7 @@ fn doctor_lists_the_nodes_and_sessions_that_would_outlive_their_host() {
 
 #[test]
 #[ignore = "long"]
-fn doctor_and_dashboard_tell_spared_hosts_from_failed_ones() {
+fn doctor_and_dashboard_distinguish_spared_hosts_from_failed_hosts() {
     let site = Site::new("hosts-failed");
     let (first, at) = site.agent("h1");
     let (second, _) = site.agent("h2");
@@ -160,7 +160,7 @@ fn doctor_and_dashboard_tell_spared_hosts_from_failed_ones() {
 }
 
 #[test]
-fn dashboard_lists_keys_by_folder_with_the_rights_of_the_caller() {
+fn dashboard_lists_keys_by_folder_with_the_permissions_of_the_caller() {
     let site = Site::new("hosts-keys");
     for key in ["a", "a/", "a/%C3%BC/1", "a/%C3%BC/2", "a0"] {
         site.put(&format!("kv/{key}"), "");

@@ -1,4 +1,4 @@
-//! Agents, proxies and `status` tell apart clusters that have the same ids.
+//! Tests that agents, proxies and `status` distinguish between clusters that have the same IDs.
 
 use crate::as_etcd::words;
 use crate::harness::agent::Agent;
@@ -9,7 +9,8 @@ use rustix::process::Signal;
 use std::path::Path;
 use std::process::Stdio;
 
-/// Founds a cluster of one node, which has `name` under the key `k` of both APIs. All that advertise `peer` have the same ids.
+/// Bootstraps a single-node cluster and stores `name` under the key `k` in both APIs. Clusters that
+/// advertise the same `peer` port get the same IDs.
 fn found(name: &str, client: u16, peer: u16) -> Running {
     let [listen, consul] = ports();
     let mut server = command();
@@ -30,10 +31,11 @@ fn found(name: &str, client: u16, peer: u16) -> Running {
     server
 }
 
-/// All three took the two servers for one cluster, and calls went to either.
+/// Regression test: the agent, the proxy and `status` treated the two servers as one cluster, so
+/// requests went to either.
 #[test]
 #[ignore = "long"]
-fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended() {
+fn a_second_bootstrap_is_reported_and_gets_requests_only_after_the_first_cluster_stops() {
     let [one, other, peer] = ports();
     let both = format!("127.0.0.1:{one},127.0.0.1:{other}");
     let mut first = found("identity-first", one, peer);
@@ -47,7 +49,7 @@ fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended()
     wait_until("the agent has saved its servers", || agent.path("data/learned").exists());
 
     let _second = found("identity-second", other, peer);
-    // An agent begins with a random one of its addresses.
+    // Restart several times, because an agent picks its first server address at random.
     for _ in 0..4 {
         agent.stop(Signal::KILL);
         agent.start();
@@ -64,10 +66,11 @@ fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended()
     wait_until("they follow the second", || are_served_by(&agent, "identity-second"));
 }
 
-/// The proxy took the server for one of a cluster at version 1, forgot the identity, and sent it calls.
+/// Regression test: the proxy assumed that the server belonged to a cluster at version 1, discarded
+/// the known identity, and sent it requests.
 #[test]
 #[ignore = "long"]
-fn an_emptied_server_without_an_identity_gets_no_calls() {
+fn a_wiped_server_without_an_identity_gets_no_requests() {
     let [client, peer, absent] = ports();
     let at = format!("127.0.0.1:{client}");
     let first = found("identity-kept", client, peer);

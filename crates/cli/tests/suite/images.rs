@@ -1,4 +1,5 @@
-//! What the start scripts of etcd's images and its monitoring rely on: log lines, refusals and metrics.
+//! Tests the log lines, errors and metrics that etcd container startup scripts and monitoring
+//! depend on.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::harness::http::{Request, page};
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 const CONNECTED: &str = "established TCP streaming connection with remote peer";
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// The directory and ports of three members, and of a fourth.
+/// The directory and ports for three members and an optional fourth.
 struct Site {
     dir: PathBuf,
     clients: [u16; 4],
@@ -46,7 +47,7 @@ impl Site {
         etcd(&self.dir, &format!("n{at}"), &format!("{urls} {members}"))
     }
 
-    /// The second member does not check new members.
+    /// Starts three members. The second runs with `--strict-reconfig-check=false`.
     fn start_all(&self) -> [Running; 3] {
         let all =
             [self.start(0, ""), self.start(1, "--strict-reconfig-check=false"), self.start(2, "")];
@@ -62,7 +63,7 @@ impl Site {
         output(called("etcdctl", &self.dir), &words(&line))
     }
 
-    /// The sum of all series of a metric, which must exist.
+    /// Returns the sum over all series of a metric. Panics if the metric does not exist.
     fn metric(&self, at: usize, name: &str) -> f64 {
         let page = page(&self.client(at), "/metrics");
         let series = page.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
@@ -77,7 +78,8 @@ impl Site {
     }
 }
 
-/// A script starts the server, and stops it at the first of these lines to decide whether to keep its data.
+/// Startup scripts run the server until it logs one of these lines, and use that line to decide
+/// whether to keep the data.
 #[test]
 #[ignore = "long"]
 fn a_restarted_node_logs_whether_it_is_still_a_member() {
@@ -107,7 +109,7 @@ fn a_restarted_node_logs_whether_it_is_still_a_member() {
 
 #[test]
 #[ignore = "long"]
-fn member_add_is_refused_while_the_others_would_be_no_quorum() {
+fn member_add_is_rejected_if_the_running_members_would_not_form_a_quorum() {
     let site = Site::new("images-strict");
     let [_first, _second, third] = site.start_all();
     let add = |at, port: u16, more: &str| {
@@ -119,19 +121,19 @@ fn member_add_is_refused_while_the_others_would_be_no_quorum() {
     assert!(refused.err.contains("etcdserver: unhealthy cluster"), "{refused:?}");
     assert_eq!(site.ctl(0, "member list").ok().lines().count(), 3);
     add(0, 1, "--learner").ok();
-    // Otherwise the fourth member would take the place of the third.
+    // Without maintenance mode, the fourth member would replace the third.
     run(&["--endpoints", &site.client(0), "member", "maintenance", "n2"]).ok();
     let (_fourth, log) = site.start(3, &format!("--join {}", site.client(0)));
     logged(&log, CONNECTED);
     site.until_connected(0, 2.0);
-    // Three of five would run, but not four of six.
+    // Three running members are a quorum of five, but not of six.
     add(0, 2, "").ok();
     assert!(add(0, 3, "").err.contains("etcdserver: unhealthy cluster"));
     add(1, 3, "").ok();
 }
 
 #[test]
-fn member_add_is_refused_while_too_few_members_have_started() {
+fn member_add_is_rejected_while_too_few_members_have_started() {
     let site = Site::new("images-unstarted");
     let urls = format!(
         "--listen-client-urls http://{} --listen-peer-urls {}",

@@ -1,4 +1,5 @@
-//! etcd's snapshot files in and out, restores that clients notice, and scheduled backups.
+//! Tests importing and exporting etcd snapshot files, revision bumps on restore, and scheduled
+//! backups.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::harness::{Cluster, Output, Running, command, directory, output, ports, run, text};
@@ -6,14 +7,16 @@ use crate::tls::logged;
 use std::fs;
 use std::path::Path;
 
-/// Saved by etcd 3.7. It is compacted at revision 3 and ends at 6, and has a lease and two users.
+/// A snapshot saved by etcd 3.7. It is at revision 6, compacted at revision 3, and contains a lease
+/// and two users.
 pub(crate) const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/golden/etcd/3.7.db");
 
 fn tool(name: &str, dir: &Path, line: &str) -> Output {
     output(called(name, dir), &words(line))
 }
 
-/// Starts the member that was restored under this name, and returns its client.
+/// Starts the member that was restored under this name. Returns it with a function that runs client
+/// commands.
 fn start<'a>(dir: &'a Path, name: &str) -> (Running, impl Fn(&str) -> Output + use<'a>) {
     let [port] = ports();
     let (server, log) = etcd(
@@ -71,7 +74,7 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
+fn a_damaged_snapshot_is_rejected_and_leaves_no_files() {
     let dir = directory("import-damage");
     let import = |bytes: &[u8], flags: &str| {
         let mut import = called("trimaran", &dir);
@@ -122,7 +125,7 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     assert!(run(&schedule).err.contains("another schedule"));
     assert!(!dir.join(old).exists() && others.iter().all(|name| dir.join(name).exists()));
     drop(running);
-    // Another cluster with fewer revisions stands for this one after the loss of its disk.
+    // A second cluster at a lower revision simulates this cluster after losing its disk.
     run(&["--endpoints", &endpoints, "put", "k", "v"]).ok();
     let newest = dir.join("backup-20210101T000000Z.snap");
     fs::remove_dir_all(&dir).and_then(|()| fs::create_dir(&dir)).expect("it is emptied");
@@ -136,9 +139,10 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     fs::remove_dir_all(dir).expect("it goes");
 }
 
-/// The next run compared its backup only with the interrupted one, and deleted the last good one.
+/// Regression test: the next run compared its backup only with the interrupted one, and deleted the
+/// last good backup.
 #[test]
-fn a_schedule_that_is_killed_in_an_upload_keeps_the_last_backup_before_a_loss() {
+fn a_schedule_killed_during_an_upload_keeps_the_last_backup_from_before_a_data_loss() {
     let cluster = Cluster::up("import-killed-upload", 1);
     let endpoint = &cluster.endpoints()[0];
     let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());

@@ -1,4 +1,4 @@
-//! Listeners for one keyspace, used by an etcdctl that knows nothing of keyspaces.
+//! Tests listeners that serve a single keyspace, using an etcdctl that is unaware of keyspaces.
 
 use crate::harness::proxy::proxy;
 use crate::harness::{
@@ -67,8 +67,8 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
         assert!(refused.err.contains("this port serves one keyspace"), "{refused:?}");
     }
 
-    // `--cluster` takes its endpoints from the member list, as the clients do that synchronize theirs. One of the
-    // members holds nothing of `carts`.
+    // `--cluster` gets its endpoints from the member list, like clients with endpoint auto-sync.
+    // One of the members has no replica of `carts`.
     for (endpoint, mut expected) in [
         (&plain2, vec![&plain1, &plain2]),
         (&orders, vec![&orders]),

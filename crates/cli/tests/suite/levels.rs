@@ -1,4 +1,4 @@
-//! `--consistency` and `--session-file` in the commands.
+//! Tests the `--consistency` and `--session-file` flags.
 
 use crate::harness::{Cluster, Output, command, run, text};
 use serde_json::Value;
@@ -64,7 +64,7 @@ fn session_file_prevents_a_session_read_from_a_stale_node() {
     let own = with_file(&stale.endpoint, &["get", "k", "--consistency", "session"]);
     assert!(own.out == "k\nold\n" && own.err.starts_with("served as session"), "{own:?}");
 
-    // The stale node misses a write, and returns when nobody is left to tell it.
+    // The stale node misses a write, and restarts when no other node is running to catch it up.
     cluster.dev(&["kill", &stale.name]).ok();
     with_file(&leader.endpoint, &["put", "k", "new"]).ok();
     cluster.dev(&["kill", &other.name]).ok();

@@ -1,4 +1,4 @@
-//! The client library against real clusters.
+//! Tests the client library against real clusters.
 
 use crate::harness::{Cluster, PATIENCE};
 use crate::scenes::{self, block_on, connect};
@@ -20,7 +20,7 @@ fn client_calls_work_and_lock_and_watch_survive_a_failover() {
     scenes::calls(&endpoints);
     let leader = cluster.leader();
     block_on(async {
-        // The leader comes first, so the watch is open there.
+        // List the leader first, so that the watch is opened on it.
         let client = connect(&format!("{},{endpoints}", leader.endpoint));
         let lock = client.lock("failover").ttl(PATIENCE).await?;
         let mut watch = client.watch("f").await?;
@@ -63,7 +63,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
         let served = shop.txn().then(shop.get("k")).await?.served;
         assert_eq!(served.map(|it| it.level), Some(Level::Linearizable));
 
-        // A bad token fails only the session that it is given to.
+        // An invalid token only affects the session that resumes it.
         let guest = root.new_session();
         guest.resume_session(shop.session_token().expect("it has written"));
         let foreign = guest.get("k").consistency(Level::Session).await;

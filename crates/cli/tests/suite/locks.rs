@@ -1,4 +1,4 @@
-//! `lock` and `elect`: one has it, the others wait, and whoever dies gives it up.
+//! Tests `lock` and `elect`: mutual exclusion, waiting, and release when the holder dies.
 
 use crate::harness::{
     Cluster, Output, Running, command, lives, program, send, wait_until, without_our_words,
@@ -21,7 +21,7 @@ fn start_with(mut command: Command, at: &str, words: &[&str]) -> Running {
     Running::start(command)
 }
 
-/// How many stand in a queue.
+/// Returns the number of clients that hold or wait for a lock.
 fn queued(at: &str, name: &str) -> usize {
     ask(at, &["get", "--prefix", &format!("{name}/"), "--keys-only"]).ok().lines().count() / 2
 }
@@ -60,12 +60,12 @@ fn lock_passes_to_the_next_waiter_on_release_or_holder_crash() {
     let mut third = start(&at, &words);
     wait_until("the third waits", || queued(&at, "job") == 3);
 
-    // An end in good order.
+    // The holder exits cleanly.
     send(first.pid(), Signal::TERM);
     assert_eq!(first.wait(), Some(0));
     let next = second.line();
     assert!(next.starts_with("job/") && next != key, "{next}");
-    // And one that nobody tells of, while the leader is gone too.
+    // The next holder crashes while the leader is also down.
     let leader = cluster.leader().name;
     cluster.dev(&["kill", &leader]).ok();
     send(second.pid(), Signal::KILL);
@@ -90,17 +90,20 @@ fn command_gets_sigterm_when_its_lock_is_lost() {
     }
 }
 
-/// Starts a job whose shell has a worker in a session of its own. The worker ignores SIGTERM if it is `stubborn`, and
-/// otherwise takes a while to end. Returns the worker's pid too.
+/// Starts a job whose shell spawns a worker in its own session. Returns the job and the worker's
+/// PID.
+///
+/// If `stubborn` is set, the worker ignores SIGTERM. Otherwise it exits after a delay.
 fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
     let on_term = if stubborn { "" } else { "sleep 0.5; exit" };
-    // It ends by itself with the test's process, if the test fails.
+    // The worker exits when the test process does, so a failed test does not leak it.
     let test = std::process::id();
     let pause = "sleep 0.1 & wait";
     let worker =
         format!("trap \"{on_term}\" TERM; echo $$; while kill -0 {test}; do {pause}; done");
     let script = format!("setsid sh -c '{worker}' & wait");
-    // The program leaves a signal ignored that it inherits so, as it would if the tests ran under `nohup`.
+    // Reset SIGHUP, because the binary keeps ignoring a signal that it inherited as ignored, such
+    // as when the tests run under `nohup`.
     let mut env = without_our_words(Command::new("env"));
     env.args(["--default-signal=HUP", &program()]);
     let mut running =
@@ -109,14 +112,15 @@ fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
     (running, worker)
 }
 
-/// The only child of a process.
+/// Returns the PID of the only child of a process.
 fn child_of(parent: i32) -> i32 {
     let is_child = |pid: &i32| crate::harness::process_status(*pid, "PPid") == Some(parent as u64);
     let all = std::fs::read_dir("/proc").expect("processes").flatten();
     all.filter_map(|it| it.file_name().to_str()?.parse().ok()).find(is_child).expect("a child")
 }
 
-/// Only the shell was signalled, or nothing was, and the next holder started beside the worker.
+/// Regression test: at most the shell was signalled, so the next holder started while the worker
+/// was still running.
 #[test]
 #[ignore = "long"]
 fn every_process_of_a_job_has_ended_before_the_next_holder_starts() {

@@ -1,4 +1,4 @@
-//! A log that cannot be written costs log lines, and nothing else.
+//! Tests that an unwritable log only loses log lines and does not affect the server.
 
 use crate::harness::{Cluster, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::fs::{OFlags, fcntl_setfl};
@@ -12,14 +12,14 @@ fn full_disk() -> File {
     File::options().write(true).open("/dev/full").expect("the system has a full device")
 }
 
-/// A server with this log, its client port and its peer port.
+/// Starts a server that logs to `log`. Returns it with its client and peer addresses.
 fn server(name: &str, log: impl Into<Stdio>) -> (Running, String, String) {
     let mut program = command();
     program.stderr(log);
     server_of(program, name)
 }
 
-/// The same, run by this program.
+/// Starts a server with the given command. Returns it with its client and peer addresses.
 pub(crate) fn server_of(mut program: Command, name: &str) -> (Running, String, String) {
     let [client, peer] = ports().map(|port| format!("127.0.0.1:{port}"));
     program.args(["server", "--data-dir", text(&directory(name))]);

@@ -1,5 +1,5 @@
-//! Follows the guides for damage to most replicas, with real processes: `recover quorum` after all logs are damaged, and
-//! `recover shards` after two nodes of five are.
+//! Follows the recovery guides with real processes: `recover quorum` after all logs are damaged,
+//! and `recover shards` after two of five nodes are damaged.
 
 use crate::harness::{Cluster, Output, Running, command, port, run, send, text, wait_until};
 use data_dir::files_in;
@@ -20,7 +20,7 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(files_in(dir)).unwrap().map(|entry| entry.unwrap().path())
 }
 
-/// The segment and the offset at which the log of a node has `value`.
+/// Returns the segment and offset at which a node's log contains `value`.
 fn find_in_log(dir: &Path, value: &str) -> Option<(PathBuf, u64)> {
     files(dir).filter(|file| text(file).ends_with(".seg")).find_map(|file| {
         let mut start = Vec::new();
@@ -36,7 +36,8 @@ fn stop_and_damage(cluster: &Cluster, names: &[&str], value: &str) {
         wait_until("it is logged", || find_in_log(&cluster.dir.join(name), value).is_some());
     }
     let pids: Vec<i32> = names.iter().map(|name| cluster.node(name).pid.unwrap()).collect();
-    // A clean shutdown records that the whole log is durable, so the damage cannot pass for a torn write.
+    // A clean shutdown records that the whole log is durable, so the damage cannot be mistaken for
+    // a torn write.
     pids.into_iter().for_each(|pid| send(pid, Signal::TERM));
     for name in names {
         wait_until("it has stopped", || cluster.node(name).pid.is_none());
@@ -56,7 +57,8 @@ fn fingerprints(dirs: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
     all.map(fingerprint).collect()
 }
 
-/// Release 0.2 used only the checkpoints of a damaged directory. Without one it gave up.
+/// Regression test: release 0.2 only used the checkpoints of a damaged directory, and failed if
+/// there were none.
 #[test]
 #[ignore = "long"]
 fn unsafe_recover_loses_only_the_damaged_tail_of_three_logs() {
@@ -67,7 +69,7 @@ fn unsafe_recover_loses_only_the_damaged_tail_of_three_logs() {
         cli(&old, line).ok();
     }
     stop_and_damage(&cluster, &names, "the-damaged-write");
-    // Two of the nodes start once more, which quarantines their logs.
+    // Restart two of the nodes, which quarantines their logs.
     let dirs = names.map(|name| cluster.dir.join(name));
     for dir in &dirs[..2] {
         let (_server, _) = serve(dir, &free_url());
@@ -107,7 +109,8 @@ fn serve(dir: &Path, peer: &str) -> (Running, String) {
     (Running::start(server), client)
 }
 
-/// Release 0.2 removed both damaged nodes, and lost the writes that the third replica had missed.
+/// Regression test: release 0.2 removed both damaged nodes, and lost the writes that the third
+/// replica had missed.
 #[test]
 #[ignore = "long"]
 fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
@@ -127,7 +130,8 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
     }
     stop_and_damage(&cluster, damaged, "the-damaged-write");
     for name in [lagging, damaged[0], damaged[1]] {
-        // `dev start` waits until the node is ready, which a damaged node is only after its repair.
+        // Run `dev start` in the background, because it waits for readiness and a damaged node is
+        // not ready until it is repaired.
         let mut start = command();
         start.args(["dev", "--dir", text(&cluster.dir), "start", name]).stderr(Stdio::null());
         let _start = Running::start(start);
@@ -149,7 +153,8 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
     assert_eq!(cli(&at, "ctl member list").ok().lines().count(), 5);
 }
 
-/// Release 0.2 never finished this repair, told the operator to start the other members, and could only remove the node.
+/// Regression test: in release 0.2 this repair never finished. It told the operator to start the
+/// other members, and the only way out was to remove the node.
 #[test]
 #[ignore = "long"]
 fn doctor_names_the_fix_if_a_shard_with_one_replica_blocks_a_log_repair() {

@@ -1,11 +1,11 @@
-//! Commands that are printed, run as they are printed, on machines of their own.
+//! Runs the commands that the binary prints, verbatim, on separate simulated machines.
 
 use crate::harness::{Output, run, without_our_words};
 use std::path::Path;
 use std::process::Command;
 
-/// What the scripts below have in common: `start n1 'COMMAND'` runs a server in the terminal of a
-/// machine, and `serves n1` waits until it takes writes.
+/// Shell functions for the scripts below. `start n1 'COMMAND'` runs a server in a machine's
+/// terminal, and `serves n1` waits until it accepts writes.
 const WORDS: &str = r#"
 start() { terminal "$1" "cd /var/lib; { exec $2
 } > /var/log/trimaran.log 2>&1 &"; }
@@ -13,14 +13,14 @@ serves() { terminal "$1" 'until trimaran put there yes > /dev/null 2>&1; do slee
 stop() { terminal "$1" 'kill %1; wait'; }
 "#;
 
-/// Runs a script in a world with the machines n1 to n4, and says what it printed.
+/// Runs a script in an environment with the machines n1 to n4, and returns its output.
 pub(crate) fn play(script: &str) -> String {
     let machines = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/machines.sh");
     let program = Path::new(env!("CARGO_BIN_EXE_trimaran"));
     let mut path = program.parent().expect("it is in a directory").as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
-    // Nothing of it takes long; a command that waits in vain must not wait for ever.
+    // Every script is short, so use a timeout to stop one that hangs.
     let mut command = without_our_words(Command::new("timeout"));
     command.args(["--kill-after=10", "300"]).arg(machines).args(["bash", "-ec"]);
     let output: Output =
@@ -29,14 +29,15 @@ pub(crate) fn play(script: &str) -> String {
     output.out
 }
 
-/// The commands under "Examples:".
+/// Returns the commands listed under "Examples:" in a help text.
 fn examples(help: &str) -> Vec<String> {
     let (_, all) = help.split_once("Examples:\n").expect("there are examples");
     let command = |example: &str| Some(example.split_once('\n')?.1.trim().to_owned());
     all.split("\n\n").filter_map(command).collect()
 }
 
-/// Members on three machines were made to tell everybody `localhost:2379`, and the fourth found nobody.
+/// Regression test: the examples made three members advertise `localhost:2379`, so a fourth machine
+/// could not reach any of them.
 #[test]
 #[ignore = "needs network namespaces"]
 fn server_help_examples_work_on_four_machines() {
@@ -81,8 +82,9 @@ terminal n4 'trimaran get there; trimaran --dial-timeout 60s status --wait'
     }
 }
 
-/// All three were asked at the same address, and whoever answered there was taken for each of them:
-/// "any one node can be lost", with two of them dead.
+/// Regression test: `status` queried all three members at the same address and attributed one
+/// member's response to all of them. It reported that a failure could be tolerated while two
+/// members were down.
 #[test]
 #[ignore = "needs network namespaces"]
 fn status_detects_a_client_url_that_leads_to_another_member() {
@@ -110,7 +112,8 @@ terminal n1 'trimaran status || true; trimaran ctl endpoint health --cluster 2>&
     assert!(!output.contains("is healthy") && output.ends_with("and fails\n"), "{output}");
 }
 
-/// The line for others named the port where members speak with each other, which lets nobody in.
+/// Regression test: the command printed for the other members used the peer port, which does not
+/// accept join requests.
 #[test]
 #[ignore = "needs network namespaces"]
 fn commands_printed_by_unsafe_recover_rebuild_a_cluster() {

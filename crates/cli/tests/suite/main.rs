@@ -1,5 +1,5 @@
-//! The integration tests of `cli`: real processes, disks and sockets. They are one program, so that they are compiled and
-//! linked once.
+//! Integration tests for `cli` that use real processes, disks and sockets. They form a single
+//! binary, so that they are compiled and linked only once.
 
 #![allow(
     clippy::indexing_slicing,

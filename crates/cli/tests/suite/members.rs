@@ -1,5 +1,5 @@
-//! Every node of a cluster is replaced by another one while clients write: the cluster goes
-//! on, and has everything that was acknowledged.
+//! Replaces every node of a cluster while clients are writing, and checks that the cluster stays
+//! available and loses no acknowledged write.
 
 use crate::harness::zookeeper;
 use crate::harness::{Cluster, PATIENCE, port, run, send, wait_until};
@@ -22,7 +22,7 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
     let mut endpoints = cluster.endpoints();
     let mut writers = Vec::new();
     for (old, new) in [("n1", "n4"), ("n2", "n5"), ("n3", "n6")] {
-        // A client knows the nodes of its time.
+        // Each writer only knows the nodes that existed when it started.
         writers.push(runtime.spawn(write(old, endpoints, stop.clone(), written.clone())));
         let count = || written.lock().expect("no writer panics").len();
         let enough = count() + 20;
@@ -30,7 +30,7 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
         let output = cluster.dev(&["join"]).ok();
         assert!(output.contains(&format!("{new} is ready at")), "{output}");
         if old == "n2" {
-            // One that is dead for good is let go like any other.
+            // A permanently dead member is removed in the same way as a running one.
             send(cluster.node(old).pid.expect("it runs"), Signal::KILL);
         }
         let output = cluster.dev(&["leave", old]).ok();
@@ -38,21 +38,21 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
         endpoints = cluster.endpoints();
     }
     stop.store(true, Ordering::Relaxed);
-    // What is written last is acknowledged before anybody looks.
+    // Wait for the last writes to be acknowledged before checking the data.
     writers.into_iter().for_each(|writer| runtime.block_on(writer).expect("no writer panics"));
     let names: Vec<String> = cluster.ps().into_iter().map(|node| node.name).collect();
     assert_eq!(names, ["n4", "n5", "n6"]);
     let found = runtime.block_on(keys(&endpoints));
     let written = written.lock().expect("no writer panics");
     assert_eq!(written.difference(&found).collect::<Vec<_>>(), Vec::<&String>::new());
-    // What they have is on their disks too.
+    // Restart the cluster to check that the data is also on disk.
     cluster.dev(&["stop"]).ok();
     cluster.dev(&["-d"]).ok();
     assert!(written.is_subset(&runtime.block_on(keys(&endpoints))));
 }
 
 #[test]
-fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
+fn a_peer_url_update_that_would_break_the_quorum_is_rejected() {
     let cluster = Cluster::up("members-update", 3);
     let endpoint = &cluster.endpoints()[2];
     let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());
@@ -60,10 +60,10 @@ fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
     let own = members.lines().find(|it| it.contains(", n1, ")).expect("n1 is listed");
     let own = own.split(", ").nth(3).expect("its peer URL");
     let update = |name: &str, url: &str| call(&["member", "update", name, "--peer-urls", url]);
-    // The response may be lost with the leader.
+    // Retry, because the response may be lost in a leader change.
     let wrong = format!("http://127.0.0.1:{}", port());
     wait_until("the others are a quorum", || update("n1", &wrong).code == Some(0));
-    // Nobody listens at the first, and another member at the second.
+    // Nothing listens on the first URL, and the second belongs to another member.
     for url in [&format!("http://127.0.0.1:{}", port()), own] {
         wait_until("it is refused", || {
             update("n2", url).err.contains("voters would be unreachable")
@@ -72,7 +72,7 @@ fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
     wait_until("it is corrected", || update("n1", own).code == Some(0));
 }
 
-/// Writes one key after another until it is stopped or its nodes are gone.
+/// Writes a sequence of keys until it is stopped or its nodes are gone.
 async fn write(
     name: &'static str,
     endpoints: Vec<String>,
@@ -88,7 +88,7 @@ async fn write(
         let request = PutRequest { key: key.clone().into(), ..PutRequest::default() };
         match client.send(request).await {
             Ok(_) => drop(written.lock().expect("no writer panics").insert(key)),
-            // Perhaps all nodes that it knows are gone.
+            // All of this writer's nodes may have been removed.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }
@@ -106,10 +106,10 @@ async fn keys(endpoints: &[String]) -> BTreeSet<String> {
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }
 
-/// The list was renewed only while a client was connected.
+/// Regression test: the server list was only refreshed while a client was connected.
 #[test]
 #[ignore = "long"]
-fn a_short_session_of_zookeeper_reads_the_present_members() {
+fn a_short_zookeeper_session_sees_the_current_members() {
     let cluster = Cluster::up("members-config", 1);
     let servers = || {
         let mut client = zookeeper::Client::connect(cluster.ports("zookeeper")[0], 0, None);
@@ -119,6 +119,6 @@ fn a_short_session_of_zookeeper_reads_the_present_members() {
     };
     assert_eq!(servers(), 1);
     cluster.dev(&["join"]).ok();
-    // A slow node lets a client in before the list is renewed.
+    // A slow node may accept a client before the list is refreshed.
     assert!((0..3).any(|_| servers() == 2));
 }

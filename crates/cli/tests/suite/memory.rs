@@ -1,4 +1,4 @@
-//! What a server takes in memory.
+//! Tests the memory usage of a server.
 
 use crate::harness::{
     Cluster, PATIENCE, Running, command, consul, process_status, run, send, wait_until, zookeeper,
@@ -14,13 +14,13 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// A field of `/proc/PID/status`, in KiB.
+/// Reads a field of `/proc/PID/status`, in KiB.
 fn kibibytes(pid: i32, field: &str) -> u64 {
     process_status(pid, field).expect("it runs")
 }
 
-/// A start once read each file of the log as a whole, 64 MiB and more for a store with nothing
-/// in it: where memory is limited, a server that had been stopped did not start again.
+/// Regression test: startup read each log segment into memory in full, which took at least 64 MiB
+/// even for an empty store. Under a memory limit, a stopped server could not start again.
 #[test]
 fn restart_peak_memory_stays_near_steady_state_memory() {
     let cluster = Cluster::up("memory", 1);
@@ -44,7 +44,8 @@ fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
     TxnRequest { success, ..Default::default() }
 }
 
-/// 20 x 20 x 20 nested ranges over 1,000 keys took more than a gigabyte on every node, and again at each start.
+/// Regression test: 20 x 20 x 20 nested ranges over 1,000 keys used more than a gigabyte on every
+/// node, and did so again on each restart.
 #[test]
 #[ignore = "long"]
 fn nested_range_transaction_uses_bounded_memory() {
@@ -55,7 +56,8 @@ fn nested_range_transaction_uses_bounded_memory() {
     let many = |op, count| Op::RequestTxn(txn(vec![op; count]));
     let peak = |at: usize| kibibytes(nodes[at].pid.expect("it runs"), "VmHWM") >> 10;
     Runtime::new().expect("a runtime").block_on(async {
-        // A late attempt would be repeated at another node, which would then build the response too.
+        // Use a long timeout. A timed-out attempt would be retried on another node, which would
+        // then also build the response.
         let connect = |at: usize| Client::builder([&nodes[at].endpoint]).timeout(PATIENCE).build();
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
@@ -69,7 +71,8 @@ fn nested_range_transaction_uses_bounded_memory() {
         let refused = refused.expect_err("it reads too much").to_string();
         assert!(refused.contains("reads too much data"), "{refused}");
 
-        // One that fits is answered in full, and only the node that was asked builds the response.
+        // A transaction within the limit gets a full response, which only the receiving node
+        // builds.
         let fits = txn([many(many(ranges, 20), 10), put("other".into())]);
         assert!(
             prost::Message::encoded_len(&clients[0].send(fits).await.expect("it fits")) > 2 << 20
@@ -85,7 +88,8 @@ fn nested_range_transaction_uses_bounded_memory() {
     });
 }
 
-/// It kept its old state while it built the fetched one, and was killed for that at every start.
+/// Regression test: the member kept its old state in memory while building the fetched one, and ran
+/// out of memory on every start.
 #[test]
 #[ignore = "long"]
 fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
@@ -128,7 +132,8 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     ask(&["put", "k", "v"]).ok();
     ask(&["ctl", "compaction", &revision(0).expect("a revision").to_string()]).ok();
     fill();
-    // After their own restart the others hold no log for it.
+    // After a restart, the other members no longer have the log entries that the lagging member
+    // needs.
     cluster.dev(&["stop"]).ok();
 
     let returning = start(2);
@@ -143,7 +148,8 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     assert!(most < before + KEYS * VALUE_KIB / 2, "{most} KiB, and {before} with the old data");
 }
 
-/// The documented memory was 1.5 times the quota, but a restart also holds the log since the newest checkpoint.
+/// Regression test: the documented memory requirement was 1.5 times the quota, but a restart also
+/// loads the log since the latest checkpoint.
 #[test]
 #[ignore = "long"]
 fn restart_at_full_quota_stays_within_the_documented_memory() {
@@ -181,7 +187,8 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
     cluster.dev(&["start", "n1"]).ok();
     let peak = kibibytes(cluster.node("n1").pid.expect("it runs"), "VmHWM") << 10;
     println!("{} MiB at most, and {} when it was empty", peak >> 20, empty >> 20);
-    // The fixed part of the figure would hide the part that grows with the quota.
+    // Compare only the growth, because the fixed overhead would hide the part that depends on the
+    // quota.
     assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, and {empty} before");
 }
 
@@ -189,10 +196,11 @@ fn peak_mebibytes(cluster: &Cluster) -> Vec<u64> {
     cluster.pids().into_iter().map(|pid| kibibytes(pid, "VmHWM") >> 10).collect()
 }
 
-/// Each reply was encoded before it was charged, and kept while its connection was closed: 1,250 MB.
+/// Regression test: each response was encoded before it was charged to the budget, and was retained
+/// while its connection was being closed. This used 1,250 MB.
 #[test]
 #[ignore = "long"]
-fn zookeeper_replies_that_nobody_reads_stay_within_their_budget() {
+fn unread_zookeeper_responses_stay_within_their_budget() {
     let cluster = Cluster::up("unread-replies", 1);
     let port = cluster.ports("zookeeper")[0];
     let mut clients: Vec<_> = (0..50).map(|_| zookeeper::Client::connect(port, 0, None)).collect();
@@ -203,15 +211,16 @@ fn zookeeper_replies_that_nobody_reads_stay_within_their_budget() {
     clients.iter_mut().for_each(|it| it.call_without_reading(22, &reads));
     let peak = peak_mebibytes(&cluster)[0];
     println!("{peak} MiB, and {before} before");
-    // One address gets two thirds of the budget of 512 MiB.
+    // A single client address may use two thirds of the 512 MiB budget.
     assert!(peak < before + 400, "{peak} MiB, and {before} before");
     assert!(zookeeper::Client::connect(port, 0, None).get("/zookeeper").is_ok());
 }
 
-/// A request was charged its frame. The scheme `auth` made it 30 times as large: 150 MB for each connection.
+/// Regression test: a request was charged only for its frame size, but the `auth` ACL scheme
+/// expanded it 30-fold, to 150 MB per connection.
 #[test]
 #[ignore = "long"]
-fn zookeeper_requests_that_wait_are_charged_as_they_are_decoded() {
+fn queued_zookeeper_requests_are_charged_for_their_decoded_size() {
     use zookeeper::string;
     let cluster = Cluster::up("waiting-requests", 1);
     let port = cluster.ports("zookeeper")[0];
@@ -228,7 +237,7 @@ fn zookeeper_requests_that_wait_are_charged_as_they_are_decoded() {
             let secret = string([b'a' + user, 0xff]);
             client.call(100, &[&[0; 4], &string("digest"), &secret]).expect("it is an identity");
         }
-        // The replies that it does not read keep its later requests waiting.
+        // The unread responses keep the client's later requests queued.
         client.send_repeatedly(4, &[string("/large"), vec![0]].concat(), 32);
         client.send_repeatedly(14, &creates, 200);
     }
@@ -236,10 +245,11 @@ fn zookeeper_requests_that_wait_are_charged_as_they_are_decoded() {
     assert!(peak < before + 150, "{peak} MiB, and {before} before");
 }
 
-/// The reply to a write was never refused, and nothing closed an HTTP/1 connection that did not read.
+/// Regression test: write responses were never subject to the budget, and an HTTP/1 connection that
+/// stopped reading was never closed.
 #[test]
 #[ignore = "long"]
-fn consul_replies_that_nobody_reads_stay_within_their_budget_and_are_dropped() {
+fn unread_consul_responses_stay_within_their_budget_and_are_dropped() {
     let cluster = Cluster::up("unread-results", 1);
     let port = cluster.ports("consul")[0];
     let status = |request, body| consul::call(port, request, body, PATIENCE).map(|it| it.status);
@@ -258,7 +268,7 @@ fn consul_replies_that_nobody_reads_stay_within_their_budget_and_are_dropped() {
         let socket = consul::send(&format!("127.0.0.1:{port}"), "PUT /v1/txn", &ops, PATIENCE);
         let socket = socket.expect("it connects");
         socket.peek(&mut [0]).expect("a response begins");
-        // One address gets two thirds of the budget.
+        // A single client address may use two thirds of the budget.
         assert!(used() < 360 << 20, "{} bytes", used());
         socket
     };
@@ -266,7 +276,8 @@ fn consul_replies_that_nobody_reads_stay_within_their_budget_and_are_dropped() {
     wait_until("memory is no longer scarce", || used() < 270 << 20);
 }
 
-/// A holder encoded the 128 checks once for each of the 2,000 instances, for a member without a replica.
+/// Regression test: when responding to a member without a replica, the replica encoded the 128
+/// checks separately for each of the 2,000 instances.
 #[test]
 #[ignore = "long"]
 fn consul_catalog_is_read_through_every_member_within_bounded_memory() {

@@ -1,11 +1,14 @@
-//! Members that are known by name, with the system's resolver and name servers or addresses that do not answer.
+//! Tests members that are addressed by host name, using the system resolver with unresponsive name
+//! servers and addresses.
 
 use crate::harness::program;
 use crate::machines::play;
 
-/// Gives n1 and n2 the further addresses 10.0.0.101 and 10.0.0.102, and lets 10.0.0.9 drop all packets. The resolver
-/// asks the name server, if `sources` has `dns`, and then reads `hosts`. `node N` starts a member of two, which are
-/// known as `n1.test` and `n2.test`.
+/// Returns a script that sets up the network for a test.
+///
+/// n1 and n2 get the extra addresses 10.0.0.101 and 10.0.0.102, and 10.0.0.9 drops all packets. The
+/// resolver queries the name server if `sources` contains `dns`, and then reads `hosts`. `node N`
+/// starts one of two members, which are named `n1.test` and `n2.test`.
 fn world(sources: &str, hosts: &str) -> String {
     format!(
         r#"
@@ -32,10 +35,11 @@ node() {{
 
 const BOTH: &str = r"10.0.0.101 n1.test\n10.0.0.102 n2.test\n";
 
-/// The lookup and the connection shared a time limit that one silent name server used up.
+/// Regression test: the DNS lookup and the connection shared one timeout, which a single
+/// unresponsive name server used up.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_cluster_forms_though_a_name_server_is_silent() {
+fn a_cluster_forms_despite_an_unresponsive_name_server() {
     let script = "node 1; node 2; serves n1; on n1 cat /var/log/trimaran.log";
     let output = play(&(world("dns files", BOTH) + script));
     assert!(output.contains("the DNS lookup of n2.test has not completed yet"), "{output}");
@@ -43,7 +47,7 @@ fn a_cluster_forms_though_a_name_server_is_silent() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn nodes_and_clients_connect_though_the_first_address_of_a_name_drops_packets() {
+fn nodes_and_clients_connect_even_if_the_first_address_of_a_name_drops_packets() {
     let hosts = format!(r"10.0.0.9 n1.test n2.test\n{BOTH}");
     let script = "on n1 getent ahosts n2.test | head -1
 node 1; node 2; serves n1
@@ -74,13 +78,15 @@ node 2; serves n1
     assert_eq!(output.matches("the DNS lookup of n2.test failed").count(), 2, "{output}");
 }
 
-/// `$server` starts a cluster of one, and `reads NAME` waits until the proxy on n3 reaches that cluster.
+/// Shell definitions: `$server` starts a single-node cluster, and `reads NAME` waits until the
+/// proxy on n3 reaches that cluster.
 const ALONE: &str = r#"
 server="trimaran server --name n --insecure --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://localhost:1"
 reads() { terminal n3 "until trimaran get cluster 2> /dev/null | grep -x $1; do sleep 0.1; done"; }
 "#;
 
-/// It took the other cluster for a restore of its own, sent writes there, and stayed when its own cluster returned.
+/// Regression test: the proxy mistook the other cluster for a restore of its own and sent writes to
+/// it, even after its own cluster came back.
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_proxy_does_not_follow_the_cluster_that_has_the_old_address_of_a_name() {
@@ -100,10 +106,10 @@ reads production
     assert!(!output.contains("staging"), "{output}");
 }
 
-/// It stayed with the other cluster for as long as that answered.
+/// Regression test: the proxy stayed with the other cluster as long as that cluster responded.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_proxy_returns_from_another_cluster_when_most_of_its_names_lead_home() {
+fn a_proxy_switches_back_when_most_of_its_names_resolve_to_its_own_cluster() {
     let script = r#"
 start n1 "$server --data-dir $MACHINES/production"; serves n1; on n1 trimaran put cluster production
 start n3 "trimaran proxy --listen 127.0.0.1:2379 --endpoints a.test:2379,b.test:2379,c.test:2379"
@@ -118,10 +124,11 @@ reads production
     play(&(world("files", hosts) + ALONE + script));
 }
 
-/// An agent keeps to one server. After a restart, it stayed with the other cluster for as long as that answered.
+/// Regression test: an agent sticks to one server, so after a restart it stayed with the other
+/// cluster as long as that cluster responded.
 #[test]
 #[ignore = "needs network namespaces and curl"]
-fn an_agent_that_restarts_at_another_cluster_returns_when_most_of_its_names_lead_home() {
+fn a_restarted_agent_switches_back_when_most_of_its_names_resolve_to_its_own_cluster() {
     let script = r#"
 server="${server/localhost:1/10.0.0.101:2379} --listen-consul-urls http://127.0.0.1:8500"
 agent="trimaran agent --name host --data-dir $MACHINES/agent --join a.test,b.test,c.test"

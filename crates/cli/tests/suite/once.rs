@@ -1,5 +1,5 @@
-//! A write whose answer is lost is sent again, to another node, and takes effect once. One that no node
-//! could begin is known not to have happened.
+//! Tests that a write whose response is lost is retried on another node and applied exactly once,
+//! and that a write that no node could start is reported as a definite failure.
 
 use crate::harness::{Cluster, PATIENCE, run, send, wait_until};
 use client::Client;
@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Writes that are cut off, half of them at a node that does not lead.
+/// The number of writes whose response is dropped. Half of them are sent to a follower.
 const WRITES: usize = 24;
 
-/// Stands before a node and passes everything on; if told so it keeps the next answer to itself
-/// and hangs up.
+/// A TCP relay in front of a node. On request, it drops the next response and closes the
+/// connection.
 struct Thief {
     address: String,
     steals: Arc<AtomicBool>,
@@ -91,12 +91,13 @@ fn write_with_a_lost_response_is_applied_once() {
         let found = client.send(all).await.expect("it is answered");
         let versions: Vec<i64> = found.kvs.iter().map(|kv| kv.version).collect();
         assert_eq!(versions, [1; WRITES], "each was written once");
-        // Each round writes twice, and nothing else does.
+        // Each round writes twice, and there are no other writes.
         assert_eq!(last, 1 + 2 * WRITES as i64);
     });
 }
 
-/// It was called "may have happened" after seconds, though the node had never begun it.
+/// Regression test: after several seconds, the write was reported as "may have happened", although
+/// the node had never proposed it.
 #[test]
 #[ignore = "long"]
 fn write_without_a_leader_fails_without_an_unknown_outcome() {

@@ -1,8 +1,8 @@
-//! How long shards are out when a node goes that leads a third of them, and whether nodes that only
-//! stutter are left alone.
+//! Measures how long shards are unavailable after the loss of a node that leads a third of them,
+//! and checks that brief pauses cause no reassignment.
 //!
-//! `TRIMARAN_SOAK_OUTAGE=30` does it so many times and prints the times; `TRIMARAN_SOAK_STUTTER=10` freezes
-//! processes for 80 ms at a time, for so many minutes.
+//! `TRIMARAN_SOAK_OUTAGE=30` repeats the measurement 30 times and prints the results.
+//! `TRIMARAN_SOAK_STUTTER=10` pauses processes for 80 ms at a time for 10 minutes.
 
 use crate::harness::{Cluster, Node, command, send, wait_until};
 use client::Client;
@@ -28,7 +28,7 @@ fn output(cluster: &Cluster, words: &[&str]) -> String {
     crate::harness::Output::from(command.output().expect("the program runs")).ok()
 }
 
-/// Three nodes that lead four shards each.
+/// Starts three nodes that lead four shards each.
 fn sharded(name: &str) -> Cluster {
     let cluster = Cluster::up(name, 3);
     output(&cluster, &["keyspace", "create", NAME, "--shards", "12"]);
@@ -42,7 +42,7 @@ fn leads_third(cluster: &Cluster) -> bool {
     ["n1", "n2", "n3"].into_iter().all(|node| led(node) == SHARDS / 3)
 }
 
-/// A key of each shard.
+/// Returns one key for each shard.
 fn keys() -> Vec<String> {
     let of = |wanted| {
         let mut names = (0..).map(|number: u64| format!("k{number}"));
@@ -51,7 +51,7 @@ fn keys() -> Vec<String> {
     (0..SHARDS).map(of).collect()
 }
 
-/// How long it takes from `since` on until a write is acknowledged that is sent after that.
+/// Writes `key` until it succeeds, and returns the time from `since` to the acknowledgement.
 async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duration {
     let timeout = Duration::from_secs(5);
     let client =
@@ -64,7 +64,7 @@ async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duratio
     since.elapsed()
 }
 
-/// What `signal` to a node means for each shard.
+/// Sends `signal` to a node and returns how long each shard was unavailable.
 fn outage(runtime: &Runtime, cluster: &Cluster, victim: &Node, signal: Signal) -> Vec<Duration> {
     let others = cluster.ps().into_iter().filter(|node| node.name != victim.name);
     let endpoints: Vec<String> = others.map(|node| node.endpoint).collect();
@@ -110,8 +110,8 @@ fn every_shard_recovers_when_its_leader_is_killed_or_paused() {
     }
 }
 
-/// Nobody takes shards from a node that stutters. That nobody even leads in its place depends on the
-/// machine, so only long runs demand it.
+/// Short pauses must never cause a shard to be reassigned. Whether they cause an election depends
+/// on the machine, so only soak runs check that.
 #[test]
 #[ignore = "long"]
 fn short_pauses_of_a_node_cause_no_shard_reassignment() {

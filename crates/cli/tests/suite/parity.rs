@@ -1,19 +1,21 @@
-//! The verbs beside put, get and del: their words against literals, and against
-//! etcdctl's own, both asked at the same cluster. Ids are the same for both;
-//! sizes, times and versions are masked.
+//! Tests the etcdctl-compatible commands other than put, get and del.
+//!
+//! Their output is compared with fixed strings, and with the output of the real etcdctl on the same
+//! cluster. IDs are identical for both tools. Sizes, times and versions are masked.
 
 use crate::harness::{Cluster, Output, Running, command, etcdctl, wait_until};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Runs `words` at `endpoints` and says `input` to it.
+/// Runs `program` against `endpoints` with the arguments `words`, and writes `input` to its stdin.
 fn output(mut program: Command, endpoints: &str, words: &[&str], input: &str) -> Output {
-    // Not by its variable, with which etcdctl refuses --cluster.
+    // Pass the endpoints as a flag, because etcdctl rejects --cluster if they come from the
+    // environment.
     program.args(["--endpoints", endpoints]).args(words);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = program.spawn().expect("the program runs");
     let mut stdin = child.stdin.take().expect("its stdin is a pipe");
-    // Whoever does not read hangs up, which is not what is tested.
+    // A command that does not read stdin may close the pipe. Ignore that error.
     let _ = stdin.write_all(input.as_bytes());
     drop(stdin);
     child.wait_with_output().expect("it ends").into()
@@ -114,7 +116,7 @@ fn a_watch_runs_a_command_for_every_change() {
     let at = cluster.endpoints().join(",");
     ours(&at, &["put", "k", "a b"], "").ok();
     ours(&at, &["del", "k"], "").ok();
-    // It fails at the second change, which ends the watch.
+    // The script fails on the second change, which ends the watch.
     let script = "echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE; \
                   test $ETCD_WATCH_EVENT_TYPE = '\"PUT\"'";
     let output = ours(&at, &["watch", "k", "--rev", "2", "--", "sh", "-c", script], "");
@@ -156,15 +158,16 @@ fn check_perf_prints_a_verdict_and_deletes_its_keys() {
     let cluster = Cluster::up("parity-check", 1);
     let at = cluster.endpoints().join(",");
     let output = ours(&at, &["check", "perf", "--seconds", "1"], "");
-    // Whether it passes is the machine's business; that it judges is ours.
+    // The verdict depends on the machine's speed, so only check that it matches the exit code.
     assert_eq!(output.code == Some(0), output.out.ends_with("\nPASS\n"), "{output:?}");
     assert!(output.out.contains(": Throughput ") && output.out.contains(": Stddev "), "{output:?}");
     assert_eq!(ours(&at, &["get", "--prefix", "", "--keys-only"], "").ok(), "", "it tidied up");
 }
 
-/// etcdctl's documented examples, and what can go wrong with them. Without
-/// `--cluster`: the etcdctl of Debian (3.4) then sends a URL as the authority. What 3.7 prints
-/// otherwise, such as tables and the status of endpoints, is in `compare`.
+/// The examples from the etcdctl documentation, plus related error cases.
+///
+/// `--cluster` is not used, because Debian's etcdctl (3.4) then sends a URL as the authority.
+/// Output that differs in 3.7, such as tables and endpoint status, is tested in `compare`.
 const EXAMPLES: &[(&[&str], &str)] = &[
     (
         &["txn"],
@@ -207,7 +210,7 @@ fn output_of_documented_examples_matches_etcdctl() {
     let cluster = Cluster::up("parity-examples", 1);
     let at = cluster.endpoints().join(",");
     for (words, input) in EXAMPLES {
-        // The same question to the same data: what a transaction wrote is taken back.
+        // Undo the writes of the previous transaction, so that both tools see the same data.
         ours(&at, &["put", "key1", "1"], "").ok();
         let theirs = output(etcdctl(), &at, words, input);
         ours(&at, &["put", "key1", "1"], "").ok();
@@ -225,7 +228,7 @@ fn output_of_documented_examples_matches_etcdctl() {
     }
 }
 
-/// Times, and numbers that grow with every write.
+/// Masks times, and numbers that increase with every write.
 fn mask(text: &str, numbers_vary: bool) -> String {
     let is_time =
         |word: &str| word.ends_with('s') && word.starts_with(|sign: char| sign.is_ascii_digit());
@@ -235,7 +238,7 @@ fn mask(text: &str, numbers_vary: bool) -> String {
         if numbers_vary { without_numbers(&line) } else { line }
     };
     let text = text.lines().map(line).collect::<Vec<_>>().join("\n");
-    // etcdctl 3.4 had other names for the cases of an answer; ours are those of 3.5.
+    // etcdctl 3.4 used different names for the response variants. We use the names from 3.5.
     let cases = [("Put", "put"), ("Range", "range"), ("DeleteRange", "delete_range")];
     cases.iter().fold(text, |text, (old, new)| {
         text.replace(&format!("\"Response{old}\""), &format!("\"response_{new}\""))

@@ -1,4 +1,4 @@
-//! Nodes with TLS between them, each at a host of its own.
+//! Tests nodes that use peer TLS, each with its own host address.
 
 use crate::harness::http::page;
 use crate::harness::{Output, Running, command, directory, ports, run, text, wait_until};
@@ -65,12 +65,12 @@ impl TlsCluster {
 
 #[test]
 #[ignore = "long"]
-fn a_node_that_was_removed_while_it_was_down_learns_that_and_exits() {
+fn a_node_that_was_removed_while_down_exits_on_restart() {
     let cluster = TlsCluster::new("peer-certificates-removed");
     let mut running = cluster.start_all();
     running.pop();
     wait_until("it is removed", || cluster.call(&["member", "remove", "n2"]).code == Some(0));
-    // The others forget its host once no group needs it.
+    // The other nodes forget its host once no group refers to it.
     let metrics = || page(&format!("127.0.0.1:{}", cluster.client_ports[0]), "/metrics");
     wait_until("it is forgotten", || metrics().matches("trimaran_peer_unresolved{").count() == 1);
     assert_eq!(cluster.start(2).wait(), Some(0));
@@ -78,7 +78,7 @@ fn a_node_that_was_removed_while_it_was_down_learns_that_and_exits() {
 
 #[test]
 #[ignore = "long"]
-fn status_and_doctor_report_a_new_authority_that_has_not_signed_the_certificates() {
+fn status_and_doctor_report_a_new_ca_that_did_not_sign_the_certificates() {
     let cluster = TlsCluster::new("peer-certificates-authority");
     let _running = cluster.start_all();
     let is_reported =

@@ -1,7 +1,9 @@
-//! Applies each protective setting to clusters with different histories. It must take effect, or stop the node.
+//! Applies each security setting to clusters with different histories. The setting must either take
+//! effect or prevent startup.
 //!
-//! A setting that works on a new cluster can be ignored by one that already has state. The table also lists the histories in
-//! which the start must fail, so a node that refuses every start does not pass.
+//! A setting that works on a new cluster might be ignored by one that already has state. The table
+//! also lists the histories for which startup must fail, so a node that always refuses to start
+//! does not pass.
 
 use crate::golden::copy;
 use crate::harness::consul::call;
@@ -17,22 +19,23 @@ use std::path::PathBuf;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum History {
     New,
-    /// It ran with `--open`, and has a role, a znode, and Consul ACLs with the default policy `allow`.
+    /// The cluster ran with `--open`. It has a role, a znode, and Consul ACLs with the default
+    /// policy `allow`.
     Used,
-    /// It ran without users, and has an etcd key.
+    /// The cluster ran without users and has an etcd key.
     UsedByEtcdClients,
-    /// From a backup of [`Used`].
+    /// The cluster was restored from a backup of [`Used`].
     Restored,
-    /// From a snapshot of etcd that has keys and users.
+    /// The cluster was restored from an etcd snapshot with keys and users.
     Imported,
 }
 
 struct Setting {
-    /// The flags that expose what the setting protects.
+    /// The flags that expose the resource that the setting protects.
     exposing: &'static str,
     protecting: &'static str,
     is_in_effect: fn(&Machine) -> bool,
-    /// The histories in which the start fails, and a part of its error.
+    /// The histories for which startup fails, each with a substring of the expected error.
     refusals: &'static [(History, &'static str)],
 }
 
@@ -190,7 +193,7 @@ impl Machine {
         output(program, &[])
     }
 
-    /// The status of an anonymous call, once the keyspace serves.
+    /// Waits until the keyspace is available, and returns the status of an anonymous request.
     fn consul(&self, line: &str) -> u16 {
         let mut status = 0;
         wait_until("the Consul API responds", || {
@@ -235,7 +238,8 @@ impl Machine {
         if !log().contains("ready to serve") {
             return Err(log());
         }
-        // In a cluster with users, only root creates the keyspace of an API. The node may have done so already.
+        // In a cluster with users, only root can create an API's keyspace. The node may have
+        // created it already.
         for api in ["zookeeper", "consul"] {
             if history == Imported && flags.contains(&format!("--listen-{api}-urls")) {
                 self.as_administrator(&format!("keyspace create {api}"));
@@ -276,7 +280,7 @@ impl Machine {
 
 #[test]
 #[ignore = "long"]
-fn a_protective_setting_takes_effect_or_stops_the_start() {
+fn a_security_setting_takes_effect_or_prevents_startup() {
     let machine = Machine::new();
     machine.make_histories();
     let mut failures = Vec::new();

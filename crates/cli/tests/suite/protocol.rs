@@ -1,5 +1,5 @@
-//! Processes that speak another protocol than Raft keep the same promises, and a
-//! data directory keeps its protocol.
+//! Tests that real processes give the same guarantees with Multi-Paxos and Zab as with Raft, and
+//! that a data directory keeps its protocol.
 
 use crate::harness::{Cluster, directory, listing, run, send, text, wait_until};
 use rustix::process::Signal;
@@ -59,9 +59,10 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     );
 }
 
-/// Counting majorities in such a directory could lose entries that a smaller quorum has committed.
+/// Using majority quorums on such a directory could lose entries that were committed by a smaller
+/// quorum.
 #[test]
-fn a_directory_with_flexible_quorums_is_refused_unchanged() {
+fn a_directory_with_flexible_quorums_is_rejected_unchanged() {
     let data = directory("flexible-quorums").join("data");
     let files = data.join("member/snap/db");
     std::fs::create_dir_all(&files).unwrap();

@@ -1,4 +1,4 @@
-//! `trimaran proxy` as a process: TLS on both sides, and a member that is paused.
+//! Tests `trimaran proxy` as a real process, with TLS on both sides and with paused members.
 
 use crate::as_etcd::words;
 use crate::certificates::{N1, authority, call, files, serving};
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-/// Both proxies have the name of a user who may do everything.
+/// The certificates of both proxies name a user with full permissions.
 #[test]
 #[ignore = "long"]
 fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
@@ -80,7 +80,8 @@ fn proxied_reads_and_writes_succeed_while_the_leader_is_paused() {
     assert!(through(&["get", "k", "-w", "json"]).ok().contains(r#""version":2"#));
 }
 
-/// The cut-off leader still answers the proxy. A watch that did not ask for a leader once stayed there, in silence.
+/// Regression test: a partitioned leader still responds to the proxy, so a watch that did not
+/// require a leader stayed there and received no events.
 #[test]
 #[ignore = "long"]
 fn proxied_watch_moves_off_a_partitioned_member() {
@@ -110,7 +111,7 @@ fn proxied_watch_moves_off_a_partitioned_member() {
 }
 
 #[test]
-fn the_proxy_of_a_keyspace_reports_the_health_and_the_status_of_that_keyspace() {
+fn a_keyspace_proxy_reports_the_health_and_status_of_its_keyspace() {
     let cluster = Cluster::up("proxy-health", 1);
     let at = cluster.endpoints().remove(0);
     let (_proxy, url) = proxy(&[format!("--endpoints={at}"), "--keyspace=orders".into()]);
@@ -122,16 +123,17 @@ fn the_proxy_of_a_keyspace_reports_the_health_and_the_status_of_that_keyspace() 
     assert!(status.contains("7654321"), "{status}");
 }
 
-/// Only calls on keys made it list the members, so a lease expired and a watch fell silent in a healthy cluster.
+/// Regression test: the proxy only refreshed its member list on key-value requests, so a lease
+/// expired and a watch stalled in a healthy cluster.
 #[test]
 #[ignore = "long"]
-fn a_watch_through_the_proxy_outlives_the_member_that_the_proxy_was_given() {
+fn a_proxied_watch_survives_replacement_of_the_configured_member() {
     watch_while_the_only_member_is_replaced("proxy-turnover", true);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_watch_of_our_client_outlives_the_member_that_it_was_given() {
+fn a_client_watch_survives_replacement_of_the_configured_member() {
     watch_while_the_only_member_is_replaced("client-turnover", false);
 }
 
@@ -165,7 +167,7 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
         "--join {old} --listen-client-urls http://{new} --listen-peer-urls http://{peer}"
     )));
     let _server = Running::start(server);
-    // Whoever finds the new member asks it for its status.
+    // A proxy or client that discovers the new member sends it a status request.
     let series = r#"grpc_server_handled_total{grpc_type="unary",grpc_service="etcdserverpb.Maintenance",grpc_method="Status",grpc_code="OK"} "#;
     wait_until("it listens", || TcpStream::connect(&new).is_ok());
     wait_until("it is found", || {
@@ -178,9 +180,10 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
     watch.until("after");
 }
 
-/// A new member refuses a token that only the others have extended. Its holder must still learn whom the address leads to.
+/// A new member rejects a token that was only extended on the other members. The client must still
+/// be able to learn which member is at that address.
 #[test]
-fn the_refusal_of_a_token_names_the_member() {
+fn a_token_rejection_includes_the_member_id() {
     let cluster = Cluster::up("proxy-refusal", 1);
     let at = cluster.endpoints().remove(0);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {

@@ -1,6 +1,8 @@
-//! The modules of the suite that a plain `cargo test` compiles and runs. `main.rs` has all of them.
+//! The subset of the suite that a plain `cargo test` compiles and runs. `main.rs` includes all
+//! modules.
 //!
-//! They cover real processes under each API and each protocol, at every way in, and with a killed leader.
+//! These modules cover real processes with each API, each protocol and each entry point, and with a
+//! killed leader.
 
 #![allow(
     clippy::indexing_slicing,

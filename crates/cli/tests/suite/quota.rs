@@ -1,4 +1,4 @@
-//! A full keyspace is visible, and the remedy that `doctor` prints works.
+//! Tests that a full keyspace is reported, and that the fix suggested by `doctor` works.
 
 use crate::dashboard::view_when;
 use crate::harness::proxy::proxy;
@@ -18,20 +18,20 @@ fn at(endpoint: &str, words: &[&str]) -> Output {
     run(&[&["--endpoints", endpoint], &timeouts[..], words].concat())
 }
 
-/// Returns how many values `write` has stored before it was refused.
+/// Calls `write` until it is rejected, and returns the number of values stored.
 fn fill(mut write: impl FnMut(&str, &str) -> bool) -> usize {
     let value = "x".repeat(VALUE_BYTES);
     (0..VALUES_MAX).find(|number| !write(&format!("k{number}"), &value)).expect("the quota holds")
 }
 
-/// The line of `doctor` that has this text.
+/// Returns the line of `doctor` output that contains `text`.
 fn remedy(endpoint: &str, text: &str) -> String {
     let output = at(endpoint, &["doctor"]);
     let line = output.out.lines().find(|line| line.contains(text));
     line.unwrap_or_else(|| panic!("{output:?}")).to_owned()
 }
 
-/// Runs the commands of a remedy.
+/// Runs the commands in a suggested fix.
 fn perform(endpoint: &str, remedy: &str) {
     for command in remedy.split("trimaran ").skip(1) {
         let words = command.split(';').next().unwrap().split_whitespace();
@@ -51,7 +51,7 @@ fn assert_reported(endpoint: &str, keyspace: &str) {
 }
 
 #[test]
-fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the_remedy() {
+fn full_zookeeper_and_consul_keyspaces_are_reported_and_accept_writes_after_the_fix() {
     let cluster = Cluster::up_with("quota-apis", 1, &QUOTA_FLAG);
     let endpoint = &cluster.endpoints()[0];
     let mut client = zookeeper::Client::connect(cluster.ports("zookeeper")[0], 0, None);
@@ -83,10 +83,11 @@ fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the
     }
 }
 
-/// The proxy numbers its writes, and they were not checked. The alarm of a shard could not be disarmed.
+/// Regression test: idempotent writes, which the proxy uses, bypassed the quota check. Also, the
+/// alarm of a shard could not be disarmed.
 #[test]
 #[ignore = "long"]
-fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
+fn full_etcd_keyspaces_accept_proxied_writes_after_the_fix() {
     let cluster = Cluster::up_with("quota-etcd", 1, &QUOTA_FLAG);
     let endpoint = &cluster.endpoints()[0];
     let (_proxy, proxied) = proxy(&[format!("--endpoints={endpoint}")]);
@@ -117,11 +118,11 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
 }
 
 #[test]
-fn node_at_its_memory_limit_refuses_growth_until_keys_are_deleted() {
+fn node_at_its_memory_limit_rejects_growth_until_keys_are_deleted() {
     let cluster = Cluster::up_with("quota-memory", 1, &["--with", "memory-limit=8000000"]);
     let endpoint = &cluster.endpoints()[0];
     let put = |key: &str, value: &str| at(endpoint, &["put", key, value]).code == Some(0);
-    // Large values would go to the disk, but keys do not.
+    // Use large keys, because large values would be stored on disk.
     fill(|key, value| put(&format!("{key}{value}"), ""));
     assert!(at(endpoint, &["ctl", "alarm", "list"]).ok().contains("alarm:NOSPACE"));
     remedy(endpoint, "n1 has reached its memory limit");

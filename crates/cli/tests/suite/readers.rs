@@ -1,4 +1,5 @@
-//! What clients may cost a server, whatever they call and however little they read.
+//! Tests that a client's resource usage on the server is bounded, whatever it requests and however
+//! slowly it reads.
 
 use crate::harness::http::page;
 use crate::harness::{command, process_status, wait_until};
@@ -16,7 +17,8 @@ use tokio::runtime::Runtime;
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
-/// Whoever connects so takes 64 KiB of all answers together, until it reads more.
+/// Opens an HTTP/2 connection. Its flow control window admits 64 KiB of responses in total until
+/// the client reads them.
 pub(crate) async fn connect(address: &str) -> SendRequest<Bytes> {
     let socket = TcpStream::connect(address).await.expect("it listens");
     let (client, connection) = h2::client::handshake(socket).await.expect("it speaks HTTP/2");
@@ -42,12 +44,13 @@ pub(crate) fn call(
     let body = [&[0], &length[..], &message].concat();
     let head = head.body(()).expect("it is a request");
     let (response, mut stream) = client.send_request(head, false).expect("it takes calls");
-    // What is refused by its headers may be over by now: the answer tells.
+    // The stream may already be closed if the request was rejected based on its headers. The
+    // response shows the outcome.
     let _ = stream.send_data(body.into(), true);
     response
 }
 
-/// gRPC's code and the message before it.
+/// Reads a response and returns its gRPC status code and message body.
 pub(crate) async fn answer(response: ResponseFuture) -> (String, Vec<u8>) {
     let (head, mut body) = response.await.expect("it answers").into_parts();
     let mut message = Vec::new();
@@ -67,12 +70,12 @@ fn range(from: &str) -> RangeRequest {
     RangeRequest { key, range_end: Bytes::from_static(b"\0"), ..Default::default() }
 }
 
-/// Memory of a process, in MiB.
+/// Returns the memory usage of a process in MiB.
 fn memory(pid: i32) -> u64 {
     process_status(pid, "VmRSS").expect("it runs") >> 10
 }
 
-/// Writes so many times 128 KiB.
+/// Writes `count` values of 128 KiB.
 async fn fill(client: &mut SendRequest<Bytes>, count: usize) {
     for number in 0..count {
         let put = |at| PutRequest {
@@ -101,7 +104,7 @@ fn unread_responses_use_bounded_memory_and_do_not_block_other_clients() {
         let whole = range("key/");
         let op = RequestOp { request: Some(Op::RequestRange(whole.clone())) };
         let txn = TxnRequest { success: vec![op], ..Default::default() };
-        // The last one declares compression.
+        // The last request declares a compression encoding.
         let gzip = [("grpc-encoding", "gzip")];
         for (path, headers) in [(RANGE, &[][..]), (TXN, &[]), (RANGE, &gzip)] {
             let before = memory(server.pid());

@@ -1,4 +1,4 @@
-//! Reshards, restores and recovers one keyspace of real processes.
+//! Tests resharding, restoring and recovering a single keyspace with real processes.
 
 use crate::harness::zookeeper::{self, EPHEMERAL};
 use crate::harness::{
@@ -20,7 +20,8 @@ fn fails(output: Output, text: &str) {
     assert!(output.code != Some(0) && output.err.contains(text), "{text}: {output:?}");
 }
 
-/// Writes its key until it is told to stop. The key's version must be the number of these writes.
+/// Writes `key` repeatedly until stopped, and checks that the key's version matches the number of
+/// writes.
 async fn count(client: Client, key: String, stops: Arc<AtomicBool>) -> i64 {
     let mut writes = 0;
     let mut unknown = 0;
@@ -28,7 +29,7 @@ async fn count(client: Client, key: String, stops: Arc<AtomicBool>) -> i64 {
     while !stops.load(Ordering::Relaxed) {
         match client.put(&key, "v").await {
             Ok(_) => writes += 1,
-            // A retry may go to a new shard that does not know the client's last number.
+            // A retry may reach a new shard that does not know the client's last sequence number.
             Err(why) => unknown += i64::from(matches!(why, Error::UnknownOutcome { .. })),
         }
         let Ok(found) = client.get(&key).await else { continue };
@@ -47,7 +48,7 @@ async fn count(client: Client, key: String, stops: Arc<AtomicBool>) -> i64 {
 
 #[test]
 #[ignore = "long"]
-fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_killed() {
+fn no_write_is_lost_or_duplicated_across_resharding_protocol_changes_and_kills() {
     let cluster = Cluster::up("reshard", 4);
     let all = cluster.endpoints().join(",");
     cli(&all, "keyspace create orders --shards 2 --protocol raft").ok();
@@ -69,7 +70,7 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
     let mut interrupted = 0;
     let changes = ["--shards=8", "--shards=3", "--protocol=zab", "--protocol=paxos"];
     for (done, change) in changes.repeat(5).into_iter().enumerate() {
-        // On a busy machine all kills of a round may come too late.
+        // On a busy machine, every kill in a round may happen after the rebuild has finished.
         if interrupted > 0 && done % changes.len() == 0 {
             break;
         }
@@ -97,7 +98,7 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
 
 #[test]
 #[ignore = "long"]
-fn the_locks_of_zookeeper_and_consul_outlast_a_change_of_the_protocol() {
+fn zookeeper_and_consul_locks_survive_a_protocol_change() {
     let cluster = Cluster::up("reshape-apis", 3);
     let all = cluster.endpoints().join(",");
     let port = cluster.ports("zookeeper")[0];
@@ -181,7 +182,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
         restore("default --as orders --bump-revision 100 --lock-delay 3s").code == Some(0)
     });
     assert!(revision() > before);
-    // It waits for the end of the delay, however short its timeout is.
+    // `lock` waits for the lock delay to end, even if its timeout is shorter.
     run(&["--endpoints", &at, "--keyspace=orders", "--command-timeout=1s", "lock", "l", "true"])
         .ok();
     restore("default --as past --to-revision 2").ok();
@@ -192,10 +193,11 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     assert_eq!(cli(&at, "--keyspace copy get k").ok(), "k\nfirst\n");
 }
 
-/// One lease of 30 days stopped all locks for 30 days. The plan gave no figure, and `status` said "healthy".
+/// Regression test: a single 30-day lease blocked all locks for 30 days. The plan did not mention
+/// the duration, and `status` reported "healthy".
 #[test]
 #[ignore = "long"]
-fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
+fn a_long_lock_delay_requires_confirmation_affects_health_and_can_be_lifted() {
     let cluster = Cluster::up("lock-delay", 1);
     let at = cluster.endpoints().remove(0);
     let [short, long] = ["short", "long"].map(|it| text(&cluster.dir.join(it)).to_owned());
@@ -211,7 +213,7 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
     cli(&at, &format!("snapshot save {short}")).ok();
     let plan = restore(&short, "--dry-run");
 
-    // The long lease is first only in the keyspace, and then only in the backup.
+    // First the long lease exists only in the keyspace, and then only in the backup.
     let lease = grant(30 * 24 * 3_600);
     cli(&at, &format!("snapshot save {long}")).ok();
     fails(restore(&short, "--yes"), "--lock-delay 720h");
@@ -222,7 +224,7 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
 
     restore(&long, "--yes --lock-delay 720h").ok();
     let put = format!("--keyspace orders put k v --lease {}", grant(600));
-    // The client repeats it until its timeout, which may also end an attempt.
+    // The client retries until its timeout, which may also interrupt an attempt.
     let impatient = format!("--endpoints {at} --command-timeout=2s {put}");
     assert_ne!(run(&impatient.split(' ').collect::<Vec<_>>()).code, Some(0));
     let status = cli(&at, "status").ok();
@@ -241,7 +243,8 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
 #[test]
 #[ignore = "long"]
 fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
-    // The command logs in at all members at once, and gives each only the dial timeout.
+    // Use a low bcrypt cost, because the command logs in to all members concurrently and allows
+    // each only the dial timeout.
     let cluster = Cluster::up_with("recover-shards", 5, &["--with", "bcrypt-cost=4"]);
     let at = cluster.node("n1").endpoint;
     let [file, directory] = ["backup", "backups"].map(|it| cluster.dir.join(it));

@@ -1,4 +1,4 @@
-//! Backups that leave the machine: encrypted with age, and uploaded by rclone to an S3 server.
+//! Tests off-site backups that are encrypted with age and uploaded to an S3 server with rclone.
 
 use crate::harness::{
     Cluster, Output, Running, command, http, output, ports, run, text, wait_until,
@@ -16,7 +16,7 @@ fn last_backup(endpoint: &str) -> f64 {
         .expect("the metric")
 }
 
-/// SeaweedFS on loopback, and the port of its S3 API.
+/// Starts SeaweedFS on loopback. Returns it with the port of its S3 API.
 fn s3_server(directory: &Path) -> (Running, u16) {
     let [master, master_grpc, volume, volume_grpc, filer, filer_grpc, s3, s3_grpc] = ports();
     let mut weed = Command::new("weed");
@@ -121,7 +121,7 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
 }
 
 #[test]
-fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
+fn a_plaintext_backup_is_rejected_where_an_encrypted_one_is_expected() {
     let cluster = Cluster::up("backup-in-place", 1);
     let endpoint = &cluster.endpoints()[0];
     let file = cluster.dir.join("plain.age");
@@ -146,7 +146,8 @@ fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
     std::fs::remove_file(file).unwrap();
 }
 
-/// The exit status of `age` was believed, so plaintext or an empty file counted as an encrypted backup.
+/// Regression test: only the exit status of `age` was checked, so plaintext or an empty file was
+/// accepted as an encrypted backup.
 #[test]
 fn a_backup_fails_if_age_does_not_write_an_encrypted_file() {
     let cluster = Cluster::up("backup-false-age", 1);

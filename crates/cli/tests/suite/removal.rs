@@ -1,4 +1,4 @@
-//! Members are removed from a cluster of real processes, and no shard has fewer copies for it.
+//! Tests that removing members from a real cluster never reduces the number of replicas of a shard.
 
 use crate::harness::{Cluster, Output, Running, command, send, wait_until};
 use client::Client;
@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 const SHARDS: usize = 32;
 const REPLICAS: usize = 3;
 
-/// A command at some of the nodes, with time enough.
+/// Runs a command against the given endpoints with a long timeout.
 fn at(endpoints: &[String], words: &[&str]) -> Output {
     let mut command = command();
     command.args(["--endpoints", &endpoints.join(","), "--command-timeout", "60s"]).args(words);
@@ -27,12 +27,12 @@ fn sharded(name: &str, nodes: usize) -> (Cluster, Vec<String>) {
     (cluster, endpoints)
 }
 
-/// On how many of these nodes each shard is, as they say themselves.
+/// Returns the number of replicas of each shard, as reported by these nodes.
 fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
     let mut copies = BTreeMap::new();
     for endpoint in endpoints {
         let client = Client::new([endpoint]).expect("an endpoint");
-        // One that was removed has ended.
+        // A removed node has exited and does not respond.
         let held = runtime
             .block_on(
                 client.send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false }),
@@ -53,7 +53,8 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
     let over = AtomicBool::new(false);
     let looks = AtomicUsize::new(0);
     let gone = |name: &str| cluster.node(name).state == "removed";
-    // Those who are to go are looked at first: what they let go, others have by then.
+    // Query the departing nodes first. Any replica that they have dropped already exists on another
+    // node by the time it is queried.
     let order: Vec<String> = endpoints.iter().rev().cloned().collect();
     thread::scope(|scope| {
         let watching = scope.spawn(|| {
@@ -63,7 +64,8 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
                 let copies = copies(&runtime, &order);
                 let whole = copies.len() == SHARDS && copies.values().all(|it| *it >= REPLICAS);
                 short = if whole { 0 } else { short + 1 };
-                // A shard may move between two nodes while these are asked, but not every time.
+                // A shard may move between two nodes while they are being queried, but not three
+                // times in a row.
                 assert!(short < 3, "shards have lost copies: {copies:?}");
                 looks.fetch_add(1, Ordering::Relaxed);
             }
@@ -73,7 +75,8 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
             assert!(output.contains(&format!("draining {name} before removing it")), "{output}");
             assert!(output.contains("removed from cluster"), "{output}");
         }
-        // What a removal takes away is missing when the process has ended, not when the command has.
+        // Replicas disappear when the removed process exits, which is later than the end of the
+        // command.
         wait_until("who was removed ends by itself", || gone("n4") && gone("n5"));
         let enough = looks.load(Ordering::Relaxed) + 5;
         let looked = || looks.load(Ordering::Relaxed) >= enough || watching.is_finished();
@@ -81,13 +84,13 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
         over.store(true, Ordering::Relaxed);
         watching.join().expect("no shard has lost a copy");
     });
-    // Three are just enough for three copies.
+    // Three members are the minimum for three replicas.
     let output = at(staying, &["member", "remove", "n3"]);
     assert!(
         output.err.contains("too few members would remain") && output.out.is_empty(),
         "{output:?}"
     );
-    // Who was removed counts no more: two of three are enough, and another one is the fourth.
+    // Removed members no longer count: two of three form a quorum, and a new member is the fourth.
     let output = cluster.dev(&["join"]).ok();
     assert!(output.contains("now has 4 members"), "{output}");
     let output = cluster.dev(&["leave", "n6"]).ok();
@@ -98,9 +101,9 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
 
 #[test]
 #[ignore = "long"]
-fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
+fn undrain_aborts_a_pending_drain_or_member_remove() {
     let (cluster, endpoints) = sharded("called-off", 4);
-    // One that does not answer gets no shards, so those of n4 stay where they are.
+    // An unresponsive node is assigned no shards, so the shards on n4 cannot move.
     let n1 = cluster.node("n1").pid.expect("it runs");
     send(n1, Signal::STOP);
     let asked = &endpoints[1..3];
@@ -118,7 +121,7 @@ fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
 
 #[test]
 #[ignore = "long"]
-fn removal_of_an_unreachable_member_waits_for_new_replicas_if_there_can_be_any() {
+fn removal_of_an_unreachable_member_waits_for_new_replicas_when_possible() {
     let (cluster, endpoints) = sharded("dead", 4);
     let pid = cluster.node("n4").pid.expect("it runs");
     send(pid, Signal::KILL);

@@ -1,4 +1,5 @@
-//! Sessions that began before a restore: those of the proxy, of the client library and of a session file.
+//! Tests sessions that started before a restore: in the proxy, in the client library and in a
+//! session file.
 
 use crate::harness::proxy::proxy;
 use crate::harness::{PATIENCE, Running, command, directory, output, ports, run, text, wait_until};
@@ -10,13 +11,14 @@ use tonic::transport::Channel;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Restore {
-    /// The new cluster has another id.
+    /// The restored cluster has a different ID.
     FromBackup,
-    /// It has the same id, and a shorter log.
+    /// The restored cluster has the same ID and a shorter log.
     FromCopyOfDirectory,
 }
 
-/// Their reads failed for ever, because their tokens named positions in the logs of the old cluster.
+/// Regression test: session reads failed forever, because their tokens referred to log positions in
+/// the old cluster.
 fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
     let home = directory(name);
     std::fs::create_dir_all(&home).unwrap();
@@ -52,7 +54,7 @@ fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
     let library = Client::builder([&at]).timeout(PATIENCE).consistency(Level::Session);
     let library = library.build().unwrap();
     let with_file = ["get", "k", "--consistency=session", "--session-file", text(&session)];
-    // Returns whether the library and the command were served at the level `session`.
+    // Returns whether the library and the command were served at the `session` consistency level.
     let assert_all_read = |value: &str| {
         let range = RangeRequest { key: "k".into(), ..Default::default() };
         let mut result = None;

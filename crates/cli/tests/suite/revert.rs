@@ -1,4 +1,4 @@
-//! `trimaran recover keys`.
+//! Tests `trimaran recover keys`.
 
 use crate::harness::proxy::proxy;
 use crate::harness::{Output, PATIENCE, Running, command, directory, ports, run, text, wait_until};
@@ -33,14 +33,14 @@ impl Store {
         run(&Vec::from_iter(first.into_iter().chain(line.split(' '))))
     }
 
-    /// Runs the commands between semicolons.
+    /// Runs a list of commands separated by semicolons.
     fn script(&self, lines: &str) {
         for line in lines.split("; ") {
             self.call(line).ok();
         }
     }
 
-    /// Checks the exit code and a part of the output.
+    /// Runs a command, and asserts its exit code and a substring of its output.
     #[track_caller]
     fn expect(&self, line: &str, code: i32, part: &str) {
         let output = self.call(line);
@@ -99,7 +99,7 @@ fn keeps_later_changes(store: &Store) {
 
 #[test]
 #[ignore = "long"]
-fn a_revert_and_its_repetition_keep_what_changed_after_the_mistake() {
+fn a_revert_keeps_later_changes_even_when_repeated() {
     keeps_later_changes(&Store::start("revert-later", &[]));
 }
 
@@ -118,7 +118,7 @@ fn a_revert_works_with_etcd() {
 }
 
 #[test]
-fn a_key_gets_its_lease_again_or_is_named() {
+fn a_reverted_key_is_reattached_to_its_lease_or_reported() {
     let store = Store::start("revert-leases", &[]);
     let live = store.lease();
     let gone = store.lease();
@@ -132,7 +132,7 @@ fn a_key_gets_its_lease_again_or_is_named() {
 }
 
 #[test]
-fn a_revert_fits_into_the_limits_of_the_server() {
+fn a_revert_stays_within_the_server_limits() {
     let store = Store::start("revert-limits", &["--max-txn-ops=3", "--max-request-bytes=4000"]);
     Runtime::new().unwrap().block_on(async {
         let client = store.client();
@@ -147,10 +147,11 @@ fn a_revert_fits_into_the_limits_of_the_server() {
     store.expect("recover keys k --prefix --to-revision 11 --yes", 5, "skip:too-large");
 }
 
-/// The command waits while nobody reads its output, so the test can act in the middle of it.
+/// The command blocks while its output is not being read, which lets the test intervene partway
+/// through.
 #[test]
 #[ignore = "long"]
-fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
+fn a_large_revert_resumes_after_a_kill_and_keeps_a_concurrent_write() {
     let store = Store::start("revert-large", &[]);
     let key = |number: usize| format!("k{number:0500}");
     Runtime::new().unwrap().block_on(async {
@@ -172,7 +173,7 @@ fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
         assert_ne!(running.line(), "", "{line}");
         running
     };
-    // A response of more than 4 MiB used to end a watch.
+    // A response larger than 4 MiB used to terminate a watch.
     drop(start("watch k --prefix --rev 103"));
     drop(start("recover keys k --prefix --to-revision 102 --yes"));
     let mut again = start("recover keys k --prefix --to-revision 102 --yes");
@@ -184,7 +185,7 @@ fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
 
 #[test]
 #[ignore = "long"]
-fn compacted_keys_come_from_a_restored_keyspace() {
+fn compacted_keys_are_recovered_from_a_restored_keyspace() {
     let store = Store::start("revert-restored", &[]);
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka 1; put kb 1; put kc 1; snapshot save {backup}"));
@@ -213,7 +214,8 @@ fn compacted_keys_come_from_a_restored_keyspace() {
     store.expect("recover keys k --prefix --from-keyspace missing", 1, "keyspace list");
 }
 
-/// The leases of a copy expire, because nobody renews them there. Their keys then looked as if the mistake had created them.
+/// Regression test: leases expire in a restored copy because nothing renews them, so their keys
+/// looked as if the mistake had created them.
 #[test]
 #[ignore = "long"]
 fn changes_in_a_restored_copy_do_not_affect_a_revert() {
@@ -228,7 +230,8 @@ fn changes_in_a_restored_copy_do_not_affect_a_revert() {
     wait_until("the lease expires in the copy", || {
         store.call("--keyspace before get kservice").ok().is_empty()
     });
-    // Once a later revision of the live keyspace is compacted, the copy has had the time to be compacted too.
+    // Once a later revision of the live keyspace has been compacted, the copy has had time to be
+    // compacted too.
     for revision in [5, 6] {
         store.script("put other 1");
         let read = format!("get other --rev {}", revision - 1);
@@ -265,7 +268,8 @@ fn writes_to_a_sharded_copy_are_ignored_through_a_proxy() {
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
 }
 
-/// Replacing a keyspace ends its leases at once, and does so for a copy too.
+/// Replacing a keyspace revokes its leases immediately, even if the keyspace is itself a restored
+/// copy.
 #[test]
 #[ignore = "long"]
 fn a_copy_that_was_restored_twice_still_has_its_leased_keys() {
@@ -285,7 +289,7 @@ fn a_copy_that_was_restored_twice_still_has_its_leased_keys() {
 
 #[test]
 #[ignore = "long"]
-fn a_copy_that_no_longer_has_the_backup_is_rejected() {
+fn a_copy_that_no_longer_has_the_backup_revision_is_rejected() {
     let store = Store::start("revert-copy-compacted", &[]);
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka 1; put kb 1; put other 1; snapshot save {backup}; put ka bad"));
@@ -312,7 +316,7 @@ fn changes_between_the_backup_and_the_mistake_are_kept() {
     let lease = store.lease();
     store.script(&format!("put ka 1; put kb 1; put kc 1; put kd 1; snapshot save {backup}"));
     store.script(&format!("recover keyspace default --from {backup} --as before"));
-    // These are the revisions 6 to 9, and the mistake is 10 to 13.
+    // These are revisions 6 to 9. The mistake is revisions 10 to 13.
     store.script(&format!("put ka 2; del kb; put ke 2; put kf 2 --lease {lease}"));
     store.script("put kc bad; del kd; put ke bad; put kg bad");
     let revert = "recover keys k --prefix --from-keyspace before --through 13";
@@ -330,10 +334,11 @@ fn changes_between_the_backup_and_the_mistake_are_kept() {
     assert_eq!(store.pairs(), "ka 2 kb 1 kc 1 kd 1 ke bad kf 2");
 }
 
-/// The command put back the values of the backup, missed a key that was created after it, and exited with 0.
+/// Regression test: the command restored the values from the backup, missed a key that was created
+/// after the backup, and exited with code 0.
 #[test]
 #[ignore = "long"]
-fn a_copy_that_is_older_than_the_last_good_revision_is_no_complete_success() {
+fn a_copy_older_than_the_last_good_revision_is_reported_as_incomplete() {
     for is_compacted in [false, true] {
         let store = Store::start(&format!("revert-older-{is_compacted}"), &[]);
         let backup = store.dir.join("backup").display().to_string();
@@ -353,7 +358,7 @@ fn a_copy_that_is_older_than_the_last_good_revision_is_no_complete_success() {
     }
 }
 
-/// The command found no difference, and exited with 0.
+/// Regression test: the command found no differences and exited with code 0.
 #[test]
 #[ignore = "long"]
 fn a_copy_that_contains_the_mistake_is_rejected() {
@@ -398,7 +403,7 @@ fn shards_are_reverted_one_by_one_through_a_proxy() {
 
 #[test]
 #[ignore = "long"]
-fn a_revert_needs_only_the_rights_to_its_range() {
+fn a_revert_only_needs_permissions_for_its_range() {
     let store = Store::start("revert-users", &[]);
     store.script(
         "put ka 1; put kb 1; del k --prefix; ctl user add root:pw; ctl user grant-role root root",

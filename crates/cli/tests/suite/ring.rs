@@ -1,4 +1,4 @@
-//! `ring`: plans without a cluster, and pictures of them.
+//! Tests `ring`, which computes and draws placement plans without a cluster.
 
 use crate::harness::{directory, run, text};
 

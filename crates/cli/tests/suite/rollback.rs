@@ -1,5 +1,7 @@
-//! Real nodes whose disks forget without leaving damage behind, under every protocol: a log that lost its end, and a
-//! data directory that was put back from an older copy. The `victim` is the follower whose disk forgets.
+//! Tests real nodes whose disks lose data without visible damage, under every protocol.
+//!
+//! The cases are a truncated log and a data directory that is rolled back to an older copy. The
+//! `victim` is the follower that loses data.
 
 use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
 use data_dir::files_in;
@@ -9,19 +11,20 @@ use std::path::{Path, PathBuf};
 
 const PROTOCOLS: [&str; 3] = ["raft", "paxos", "zab"];
 
-/// Three servers. Unlike `dev start`, starting one does not wait until it serves.
+/// Three servers. Unlike `dev start`, starting a server does not wait until it is ready.
 struct Servers {
     home: PathBuf,
     protocol: &'static str,
     /// The client ports, then the peer ports.
     ports: [u16; 6],
     running: [Option<Running>; 3],
-    /// Further flags for the next starts.
+    /// Extra flags for subsequent starts.
     flags: &'static [&'static str],
 }
 
 impl Servers {
-    /// A cluster in which all have `owner=nobody`, and its leader, victim and other node.
+    /// Starts a cluster and replicates `owner=nobody` to all nodes. Returns it with the indexes of
+    /// the leader, the victim and the other node.
     fn up(name: &str, protocol: &'static str) -> (Self, [usize; 3]) {
         let home = directory(&format!("{name}-{protocol}"));
         fs::create_dir_all(&home).expect("a directory");
@@ -72,7 +75,7 @@ impl Servers {
         server.wait();
     }
 
-    /// What the node has logged since it started last.
+    /// Returns the node's log output since its last start.
     fn log(&self, node: usize) -> String {
         fs::read_to_string(self.dir(node).with_extension("log")).expect("a log")
     }
@@ -125,7 +128,7 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(files_in(dir)).expect("a directory").map(|entry| entry.expect("an entry").path())
 }
 
-/// The segment that holds `owner=alice`, and where.
+/// Returns the segment that contains `owner=alice`, and the offset within it.
 fn find_alice(dir: &Path) -> (PathBuf, u64) {
     let holds = |file: PathBuf| {
         let at = fs::read(&file).ok()?.windows(5).take(1 << 20).position(|it| it == b"alice")?;
@@ -137,7 +140,8 @@ fn find_alice(dir: &Path) -> (PathBuf, u64) {
         .expect("it is in the log")
 }
 
-/// The node logged "a torn end cut" and voted, and acknowledged writes were gone.
+/// Regression test: the node treated the truncation as a torn write and kept voting, so
+/// acknowledged writes were lost.
 #[test]
 #[ignore = "long"]
 fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
@@ -170,14 +174,15 @@ fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
     }
 }
 
-/// It never caught up, while `status` said that any one node could be lost.
+/// Regression test: the follower never caught up, while `status` reported that a member failure
+/// could be tolerated.
 #[test]
 #[ignore = "long"]
 fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
     for protocol in PROTOCOLS {
         let (mut servers, [leader, victim, other]) = Servers::up("went-back", protocol);
         let copy = servers.copy(victim);
-        // Without the other node, a write proves that the leader has the victim's acknowledgement.
+        // With the other node down, a successful write proves that the victim acknowledged it.
         servers.await_owner(victim, "nobody");
         servers.stop(other, Signal::KILL);
         servers.put(leader, "owner", "alice");
@@ -196,8 +201,9 @@ fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
     }
 }
 
-/// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever, and `status` said "healthy". `doctor`
-/// advised removing the only member that had `alice`.
+/// Regression test: under Multi-Paxos, linearizable reads kept alternating between `bob` and
+/// `alice`, while `status` reported "healthy". `doctor` suggested removing the only member that had
+/// `alice`.
 #[test]
 #[ignore = "long"]
 fn diverged_member_stops_serving_and_keeps_its_data() {
@@ -207,7 +213,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         servers.await_owner(victim, "nobody");
         servers.stop(other, Signal::KILL);
         servers.put(leader, "owner", "alice");
-        // With the next entry its log marks `alice` as committed.
+        // The next entry records in the log that `alice` is committed.
         servers.put(leader, "next", "entry");
         servers.stop(victim, Signal::KILL);
         servers.stop(leader, Signal::KILL);
@@ -260,7 +266,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
     }
 }
 
-/// Only the node's log said so.
+/// Regression test: the damage was only reported in the node's log.
 #[test]
 #[ignore = "long"]
 fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {

@@ -1,5 +1,5 @@
-//! What the client library must do with any server: its examples, its README and its short calls. `library` runs this
-//! against our server, and `compare` against etcd.
+//! Client library scenarios that must pass against any server: the examples, the README and the
+//! convenience methods. `library` runs them against Trimaran, and `compare` runs them against etcd.
 
 use crate::harness::{PATIENCE, Running, output, send, without_our_words};
 use client::wire::{CompactionRequest, LeaseRevokeRequest};
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Runs a test of async calls, which fails if it takes too long.
+/// Runs an async test with a timeout.
 pub(crate) fn block_on(test: impl Future<Output = Result<(), Error>>) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let outcome = runtime.block_on(async { tokio::time::timeout(PATIENCE * 2, test).await });
@@ -134,7 +134,7 @@ async fn history(client: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// The TTLs outlast the test, so only a revocation can delete a key.
+/// The TTLs are longer than the test, so only a revocation can delete a key.
 async fn leases(client: &Client) -> Result<(), Error> {
     let ttl = PATIENCE * 10;
     let dropped = client.lease(ttl).await?;

@@ -1,4 +1,5 @@
-//! A running cluster without TLS gets TLS and users, and then other certificates, while somebody writes to it.
+//! Enables TLS and authentication on a running cluster and then rotates its certificates, all while
+//! a client is writing.
 
 use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::process::Signal;
@@ -9,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// Where a node listens: for clients and for nodes, without TLS and with it.
+/// A node's client and peer addresses, with and without TLS.
 struct Node {
     name: String,
     ports: [u16; 4],
@@ -21,7 +22,7 @@ struct Cluster {
     nodes: Vec<Node>,
 }
 
-/// How far the cluster has come.
+/// The stages of the migration to TLS.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Plain,
@@ -72,7 +73,8 @@ impl Cluster {
         }
         program.arg(format!("--audit-log={}/{name}.audit", text(dir)));
         program.arg("--audit-also=reads,writes");
-        // Every call logs in, and hashing has a low priority: on a busy machine the default cost takes seconds.
+        // Use a low bcrypt cost. Every command logs in, and hashing runs at low priority, so the
+        // default cost takes seconds on a busy machine.
         program.arg("--bcrypt-cost=4");
         let log = dir.join(format!("{name}.log"));
         let log = fs::OpenOptions::new().create(true).append(true).open(log);
@@ -80,7 +82,7 @@ impl Cluster {
         self.nodes[at].process = Some(Running::start(program));
     }
 
-    /// One node after the other ends in good order and starts anew.
+    /// Performs a graceful rolling restart.
     fn restart(&mut self, stage: Stage, client: &Shown) {
         for at in 0..self.nodes.len() {
             let mut process = self.nodes[at].process.take().expect("it runs");
@@ -93,7 +95,8 @@ impl Cluster {
     }
 }
 
-/// With which certificates the application calls: those of a directory, and whom it trusts.
+/// The client's TLS settings: the CAs that it trusts, and the directory with its own certificate,
+/// if any.
 #[derive(Clone)]
 struct Shown {
     trusted: PathBuf,
@@ -117,21 +120,21 @@ fn certs(dir: &Path, words: &[&str]) {
     run(&[&["certs", "--dir", text(dir)], words].concat()).ok();
 }
 
-/// An authority, with certificates for all nodes and the application.
+/// Creates a CA, and issues certificates for all nodes and the application.
 fn issue(dir: &Path) {
     certs(dir, &["init"]);
     ["n1", "n2", "n3"].iter().for_each(|name| certs(dir, &["node", name, "127.0.0.1"]));
     certs(dir, &["client", "app"]);
 }
 
-/// What a node reads is there as a whole, or not at all.
+/// Replaces a file atomically, so that a node never reads a partial file.
 fn replace(from: &Path, to: &Path) {
     let part = to.with_extension("part");
     fs::copy(from, &part).expect("room for a file");
     fs::rename(&part, to).expect("a file");
 }
 
-/// Somebody who writes without a pause; returns how often.
+/// Writes continuously until `over` is set. Returns the number of writes.
 fn write(endpoints: &str, shown: &Mutex<Shown>, over: &AtomicBool) -> u64 {
     let mut times = 0;
     while !over.load(Ordering::Relaxed) {
@@ -142,7 +145,7 @@ fn write(endpoints: &str, shown: &Mutex<Shown>, over: &AtomicBool) -> u64 {
     times
 }
 
-/// From no TLS to TLS and users.
+/// Migrates the cluster from plaintext to TLS with authentication.
 fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
     let plain = cluster.urls("http", 0).join(",");
     let certs = cluster.dir.join("certs");
@@ -167,7 +170,7 @@ fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
     cluster.restart(Stage::Secure, &root);
 }
 
-/// Another authority and other certificates, while all nodes run.
+/// Rotates the CA and all certificates without restarting any node.
 fn rotate(cluster: &Cluster, shown: &Mutex<Shown>) {
     let old = cluster.dir.join("certs");
     let new = cluster.dir.join("new");
@@ -214,7 +217,7 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
         let writer = scope.spawn(|| write(&endpoints, &shown, &over));
         secure(&mut cluster, &shown);
         rotate(&cluster, &shown);
-        // They call each other with the new ones alone.
+        // Restart, to check that the nodes can connect using only the new certificates.
         let root = shown.lock().expect("nobody panics").clone();
         cluster.restart(Stage::Secure, &root);
         over.store(true, Ordering::Relaxed);
@@ -227,7 +230,8 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
         for kind in ["log", "audit"] {
             let text = fs::read_to_string(cluster.dir.join(format!("{name}.{kind}")));
             let text = text.expect("it was written");
-            // Neither values nor passwords nor tokens, which are JSON in base 64.
+            // The logs must not contain values, passwords or tokens. A token is base64-encoded
+            // JSON, so it starts with `eyJ`.
             assert!(!text.contains("hidden") && !text.contains("eyJ"), "{name}.{kind}");
             assert!(!text.contains("PRIVATE KEY"), "{name}.{kind}");
             let says = |part: &str| kind == "log" || text.contains(part);
@@ -236,7 +240,7 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     }
 }
 
-/// Whatever happens, the writer ends.
+/// Stops the writer when dropped, even if the test panics.
 struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {
@@ -245,7 +249,7 @@ impl Drop for Over<'_> {
     }
 }
 
-/// A node alone, with this data.
+/// Starts a single-node cluster on this data directory.
 pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String) {
     let [port] = ports().map(|port| format!("127.0.0.1:{port}"));
     let mut program = command();
@@ -256,7 +260,7 @@ pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String)
     (Running::start(program), port)
 }
 
-/// Otherwise a restored cluster would refuse all writes, or serve everybody without a word.
+/// Otherwise, a restored cluster would either reject all writes or silently serve everyone.
 #[test]
 #[ignore = "long"]
 fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
@@ -298,7 +302,8 @@ fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
     }
 }
 
-/// A watch is open for months: users may come meanwhile, and tokens expire.
+/// A watch can stay open for months, during which authentication may be enabled and tokens may
+/// expire.
 #[test]
 fn open_watch_authenticates_when_auth_is_enabled() {
     let dir = directory("secure-watch");
@@ -322,7 +327,7 @@ fn open_watch_authenticates_when_auth_is_enabled() {
     watch.until("second");
 }
 
-/// Responses above 4 KiB and writes with an unknown lease took paths that left no line.
+/// Regression test: responses larger than 4 KiB and writes with an unknown lease were not audited.
 #[test]
 fn large_reads_and_failed_writes_are_audited() {
     let dir = directory("secure-audit");
@@ -334,7 +339,7 @@ fn large_reads_and_failed_writes_are_audited() {
     wait_until("it serves", || call(&["put", "large", &"v".repeat(10_000)]).code == Some(0));
     call(&["get", "large"]).ok();
     assert_ne!(call(&["put", "leased", "v", "--lease", "1234"]).code, Some(0));
-    // Rejections by a state machine were logged as "ok".
+    // Requests rejected by the state machine used to be logged as "ok".
     call(&["keyspace", "create", "twice"]).ok();
     for words in [
         "ctl user delete nobody",

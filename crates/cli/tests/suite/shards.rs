@@ -1,5 +1,5 @@
-//! A keyspace of many shards on real processes: nodes come, are drained, die and go while
-//! clients write, and everything that was acknowledged is there, at every node.
+//! Tests a sharded keyspace with real processes. Nodes join, are drained, crash and leave while
+//! clients write, and every acknowledged write must be readable on every node.
 
 use crate::harness::{Cluster, Output, PATIENCE, command, send, wait_until};
 use client::Client;
@@ -22,7 +22,7 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
     command.output().expect("the program runs").into()
 }
 
-/// The names of the nodes that hold something.
+/// Returns the names of the nodes that hold at least one shard.
 fn holders(cluster: &Cluster) -> BTreeSet<String> {
     let table = at(cluster, &["shard", "list", "-w", "json"]).ok();
     let nodes = table.split("\"members\":\"").skip(1).filter_map(|rest| rest.split('"').next());
@@ -46,7 +46,7 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
         wait_until("clients write", || count() >= enough);
     };
     some(50);
-    // The one that comes gets its share; the one that is drained keeps nothing.
+    // The new node receives its share of the shards, and the drained node keeps none.
     cluster.dev(&["join"]).ok();
     wait_until("n4 holds shards", || holders(&cluster).contains("n4"));
     let output = at(&cluster, &["member", "maintenance", "--drain", "n1"]).ok();
@@ -56,7 +56,7 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     assert!(second.err.contains("a keyspace has 3 replicas"), "{second:?}");
     some(50);
     at(&cluster, &["member", "activate", "n1"]).ok();
-    // One that dies is replaced when it stays away.
+    // A crashed node is replaced if it stays down.
     send(cluster.node("n2").pid.expect("it runs"), Signal::KILL);
     wait_until("the shards of n2 have another home", || !holders(&cluster).contains("n2"));
     some(50);
@@ -76,7 +76,7 @@ fn client(endpoints: &[String], timeout: Duration) -> Client {
     client.in_keyspace(NAME).expect("a name")
 }
 
-/// Writes one key after another until it is stopped.
+/// Writes a sequence of keys until stopped.
 async fn write(
     endpoints: Vec<String>,
     stop: Arc<AtomicBool>,
@@ -108,7 +108,8 @@ async fn keys(endpoint: &str) -> BTreeSet<String> {
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }
 
-/// The number of the first segment of a node's log, and the bytes of the file that says so.
+/// Returns the number of the first segment of a node's log, and the size in bytes of the floor file
+/// that records it.
 fn log_start(cluster: &Cluster, node: &str) -> (u64, usize) {
     let file = std::fs::read(cluster.dir.join(node).join("member/snap/db/wal-0.floor"))
         .unwrap_or_default();
@@ -116,8 +117,8 @@ fn log_start(cluster: &Cluster, node: &str) -> (u64, usize) {
     (number.map_or(0, u64::from_le_bytes), file.len())
 }
 
-/// That file kept a vote of every shard that ever was. After some 20,000 it was too large to be written, and all
-/// nodes stopped, again at every start.
+/// Regression test: the floor file kept a vote for every shard that had ever existed. After about
+/// 20,000 shards it was too large to write, and all nodes crashed on every start.
 #[test]
 #[ignore = "long"]
 fn log_start_file_drops_the_votes_of_deleted_shards() {
@@ -149,7 +150,7 @@ fn log_start_file_drops_the_votes_of_deleted_shards() {
     });
 }
 
-/// A shard that no member reported on counted as empty.
+/// Regression test: a shard that no member reported on was treated as empty.
 #[test]
 fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
     let cluster = Cluster::up("rm-unknown", 3);
@@ -161,7 +162,7 @@ fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
     at(&cluster, &["keyspace", "remove", "orders", "--yes"]).ok();
 }
 
-/// The client waited for a linearizable list of the keyspaces.
+/// Regression test: the client blocked on a linearizable read of the keyspace list.
 #[test]
 fn shard_takes_writes_while_the_voters_have_no_quorum() {
     let cluster = Cluster::up("shards-no-voters", 3);

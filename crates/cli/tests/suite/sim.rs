@@ -1,4 +1,4 @@
-//! `sim`: a seed is a run, twice; and what can be seen of it.
+//! Tests the `sim` command: its determinism and its output formats.
 
 use crate::harness::{directory, run, text};
 use std::fs;
@@ -21,10 +21,10 @@ fn the_summary_of_a_seed_fits_on_one_screen() {
     assert!(summary.lines().all(|line| line.len() <= 80), "{summary}");
 }
 
-/// Its script did not count them, so the summary had no such row.
+/// Regression test: this theme's script did not count requests, so the summary omitted that row.
 #[test]
 #[ignore = "long"]
-fn the_summary_of_the_theme_space_counts_requests() {
+fn the_summary_of_the_space_theme_counts_requests() {
     let output = run(&["sim", "run", "--seed", "1", "--theme", "space"]);
     assert!(output.out.contains("requests  completed"), "{output:?}");
 }
@@ -37,7 +37,7 @@ fn sim_run_requires_a_seed() {
 }
 
 #[test]
-fn a_seed_of_another_version_is_refused() {
+fn a_seed_of_another_version_is_rejected() {
     let output = run(&["sim", "run", "--seed", "0.0.1-7"]);
     assert_eq!(output.code, Some(1));
     assert!(output.err.contains("seed 0.0.1-7 is from trimaran 0.0.1, but this is "), "{output:?}");

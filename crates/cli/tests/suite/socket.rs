@@ -1,4 +1,4 @@
-//! The administration socket: who may use it, how commands find it, and how it reaches the other members.
+//! Tests the admin socket: who may use it, how commands find it, and how it reaches other members.
 
 use crate::connections::is_closed;
 use crate::harness::http::Request;
@@ -22,7 +22,7 @@ use std::process::Command;
 use std::time::Instant;
 use tls::unix::ShortPath;
 
-/// A node of a closed cluster without users.
+/// A node in a closed cluster without users.
 struct ClosedNode {
     data_dir: PathBuf,
     endpoint: String,
@@ -124,7 +124,7 @@ fn only_direct_callers_of_the_socket_are_administrators() {
 
 #[test]
 #[ignore = "long"]
-fn scheduled_backups_go_on_after_a_crash_of_a_node_with_a_long_path() {
+fn scheduled_backups_continue_after_a_crash_of_a_node_with_a_long_path() {
     let dir = directory("socket-schedule");
     let node = ClosedNode::new(dir.join("a long name ".repeat(10)));
     let running = node.start();
@@ -152,7 +152,7 @@ fn scheduled_backups_go_on_after_a_crash_of_a_node_with_a_long_path() {
 }
 
 #[test]
-fn the_socket_serves_at_the_limit_of_client_connections() {
+fn the_socket_works_at_the_client_connection_limit() {
     let node = ClosedNode::new(directory("socket-limit"));
     let mut shell = without_our_words(Command::new("sh"));
     shell.args(["-c", "ulimit -n 400; exec \"$0\" \"$@\"", &program()]);
@@ -166,7 +166,8 @@ fn the_socket_serves_at_the_limit_of_client_connections() {
     call(&node.endpoint, "ctl role add a").ok();
 }
 
-/// `status`, `doctor` and backups dialled the client port of every member.
+/// Regression test: `status`, `doctor` and backups connected directly to the client port of every
+/// member.
 #[test]
 #[ignore = "long"]
 fn one_socket_reaches_members_whose_client_ports_the_caller_cannot_use() {
@@ -200,14 +201,14 @@ fn one_socket_reaches_members_whose_client_ports_the_caller_cannot_use() {
 }
 
 #[test]
-fn a_node_that_may_open_a_link_gets_no_tunnel_unless_it_is_a_member() {
+fn a_node_that_may_open_a_peer_connection_gets_no_tunnel_unless_it_is_a_member() {
     let node = ClosedNode::new(directory("socket-forged"));
     let mut program = command();
     fs::create_dir_all(&node.data_dir).unwrap();
     let log = node.data_dir.join("log");
     program.stderr(fs::File::create(&log).unwrap());
     let _running = node.serve_as(program);
-    // A member that is alone opens no link at all.
+    // Add a second member, because a sole member accepts no peer connections at all.
     let mut second = ClosedNode::new(directory("socket-forged-second"));
     second.flags = vec!["--name=b".into(), format!("--join={}", node.endpoint)];
     let _second = second.start();
@@ -242,14 +243,15 @@ fn a_node_joins_through_a_local_member_and_is_reached_at_an_ambiguous_url() {
     call(&second.endpoint, "status --wait").ok();
 }
 
-/// The ports take connections while the node loads its data, and has no socket yet.
+/// A node accepts TCP connections while it loads its data, before the admin socket exists.
 #[test]
 fn a_backup_succeeds_as_soon_as_the_port_is_open() {
     let dir = directory("socket-start");
     let node = ClosedNode::new(dir.join("node"));
     for _ in 0..2 {
         let mut running = node.start_as(command());
-        // A pause would hide the fault. Before a new node has its directory, it tries its ports for a moment.
+        // Poll without sleeping, which would hide the race. Also wait for the data directory,
+        // because a new node briefly binds its ports as a check before creating it.
         let deadline = Instant::now() + PATIENCE;
         while !node.data_dir.join("member").exists() || TcpStream::connect(&node.endpoint).is_err()
         {
@@ -261,7 +263,7 @@ fn a_backup_succeeds_as_soon_as_the_port_is_open() {
 }
 
 #[test]
-fn a_port_that_is_given_twice_is_refused_before_any_data_is_written() {
+fn a_duplicate_port_is_rejected_before_any_data_is_written() {
     let mut node = ClosedNode::new(directory("socket-twice"));
     node.flags.push(format!("--listen-consul-urls=http://{}", node.endpoint));
     assert_ne!(node.start_as(command()).wait(), Some(0));
@@ -271,11 +273,11 @@ fn a_port_that_is_given_twice_is_refused_before_any_data_is_written() {
 const PERSON: u32 = 1234;
 const SERVICE: u32 = 123;
 
-/// Runs `body` where no other node is, and each account has a folder in `/run`.
+/// Runs `body` in namespaces with no other nodes, where each account has a directory in `/run`.
 fn on_own_machine(body: impl FnOnce()) {
     in_namespaces("", |_| {
         output(Command::new("ip"), &["link", "set", "lo", "up"]).ok();
-        // Other users may not be able to enter the directory of the build.
+        // Other users may not have access to the build directory.
         fs::write("/run/trimaran", "").unwrap();
         output(Command::new("mount"), &["--bind", &program(), "/run/trimaran"]).ok();
         set_mode("/run", 0o755);
@@ -305,7 +307,7 @@ fn assert_hints(user: u32, line: &str, hint: &str) {
 
 #[test]
 #[ignore = "needs root"]
-fn a_command_finds_only_the_node_that_it_means_and_trusts() {
+fn a_command_only_connects_to_the_intended_and_trusted_node() {
     on_own_machine(|| {
         let mut person = ClosedNode::new("person".into());
         let socket = admin_socket(Path::new("/run/person"));
@@ -338,7 +340,7 @@ fn a_command_finds_only_the_node_that_it_means_and_trusts() {
         assert_hints(0, "ctl role list", &distrusted);
         set_mode("/run", 0o755);
 
-        // This name lists the real socket a second time.
+        // This name makes the real socket appear a second time in the socket table.
         let table = fs::read_to_string("/proc/net/unix").unwrap();
         let real = table.lines().find(|it| it.contains(" 00010000 ") && it.contains("/service/"));
         let forged = format!("\n0:{}", real.unwrap().split_once(':').unwrap().1);
@@ -353,7 +355,7 @@ fn a_command_finds_only_the_node_that_it_means_and_trusts() {
 
 #[test]
 #[ignore = "needs root"]
-fn root_reads_from_a_consul_server_without_flags_and_is_told_how_to_change_it() {
+fn root_can_read_from_a_consul_server_without_flags_and_gets_a_hint_for_writes() {
     on_own_machine(|| {
         let dir = Path::new("/run/service");
         certs(dir, &["init"]).ok();

@@ -1,6 +1,7 @@
-//! Real processes on small file systems: a node can catch up, get free, and say so.
+//! Tests real processes on small file systems: catching up, freeing space, and reporting a full
+//! disk.
 //!
-//! Segments and checkpoints are a thirty-second of their usual size, and so is the data.
+//! Segments, checkpoints and the data set are all scaled down to 1/32 of their normal size.
 
 use crate::harness::{Cluster, Output, PATIENCE, http, output, run, text, wait_until};
 use ::placement::sizing::DataSize;
@@ -18,7 +19,7 @@ const SEGMENT_BYTES: u64 = 2 * MIB;
 const VALUE_BYTES: u64 = 100_000;
 const FULL: &str = "the disk of this member is full";
 
-/// A dev cluster whose nodes each have a file system of their own.
+/// A dev cluster in which each node has its own file system.
 struct SmallDisks {
     cluster: Cluster,
     names: Vec<String>,
@@ -30,7 +31,7 @@ impl SmallDisks {
         Self::up_with(name, nodes, mib, flags, &[])
     }
 
-    /// `flags` are for the servers, and `dev_words` for the command that creates the cluster.
+    /// Starts the cluster. `flags` are passed to the servers, and `dev_words` to the `dev` command.
     fn up_with(name: &str, nodes: usize, mib: u64, flags: &[&str], dev_words: &[&str]) -> Self {
         let sizes = ["segment-bytes", "checkpoint-bytes"].map(|it| format!("{it}={SEGMENT_BYTES}"));
         let flags = sizes.iter().map(String::as_str).chain(flags.iter().copied());
@@ -65,7 +66,7 @@ impl SmallDisks {
         output(Command::new("mount"), &["-o", &option, text(&self.dir(name))]).ok();
     }
 
-    /// Another program takes every free byte.
+    /// Fills a node's disk completely, as another program might.
     fn fill(&self, name: &str) {
         let mut file =
             File::options().create(true).append(true).open(self.dir(name).join(".other")).unwrap();
@@ -89,7 +90,8 @@ impl SmallDisks {
         fs::read_to_string(self.cluster.dir.join(format!("{name}.log"))).unwrap()
     }
 
-    /// Puts these keys until one is refused as full, and returns whether none was.
+    /// Writes these keys, stopping if one is rejected because the disk is full. Returns true if all
+    /// writes succeeded.
     fn put(&self, keyspace: &str, keys: impl Iterator<Item = u64>) -> bool {
         Runtime::new().unwrap().block_on(async {
             let client = Client::builder(&self.endpoints)
@@ -113,7 +115,7 @@ impl SmallDisks {
         })
     }
 
-    /// Sends these transactions one after another, and returns whether none was rejected for lack of space.
+    /// Sends these transactions in order. Returns true if none was rejected for lack of space.
     fn transact(&self, keyspace: &str, transactions: impl Iterator<Item = Vec<Request>>) -> bool {
         Runtime::new().unwrap().block_on(async {
             let builder = Client::builder(&self.endpoints).keyspace(keyspace).timeout(PATIENCE);
@@ -140,7 +142,8 @@ impl SmallDisks {
         let found: serde_json::Value = serde_json::from_str(&found).unwrap();
         let revision = &found["header"]["revision"];
         let output = self.cli(&format!("--keyspace {keyspace} compaction {revision}"));
-        // A dev cluster has a period of retention, so full disks make it compact by itself.
+        // A dev cluster has a retention period, so it compacts automatically when its disks are
+        // full.
         assert!(output.code == Some(0) || output.err.contains("has been compacted"), "{output:?}");
     }
 
@@ -165,15 +168,16 @@ impl Drop for SmallDisks {
     }
 }
 
-/// It fetched the store, ran out of space, and began again for ever, while `/readyz` said `disk_space ok`.
+/// Regression test: the follower fetched the store, ran out of space and retried forever, while
+/// `/readyz` reported `disk_space ok`.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_guide() {
+fn a_follower_reports_insufficient_space_and_catches_up_with_the_recommended_disk_size() {
     let disks = SmallDisks::up("space-copy", 3, 400, &[]);
     let keys = 300;
     assert!(disks.put("default", 0..keys));
     disks.cluster.dev(&["kill", "n3"]).ok();
-    // More than the log keeps for an absent follower.
+    // Write more than the log retains for an absent follower.
     for round in 0..8 {
         assert!(disks.put("default", (0..30).map(|it| (it * 7 + round * 31) % keys)));
         disks.compact("default");
@@ -196,7 +200,7 @@ fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_gu
     assert_eq!(SmallDisks::cli_at(&endpoint, count).ok().matches('k').count() as u64, keys);
 }
 
-/// The round of checkpoints ended at the first one that failed.
+/// Regression test: a checkpoint round was aborted at the first checkpoint that failed.
 #[test]
 #[ignore = "needs the right to mount"]
 fn deleting_one_keyspace_frees_a_disk_that_another_has_filled() {
@@ -208,7 +212,7 @@ fn deleting_one_keyspace_frees_a_disk_that_another_has_filled() {
     wait_until("it takes writes", || disks.put("default", 1_000..1_030));
 }
 
-/// No checkpoint fitted, so no file could be removed.
+/// Regression test: there was no space for a checkpoint, so no file could be removed.
 #[test]
 #[ignore = "needs the right to mount"]
 fn deleting_keys_frees_disks_that_other_files_have_filled() {
@@ -226,10 +230,10 @@ fn deleting_keys_frees_disks_that_other_files_have_filled() {
     assert!(disks.put("default", 0..20));
 }
 
-/// Every six seconds it reported free space, and health.
+/// Regression test: every six seconds, the node reported that it was healthy and had free space.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_disk_without_a_free_byte_is_full_until_space_is_seen() {
+fn a_completely_full_disk_stays_reported_as_full_until_space_is_freed() {
     let disks = SmallDisks::up("space-no-byte", 3, 60, &[]);
     assert!(disks.put("default", 0..10));
     disks.await_health();
@@ -252,10 +256,10 @@ fn assert_refused_with_figures(output: &Output, resource: &str) {
     assert!(output.code != Some(0) && has_figures, "{output:?}");
 }
 
-/// For ten seconds every keyspace refused writes as full.
+/// Regression test: every keyspace rejected writes as full for ten seconds.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
+fn a_rebuild_that_does_not_fit_is_rejected_with_the_required_size() {
     let disks = SmallDisks::up("space-reshape", 1, 200, &[]);
     disks.cli("keyspace create o --shards 1").ok();
     assert!(disks.put("o", 0..200));
@@ -278,14 +282,14 @@ fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
     disks.cli("keyspace set o --shards 4 --yes").ok();
 }
 
-/// The holders of the first shard of a keyspace.
+/// Returns the members that hold the first shard of a keyspace.
 fn holders(disks: &SmallDisks, keyspace: &str) -> Vec<String> {
     let shards = disks.cli(&format!("shard list {keyspace}")).ok();
     let words = shards.lines().nth(1).unwrap().split_whitespace();
     words.skip(4).take(3).map(String::from).collect()
 }
 
-/// It removed two members for good, and then failed.
+/// Regression test: the recovery permanently removed two members and then failed.
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_recovery_that_does_not_fit_removes_no_member() {
@@ -308,10 +312,11 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     assert_eq!(disks.cli("--keyspace o get k --prefix --keys-only").ok().matches('k').count(), 200);
 }
 
-/// A rebuild placed shards there, and it kept its vote beside an idle standby.
+/// Regression test: a rebuild placed shards on the full member, and the member kept its vote
+/// although a standby was available.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
+fn a_member_with_a_full_disk_gets_no_new_shards_and_gives_up_its_vote() {
     let disks = SmallDisks::up("space-one-full", 4, 100, &["voters=3"]);
     let row = |name: &str| {
         let status = disks.cli("status").out;
@@ -335,10 +340,11 @@ fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
     wait_until("it has no vote", || row(full).contains("standby"));
 }
 
-/// The uploaded shards were taken to be equal, so the check passed and the copy failed.
+/// Regression test: the check assumed that all uploaded shards had the same size, so it passed and
+/// the copy then failed.
 #[test]
 #[ignore = "needs the right to mount"]
-fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
+fn restoring_a_skewed_keyspace_needs_space_for_its_largest_shard() {
     let disks = SmallDisks::up("space-skewed", 3, 200, &[]);
     // All keys have the same partition key.
     disks.cli("keyspace create o --shards 3 --replicas 1 --partition 1").ok();
@@ -354,10 +360,10 @@ fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
     assert_refused_with_figures(&disks.cli(&restore), "disk");
 }
 
-/// The drain began, and waited for ever.
+/// Regression test: the drain started and never finished.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_drain_or_a_move_that_does_not_fit_is_refused_with_figures() {
+fn a_drain_or_move_that_does_not_fit_is_rejected_with_the_required_size() {
     let disks = SmallDisks::up("space-drain", 4, 200, &[]);
     disks.cli("keyspace create o --shards 1 --replicas 3").ok();
     assert!(disks.put("o", 0..200));
@@ -382,24 +388,26 @@ fn deletion(key: String) -> Request {
     Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), ..Default::default() })
 }
 
-/// The node that is alone in its zone. It holds every shard, and the others hold half of them.
+/// The only node in its zone. It holds every shard, while each of the other nodes holds half of
+/// them.
 const LONE: &str = "n3";
 
-/// More keys than the disks of [`zones_of_two_two_and_one`] hold.
+/// More keys than fit on the disks of [`zones_of_two_two_and_one`].
 const KEYS_MAX: u64 = 600;
 
-/// Five nodes with 32 MiB each, and a keyspace `o` with several shards.
+/// Starts five nodes with 32 MiB each, and creates a sharded keyspace `o`.
 fn zones_of_two_two_and_one(name: &str) -> SmallDisks {
     let disks = SmallDisks::up_with(name, 5, 32, &[], &["--zones", "a,b,c"]);
     disks.cli("keyspace create o --shards 4 --replicas 3").ok();
     disks
 }
 
-/// The lone node filled its log with writes that the others had committed without it, and so could not store the deletions. It
-/// kept its whole disk forever, and was ready all the time.
+/// Regression test: the lone node filled its log with writes that the others had committed without
+/// it, and then had no space for the deletions. Its disk stayed full forever, while it kept
+/// reporting that it was ready.
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_node_that_filled_before_the_others_frees_its_disk_after_a_deletion() {
+fn a_node_that_fills_up_before_the_others_frees_its_disk_after_a_deletion() {
     let disks = zones_of_two_two_and_one("space-lone-node");
     assert!(!disks.put("o", 0..KEYS_MAX));
     assert!(disks.status_of(LONE).contains(FULL));
@@ -413,7 +421,8 @@ fn a_node_that_filled_before_the_others_frees_its_disk_after_a_deletion() {
     SmallDisks::cli_at(&disks.cluster.node(LONE).endpoint, "--keyspace o put k v").ok();
 }
 
-/// The node stayed ready although it stored nothing, and its drain stalled because it could not store the metadata either.
+/// Regression test: the node stayed ready although it could not store anything. Its drain stalled
+/// because it could not store metadata either.
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
@@ -434,13 +443,14 @@ fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
     wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
 }
 
-/// Once the log had taken the reserve, no checkpoint fitted and no deletion was accepted, so only a larger disk helped.
+/// Regression test: once the log had used up the reserve, there was no space for a checkpoint and
+/// deletions were rejected. The only fix was a larger disk.
 #[test]
 #[ignore = "needs the right to mount"]
 fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
     const KEYS: usize = 10_000;
     let disks = SmallDisks::up("space-reserve-used-up", 3, 80, &[]);
-    // Small values are in both checkpoints, and each of those is larger than the reserve.
+    // Small values are stored in both checkpoints, each of which is larger than the reserve.
     let put = |key: usize| {
         let value = vec![b'v'; 900].into();
         Request::RequestPut(PutRequest {
@@ -455,10 +465,11 @@ fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
     disks.names.iter().for_each(|it| disks.fill(it));
     wait_until("all are full", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
 
-    // These free almost nothing, and change every chunk of the next checkpoint.
+    // These deletions free almost nothing, but change every chunk of the next checkpoint.
     let scattered = (0..KEYS).step_by(250).map(|key| deletion(format!("k{key:05}"))).collect();
     assert!(disks.transact("default", [scattered].into_iter()));
-    // These free nothing, and take more log than the disks and the reserve have.
+    // These deletions free nothing, and write more log data than fits on the disks and in the
+    // reserve.
     for _ in 0..100 {
         wait_until("the log has room for a deletion", || {
             disks.transact("default", [vec![deletion("x".repeat(100_000))]].into_iter())

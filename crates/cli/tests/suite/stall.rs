@@ -1,4 +1,5 @@
-//! Disks that hang: which, and for how long, is told wherever people look.
+//! Tests that a hung disk and the duration of the stall are reported everywhere an operator would
+//! look.
 
 use crate::harness::disk::SlowDisk;
 use crate::harness::http::page;
@@ -10,20 +11,22 @@ use std::time::Duration;
 /// Far longer than any test.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 
-/// Starts a node again, on a disk that can be made slow.
+/// Restarts a node on a disk that can be slowed down.
 fn restart(cluster: &Cluster, node: &str) -> SlowDisk {
     cluster.dev(&["kill", node]).ok();
     let disk = SlowDisk::new(&cluster.dir.join(format!("{node}.delay")));
     let [slowsync, delay] = disk.words();
     let mut start = without_our_words(Command::new(slowsync));
     start.args([delay, env!("CARGO_BIN_EXE_trimaran"), "dev", "--dir", text(&cluster.dir)]);
-    // What holds the syncs back lives as long as the node: nobody waits for the end of its output.
+    // Discard the output. The `slowsync` helper lives as long as the node, so waiting for EOF would
+    // block.
     let start = start.args(["start", node]).stdout(Stdio::null()).stderr(Stdio::null()).status();
     assert!(start.expect("the program runs").success(), "{node} starts again");
     disk
 }
 
-/// Nobody is called silent because the machine is slow.
+/// Runs a command with long timeouts, so that a slow machine does not make members look
+/// unresponsive.
 fn ask(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let patient = ["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"];
@@ -46,8 +49,8 @@ fn round_trip_time_to_each_peer_is_exported_as_a_metric() {
     });
 }
 
-/// With two of three disks hanging no write succeeded, `status` said "any one node can be lost",
-/// `/readyz` "ok", and the log nothing.
+/// Regression test: with two of three disks hung, no write succeeded. `status` still reported that
+/// a failure could be tolerated, `/readyz` returned "ok", and nothing was logged.
 #[test]
 #[ignore = "needs seccomp notifications"]
 fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
@@ -75,7 +78,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
 
     disks[1].delay(FOR_EVER);
     wait_until("no write is possible", || {
-        // Something must wait for the disk, or nobody knows.
+        // A stall is only detected while an operation is waiting for the disk.
         run(&["--endpoints", &two.endpoint, "--command-timeout", "100ms", "put", "a", "c"]);
         let Output { code, out, .. } = ask(&cluster, &["status"]);
         output = out;
@@ -96,14 +99,14 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     );
 
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
-    // The leader hears of it with the next heartbeats.
+    // The leader learns of the recovery from the next heartbeats.
     wait_until("every node is a spare again", || {
         ask(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
     });
     for node in [one, two] {
         let log = cluster.dir.join(format!("{}.log", node.name));
         let told = ["disk is unresponsive", "disk is responding again"].map(|it| lines(&log, it));
-        // The real disk may have hung, too.
+        // The real disk may also have stalled, so there can be more than one report.
         assert!(told[0] > 0 && told[0] == told[1], "{}: {told:?}", node.name);
     }
 }

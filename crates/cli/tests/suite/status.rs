@@ -1,4 +1,4 @@
-//! `status`: what it says of a cluster that loses one node after another, and gets them back.
+//! Tests the output of `status` as a cluster loses nodes one at a time and then recovers.
 
 use crate::harness::http::page;
 use crate::harness::{
@@ -9,7 +9,8 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-/// Nobody is called silent because the machine is slow.
+/// Runs `status` with long timeouts, so that a slow machine does not make members look
+/// unresponsive.
 fn status(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let patient = ["--dial-timeout", "60s", "--command-timeout", "60s", "status"];
@@ -39,7 +40,7 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     wait_until("two are gone", || cluster.pids().len() == 1);
     let output = status(&cluster, &["-w", "json"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    // The last member cannot tell this from a network partition.
+    // The last member cannot distinguish this from a network partition.
     assert!(output.out.starts_with("{\"state\":\"unknown\",\"spare\":0,"), "{output:?}");
     assert!(output.out.contains(&format!("{leader} is cut off from")), "{output:?}");
 
@@ -48,7 +49,8 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
 }
 
-/// No member has published its client URLs yet, and all three used to be reported as not answering.
+/// Regression test: no member has published its client URLs yet, so all three were reported as
+/// unresponsive.
 #[test]
 fn before_the_first_election_only_the_absent_member_is_reported() {
     let home = directory("status-early");
@@ -69,7 +71,7 @@ fn before_the_first_election_only_the_absent_member_is_reported() {
     });
 }
 
-/// Three members, of which the command reaches only n1.
+/// A three-member cluster in which the command can only reach n1.
 struct Firewalled {
     home: PathBuf,
     endpoint: String,
@@ -77,7 +79,7 @@ struct Firewalled {
 }
 
 impl Firewalled {
-    /// Nothing listens at the client URLs that the `hidden` members advertise.
+    /// Starts the cluster. Nothing listens on the client URLs that the `hidden` members advertise.
     fn start(name: &str, hidden: &[&str]) -> Self {
         let home = directory(name);
         std::fs::create_dir_all(&home).expect("it is created");
@@ -106,7 +108,8 @@ impl Firewalled {
         run(&[&["--endpoints", &self.endpoint, "--dial-timeout", "60s"], words].concat())
     }
 
-    /// Repeats a command until it prints `expected`. It must never call anything lost.
+    /// Repeats a command until it prints `expected`, and asserts that it never reports anything as
+    /// lost.
     fn never_alarms(&self, words: &[&str], expected: &str) {
         wait_until(&format!("{words:?} says {expected:?}"), || {
             let Output { out, err, .. } = self.call(words);
@@ -119,14 +122,15 @@ impl Firewalled {
     }
 }
 
-/// A healthy cluster was said to have no quorum, and `doctor` pointed to `recover quorum`.
+/// Regression test: a healthy cluster was reported as having no quorum, and `doctor` suggested
+/// `recover quorum`.
 #[test]
 #[ignore = "long"]
 fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
-    // In the second case the endpoint is like a tunnel: no member advertises it.
+    // In the second case, no member advertises the endpoint, as with a tunnel.
     for hidden in [&["n2", "n3"][..], &["n1", "n2", "n3"]] {
         let cluster = Firewalled::start("status-firewall", hidden);
-        // Nobody has reported the link between n2 and n3.
+        // No reachable member can report on the connection between n2 and n3.
         cluster.never_alarms(&["status"], "degraded: fault tolerance is unknown\n");
         for verb in ["status", "doctor"] {
             cluster.never_alarms(&[verb], "n3 cannot be queried, but other members can reach it");
@@ -134,12 +138,14 @@ fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
     }
 }
 
-/// `recover shards` offered to start such shards empty, and to remove their holders.
+/// Regression test: `recover shards` offered to recreate such shards empty and to remove their
+/// members.
 #[test]
 #[ignore = "long"]
-fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
+fn shards_on_members_that_the_command_cannot_reach_are_unknown_and_not_lost() {
     let cluster = Firewalled::start("status-firewall-shards", &["n2", "n3"]);
-    // The command goes on to wait for the reports of the holders.
+    // After creating the keyspace, the command keeps waiting for reports from the members that hold
+    // it.
     let mut create = command();
     create.args(["--endpoints", &cluster.endpoint, "keyspace", "create", "orders"]);
     create.args(["--shards", "3", "--replicas", "1"]);
@@ -152,10 +158,11 @@ fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
     cluster.never_alarms(&["doctor"], "cannot determine whether there is a quorum for");
 }
 
-/// Nothing said which voters were missing. Later, `status` declared the whole cluster down on the word of one member.
+/// Regression test: nothing reported which voters were missing. In a later version, `status`
+/// declared the whole cluster down based on a single member's report.
 #[test]
 #[ignore = "long"]
-fn a_member_that_reaches_no_other_names_them_and_does_not_declare_the_cluster_down() {
+fn an_isolated_member_lists_its_unreachable_peers_and_does_not_declare_the_cluster_down() {
     let mut cluster = Firewalled::start("status-awaited", &["n2", "n3"]);
     cluster.servers.truncate(1);
     wait_until("n1 has no leader", || cluster.call(&["status"]).out.contains("n1: etcdserver"));
@@ -168,7 +175,8 @@ fn a_member_that_reaches_no_other_names_them_and_does_not_declare_the_cluster_do
     cluster.never_alarms(&["doctor", "--command-timeout", "1s"], "n1 is cut off from n2, n3");
 }
 
-/// It judged shards by the members that were to hold them, and advised to throw data away.
+/// Regression test: `status` evaluated shards against their target members instead of their current
+/// ones, and suggested discarding data.
 #[test]
 #[ignore = "long"]
 fn status_never_reports_no_quorum_while_members_join() {
@@ -179,7 +187,7 @@ fn status_never_reports_no_quorum_while_members_join() {
     status(&cluster, &["--wait"]).ok();
     std::thread::scope(|scope| {
         let joins = scope.spawn(|| (0..2).for_each(|_| drop(cluster.dev(&["join"]).ok())));
-        // Until both are there and have the shards that they are to hold.
+        // Poll until both members have joined and received their shards.
         let mut moves = true;
         while !joins.is_finished() || moves {
             let output = run(&["--endpoints", &endpoints, "status"]);
@@ -193,7 +201,8 @@ fn status_never_reports_no_quorum_while_members_join() {
     assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
 }
 
-/// Logs and numbers named members in decimal, lists in hexadecimal: no search found both.
+/// Regression test: logs and metrics showed member IDs in decimal, but lists showed them in
+/// hexadecimal, so no single search found both.
 #[test]
 fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     let cluster = Cluster::up("one-id", 3);
@@ -210,7 +219,8 @@ fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     assert_eq!(ids.len(), 3, "{listed}");
 }
 
-/// No command said why the cluster had no spare, or no majority with two of three members running.
+/// Regression test: no command explained why the cluster could not tolerate a failure, or why it
+/// had no majority with two of three members running.
 #[test]
 #[ignore = "long"]
 fn wiped_member_is_reported_as_non_voting() {
@@ -225,7 +235,7 @@ fn wiped_member_is_reported_as_non_voting() {
     }
     wait_until("two are gone", || cluster.pids().len() == 1);
     std::fs::remove_dir_all(cluster.dir.join("n3")).expect("it is removed");
-    // `dev start` would wait for a leader.
+    // Start the server directly, because `dev start` would wait for a leader.
     let mut server = command();
     server.args(words.split_terminator('\0').skip(1)).stderr(Stdio::null());
     let _server = Running::start(server);
@@ -237,7 +247,7 @@ fn wiped_member_is_reported_as_non_voting() {
     assert!(output.contains("n3: this member has no vote"), "{output}");
 }
 
-/// Each cluster was reported alone, the new one as healthy.
+/// Regression test: each cluster was reported separately, and the new one was reported as healthy.
 #[test]
 #[ignore = "long"]
 fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
@@ -274,7 +284,8 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     assert!(output.code == Some(5) && output.out.starts_with("split: "), "{output:?}");
 }
 
-/// It showed a cluster of one member without a leader, and did not say that the cluster may have grown since.
+/// Regression test: `status` showed a leaderless single-member cluster, without noting that the
+/// cluster may have grown since.
 #[test]
 #[ignore = "long"]
 fn status_from_a_diverged_sole_voter_is_marked_incomplete() {

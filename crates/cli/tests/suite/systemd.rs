@@ -1,4 +1,4 @@
-//! What a joining member tells systemd.
+//! Tests the systemd notifications of a joining member.
 
 use crate::as_etcd::{called, words};
 use crate::harness::{PATIENCE, Running, directory, output, ports, wait_until};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const EXTEND: &str = "EXTEND_TIMEOUT_USEC=";
 
-/// A server, and the socket that stands for its systemd.
+/// A server, and a socket that stands in for systemd.
 struct Unit {
     process: Running,
     socket: UnixDatagram,
@@ -21,7 +21,7 @@ struct Unit {
 impl Unit {
     fn start(dir: &Path, name: &str, flags: &str) -> Self {
         let mut command = called("trimaran", dir);
-        // A relative path, because that of a socket must be short.
+        // Use a relative path, because Unix socket paths have a short length limit.
         let folder = File::open(dir).unwrap();
         let folder_number = std::os::fd::AsRawFd::as_raw_fd(&folder);
         let socket =
@@ -49,13 +49,15 @@ impl Unit {
         count
     }
 
-    /// Waits until it is ready, and closes the socket: one that nobody reads would block the server.
+    /// Waits until the server is ready, and closes the socket. An unread socket would eventually
+    /// block the server.
     fn detach(self) -> Running {
         assert_eq!(self.extensions_until_ready(), 0);
         self.process
     }
 
-    /// The messages of the watchdog are the clock.
+    /// Asserts that the server requests no timeout extension, using its watchdog messages to
+    /// measure time.
     fn assert_no_extension(&self) {
         for _ in 0..15 {
             assert!(!self.next().contains(EXTEND));
@@ -92,7 +94,7 @@ fn listen(client: u16, peer: u16) -> String {
     )
 }
 
-/// Lets a member join over a slow link.
+/// Joins a member over a slow link, and asserts that it extends the start timeout.
 fn assert_join_extends(dir: &Path, name: &str, member: u16) {
     let [client, peer, link] = ports();
     slow_link(link, peer);
@@ -103,10 +105,10 @@ fn assert_join_extends(dir: &Path, name: &str, member: u16) {
     unit.assert_no_extension();
 }
 
-/// systemd killed a member whose copy took longer than `TimeoutStartSec`.
+/// Regression test: systemd killed a member whose initial copy took longer than `TimeoutStartSec`.
 #[test]
 #[ignore = "long"]
-fn the_start_timeout_is_extended_while_a_log_or_a_checkpoint_is_copied_and_only_then() {
+fn the_start_timeout_is_extended_only_while_a_log_or_checkpoint_is_being_copied() {
     let dir = directory("systemd-copy");
     let [client, peer, absent] = ports();
     let own = listen(client, peer);

@@ -1,4 +1,4 @@
-//! Tokens: the keys that may sign them, and nodes whose clocks differ.
+//! Tests authentication tokens: supported signing keys, and clock skew between nodes.
 
 use crate::certificates::openssl;
 use crate::harness::http::page;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tokio::runtime::Runtime;
 
-/// A directory, and the flag that gives `root` the password `secret`.
+/// Returns a directory, and the flag that sets the password of `root` to `secret`.
 fn with_password(name: &str) -> (PathBuf, String) {
     let dir = directory(name);
     fs::create_dir_all(&dir).expect("a directory");
@@ -44,7 +44,7 @@ fn jwt_accepts_a_private_key_in_each_openssl_format() {
         openssl(&dir, make);
         let mut options = vec![format!("priv-key={name}.key,sign-method={method}")];
         if ["sec1", "pkcs1"].contains(&name) {
-            // etcd's documentation gives a certificate as the public key.
+            // The etcd documentation uses a certificate as the public key.
             openssl(&dir, &format!("req -x509 -key {name}.key -subj /CN=jwt -out {name}.crt"));
             options.push(format!("pub-key={name}.crt,priv-key={name}.key,sign-method={method}"));
         }
@@ -58,7 +58,7 @@ fn jwt_accepts_a_private_key_in_each_openssl_format() {
     }
 }
 
-/// With HS256, whoever knew the public key could sign a token for `root`.
+/// Regression test: with HS256, anyone who knew the public key could sign a token for `root`.
 #[test]
 #[ignore = "needs openssl"]
 fn public_empty_or_mismatched_jwt_keys_fail_startup() {
@@ -88,7 +88,8 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
     }
 }
 
-/// A token of a node whose clock was ten minutes behind had expired everywhere else.
+/// Regression test: a token issued by a node whose clock was ten minutes behind had already expired
+/// on all other nodes.
 #[test]
 fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
     let (dir, password) = with_password("token-clocks");
@@ -132,9 +133,10 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
     }
 }
 
-/// A member also refuses a token that only others have extended, so every failover ended a long watch or wait for a lock.
+/// Regression test: a member rejects a token that was only extended on other members, so every
+/// failover terminated long-running watches and lock waits.
 #[test]
-fn a_watch_logs_in_again_when_it_resumes_with_a_token_that_is_refused() {
+fn a_resumed_watch_logs_in_again_if_its_token_is_rejected() {
     let (dir, password) = with_password("watch-login");
     let [at] = ports().map(|port| format!("127.0.0.1:{port}"));
     let start = |key: &str| {

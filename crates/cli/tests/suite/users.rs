@@ -1,4 +1,4 @@
-//! Users in a cluster of real processes, of which one forgets them.
+//! Tests authentication in a real cluster in which one node loses its user data.
 
 use crate::harness::http::page;
 use crate::harness::{Cluster, Output, PATIENCE, consul, run, send, wait_until};
@@ -9,14 +9,15 @@ fn call(endpoint: &str, words: &str) -> Output {
     run(&Vec::from_iter(["--endpoints", endpoint].into_iter().chain(words.split(' '))))
 }
 
-/// Whether the node holds a request that it has not answered.
+/// Returns true if the node has a pending request.
 fn has_request(endpoint: &str) -> bool {
     let page = page(endpoint.trim_start_matches("http://"), "/metrics");
     page.lines()
         .any(|line| line.strip_prefix("trimaran_requests_in_flight ").is_some_and(|it| it != "0"))
 }
 
-/// Regression: the request waited at the empty node, and the others applied it when they went on.
+/// Regression test: the request was queued on the wiped node, and the other nodes applied it once
+/// they resumed.
 #[test]
 fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     let cluster = Cluster::up("forgotten-users", 3);
@@ -43,9 +44,10 @@ fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     });
 }
 
-/// The signing key is on every member's disk, so the disk of a removed member could sign tokens for `root` forever.
+/// Regression test: the signing key is stored on every member's disk, so a removed member's disk
+/// could be used to sign tokens for `root` forever.
 #[test]
-fn removing_a_member_replaces_the_key_that_signs_tokens() {
+fn removing_a_member_rotates_the_token_signing_key() {
     let cluster = Cluster::up("removed-signer", 3);
     let endpoint = cluster.node("n1").endpoint;
     call(&endpoint, "ctl user add root:pw").ok();

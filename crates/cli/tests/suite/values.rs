@@ -1,4 +1,4 @@
-//! A store that is several times as large as the memory of its nodes.
+//! Tests a store that is several times larger than the memory of its nodes.
 
 use crate::harness::{Cluster, PATIENCE, process_status, run, text, wait_until};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ fn client(endpoint: &str) -> Client {
     Client::builder([endpoint]).timeout(PATIENCE).build().expect("the endpoint is valid")
 }
 
-/// Writes these keys until `is_over`.
+/// Writes these keys until `is_over` is set.
 fn write(endpoint: &str, numbers: impl Iterator<Item = u64>, is_over: &AtomicBool) {
     Runtime::new().expect("a runtime").block_on(async {
         let client = client(endpoint);
@@ -33,7 +33,7 @@ fn write(endpoint: &str, numbers: impl Iterator<Item = u64>, is_over: &AtomicBoo
     });
 }
 
-/// Lists all keys in pages from the node's own replica.
+/// Asserts that the node's local replica has all keys, reading them page by page.
 fn assert_has_all(endpoint: &str) {
     Runtime::new().expect("a runtime").block_on(async {
         let client = client(endpoint).plain();

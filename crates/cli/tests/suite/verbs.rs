@@ -1,9 +1,9 @@
-//! The client verbs: their words against literals, and against etcdctl's own.
+//! Tests the output of the client commands against fixed strings and against the real etcdctl.
 
 use crate::harness::{Cluster, Output, Running, command, etcdctl, wait_until};
 use std::process::Command;
 
-/// Runs `words` at `endpoints`.
+/// Runs `program` against `endpoints` with the arguments `words`.
 fn output(mut program: Command, endpoints: &str, words: &[&str]) -> Output {
     program.env("ETCDCTL_ENDPOINTS", endpoints).args(words);
     program.output().expect("the program runs").into()
@@ -78,7 +78,7 @@ fn endpoint_errors_state_the_cause_and_a_hint() {
 }
 
 #[test]
-fn a_watch_prints_changes_and_outlives_its_node() {
+fn a_watch_prints_changes_and_survives_the_loss_of_its_node() {
     let cluster = Cluster::up("verbs-watch", 3);
     let endpoints = cluster.endpoints();
     let at = endpoints.join(",");
@@ -95,7 +95,7 @@ fn a_watch_prints_changes_and_outlives_its_node() {
     let mut lines = |count| (0..count).map(|_| watch.line()).collect::<Vec<_>>();
     ours(&at, &["put", "k1", "a"]).ok();
     assert_eq!(lines(3), ["PUT", "k1", "a"]);
-    // It began at the first endpoint: that node goes, the watch goes on.
+    // The watch started on the first endpoint. It must continue after that node is killed.
     cluster.dev(&["kill", "n1"]).ok();
     let rest = endpoints.get(1..).expect("two are left").join(",");
     ours(&rest, &["put", "k1", "b"]).ok();
@@ -111,11 +111,12 @@ fn client_retries_at_another_endpoint_when_a_node_is_paused() {
     let at = cluster.endpoints().join(",");
     ours(&at, &["put", "k", "v"]).ok();
     cluster.dev(&["pause", "n1"]).ok();
-    // n1 takes the connection and says nothing; the read is asked again at n2.
-    // More time than the default, so that a slow machine has enough for both.
+    // n1 accepts the connection but never responds, so the read is retried on n2. Use a longer
+    // timeout than the default, so that a slow machine has time for both attempts.
     let words = ["get", "k", "--command-timeout", "15s"];
     assert_eq!(ours(&at, &words).ok(), "k\nv\n");
-    // So is a write, which has a number: what n1 makes of it when it wakes changes nothing more.
+    // Writes are retried too. They are idempotent, so n1 does not apply the write again when it
+    // resumes.
     let words = ["put", "k", "w", "--command-timeout", "15s"];
     assert_eq!(ours(&at, &words).ok(), "OK\n");
     cluster.dev(&["resume", "n1"]).ok();
@@ -144,9 +145,9 @@ fn etcdctl_works_at_each_of_three_nodes() {
     }
 }
 
-/// Both are asked the same against the same data. Header fields are the same
-/// only while nobody writes, so reads are compared byte for byte, and writes
-/// where the header is not printed.
+/// Runs the same commands with both tools against the same data. Header fields only match while
+/// there are no writes, so reads are compared byte for byte, and writes only in formats that omit
+/// the header.
 #[test]
 #[ignore = "needs etcdctl"]
 fn key_command_output_and_exit_codes_match_etcdctl() {
@@ -209,12 +210,12 @@ fn a_watch_prints_json_as_etcdctl_does() {
     let mut ours = Running::start(own);
     let line = ours.line();
     assert!(line.contains("\"Events\":[{"), "{line}");
-    // The etcdctl of Debian (3.4) lacks this field.
+    // Debian's etcdctl (3.4) does not print this field.
     assert_eq!(line.replace(",\"CancelReason\":\"\"", ""), theirs.line());
 }
 
 #[test]
-fn a_value_may_come_from_stdin() {
+fn a_value_can_be_read_from_stdin() {
     let cluster = Cluster::up("verbs-stdin", 1);
     let at = cluster.endpoints().join(",");
     let mut program = command();

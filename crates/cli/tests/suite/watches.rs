@@ -1,4 +1,4 @@
-//! Watches on real processes.
+//! Tests watches with real processes.
 
 use crate::harness::{Cluster, PATIENCE, run, send};
 use client::wire::{CompactionRequest, PutRequest, RangeRequest, WatchCreateRequest};
@@ -15,7 +15,7 @@ async fn put(client: &Client, key: &str) -> i64 {
     client.send(put).await.expect("it is written").header.expect("a header").revision
 }
 
-/// The revisions of the next `count` events.
+/// Returns the revisions of the next `count` events.
 async fn events(watch: &mut WatchStream, count: usize) -> Vec<i64> {
     let mut revisions = Vec::new();
     while revisions.len() < count {
@@ -27,7 +27,8 @@ async fn events(watch: &mut WatchStream, count: usize) -> Vec<i64> {
     revisions
 }
 
-/// A follower applied the puts and the compaction in one turn, and cancelled the watch without its events.
+/// Regression test: a follower applied the puts and the compaction in the same turn, and cancelled
+/// the watch without delivering its events.
 #[test]
 fn a_watch_at_a_paused_follower_survives_a_compaction() {
     let cluster = Cluster::up("watch-compaction", 3);
@@ -56,7 +57,8 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
     });
 }
 
-/// Such a watch ended its whole stream, so a client with only this endpoint heard nothing and got no error.
+/// Regression test: such a watch terminated its whole stream, so a client with only this endpoint
+/// received neither events nor an error.
 #[test]
 #[ignore = "long"]
 fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
@@ -92,7 +94,7 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         let range = client.send(RangeRequest { key, range_end, ..Default::default() }).await;
         assert_eq!(range.expect("it is read").kvs.len(), 9);
         send(leader, Signal::STOP);
-        // A read is sent to another holder, and returns when there is a new leader.
+        // The read is forwarded to another replica, and returns once there is a new leader.
         let read = RangeRequest { key: "k".into(), ..Default::default() };
         client.send(read).await.expect("it is read");
         written.push(put(&client, "k").await);

@@ -1,4 +1,5 @@
-//! Nodes that start from ZooKeeper's configuration files, and the keyspace of their clients.
+//! Tests nodes that start from ZooKeeper configuration files, and the keyspace that ZooKeeper
+//! clients use.
 
 use crate::harness::network::in_namespaces;
 use crate::harness::zookeeper::{CONNECTION_LOSS, Client, NO_NODE, PERSISTENT, string, word};
@@ -10,7 +11,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-/// Starts the node of a `zoo.cfg` with these lines. Its data and its log are in `dir`.
+/// Starts a node from a `zoo.cfg` with these lines. Its data and log are stored in `dir`.
 pub(crate) fn start(dir: &Path, id: usize, lines: &str, flags: &[&str]) -> Running {
     fs::create_dir_all(dir).expect("a directory");
     fs::write(dir.join("myid"), format!("{id}\n")).expect("a file");
@@ -24,7 +25,8 @@ pub(crate) fn start(dir: &Path, id: usize, lines: &str, flags: &[&str]) -> Runni
     Running::start(program)
 }
 
-/// Begins a session with the shortest timeout. Returns that timeout in milliseconds, and the session's id.
+/// Opens a session with the minimum timeout. Returns the negotiated timeout in milliseconds and the
+/// session ID.
 fn connect(port: u16) -> Option<(u32, u64)> {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).ok()?;
     socket.set_read_timeout(Some(Duration::from_secs(60))).ok()?;
@@ -55,7 +57,7 @@ fn an_ensemble_starts_from_its_zoo_cfg_and_each_node_from_its_myid() {
     logged(&home.join("1/log"), "initLimit");
 }
 
-/// Whoever reached the port made the cluster create a keyspace.
+/// Regression test: anyone who could connect to the port caused the cluster to create a keyspace.
 #[test]
 fn with_users_enabled_only_root_creates_the_keyspace() {
     let dir = directory("zoo-cfg-users");
@@ -76,7 +78,7 @@ fn with_users_enabled_only_root_creates_the_keyspace() {
     wait_until("a session begins", || connect(client).is_some());
 }
 
-/// A `multi` that creates so many znodes, with paths as long as ClickHouse's.
+/// Returns a `multi` that creates `count` znodes, with paths as long as those that ClickHouse uses.
 fn creates(parent: &str, count: usize) -> Vec<u8> {
     let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();
     let create = |number| {
@@ -86,7 +88,8 @@ fn creates(parent: &str, count: usize) -> Vec<u8> {
     (0..count).flat_map(create).chain([255, 255, 255, 255, 1, 255, 255, 255, 255]).collect()
 }
 
-/// A request above 1 MiB closed the connection without a log line, and a `multi` had at most 8,192 operations.
+/// Regression test: a request larger than 1 MiB closed the connection without a log message, and a
+/// `multi` was limited to 8,192 operations.
 #[test]
 fn jute_maxbuffer_bounds_a_request() {
     let dir = directory("zoo-cfg-sizes");
@@ -105,9 +108,9 @@ fn jute_maxbuffer_bounds_a_request() {
     logged(&dir.join("log"), "exceeds jute.maxbuffer");
 }
 
-/// Monitors match the first line of `srvr`, and start scripts wait for the mode.
+/// Monitoring tools match the first line of `srvr`, and startup scripts wait for the mode.
 #[test]
-fn a_single_server_is_standalone_and_honours_the_keys_that_images_set() {
+fn a_single_server_is_standalone_and_honours_the_settings_of_container_images() {
     let dir = directory("zoo-cfg-keys");
     let [peer, port, metrics] = ports();
     let lines = format!(
@@ -128,10 +131,11 @@ fn a_single_server_is_standalone_and_honours_the_keys_that_images_set() {
     assert!(std::io::read_to_string(socket).expect("a response").contains("znode_count"));
 }
 
-/// The node kept its data next to the volume, so a recreated container served an empty tree.
+/// Regression test: the node stored its data outside the volume, so a recreated container served an
+/// empty tree.
 #[test]
 #[ignore = "needs mount namespaces"]
-fn a_volume_at_version_2_is_refused_unless_the_node_keeps_its_data_on_it() {
+fn a_volume_mounted_at_version_2_is_rejected_unless_the_node_stores_its_data_there() {
     in_namespaces("", |_| {
         for dir in ["volume", "data/version-2"] {
             fs::create_dir_all(dir).unwrap();

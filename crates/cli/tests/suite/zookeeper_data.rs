@@ -1,4 +1,5 @@
-//! ZooKeeper's keyspace comes from a ZooKeeper's files, and goes through a backup.
+//! Tests importing the ZooKeeper keyspace from ZooKeeper data files, and backing it up and
+//! restoring it.
 
 use crate::as_etcd::{called, words};
 use crate::harness::zookeeper::{
@@ -9,7 +10,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-/// The tests of `recovery::zk` say what it holds. Its last zxid is 42.
+/// The golden ZooKeeper data. The tests in `recovery::zk` describe its contents. Its last zxid
+/// is 42.
 pub(crate) const GOLDEN: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/zookeeper/version-2");
 pub(crate) const FIRST_ZXID: i64 = 1 << 32;
@@ -53,7 +55,7 @@ fn three_members_serve_an_imported_zookeeper_tree() {
         let home = dir.join(id.to_string());
         install(&home, id, &format!("{servers}clientPort={}", clients[id]));
         if id == 2 {
-            // As after a crash during the snapshot.
+            // Simulate a crash while a snapshot was being written.
             fs::write(home.join("data/version-2/snapshot.15"), "ZKSN").unwrap();
         }
         let imported = trimaran(&home, "snapshot import --zookeeper-config zoo.cfg");
@@ -66,7 +68,7 @@ fn three_members_serve_an_imported_zookeeper_tree() {
     });
     for port in clients {
         let mut client = Client::connect(port, 42, None);
-        // As ZooKeeper answered it.
+        // These are the values that ZooKeeper returned.
         let time = 1_798_369_942_884;
         assert_eq!(client.stat("/new/queue"), [26, 26, time, time, 0, 6, 0, 0, 0, 2, 40]);
         // ZooKeeper had a seventh child, which was ephemeral.
@@ -85,7 +87,7 @@ fn three_members_serve_an_imported_zookeeper_tree() {
 }
 
 #[test]
-fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
+fn an_import_rejects_files_that_may_be_missing_writes_and_leaves_no_output() {
     let dir = directory("zookeeper-refused");
     install(&dir, 1, "clientPort=1");
     let refused = |line: &str, why: &str| {
@@ -97,7 +99,8 @@ fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
     let log = fs::File::options().append(true).open(dir.join("logs/version-2/log.16")).unwrap();
     refused("snapshot import --zookeeper-config zoo.cfg", "stop ZooKeeper");
     drop(log);
-    // A new file, because a process that another test is starting may still have inherited the old one.
+    // Create a new file, because a process that another test is spawning may have inherited a
+    // descriptor for the old one.
     fs::remove_file(dir.join("logs/version-2/log.16")).unwrap();
     fs::copy(Path::new(GOLDEN).join("log.16"), dir.join("logs/version-2/log.16")).unwrap();
     fs::remove_file(dir.join("logs/version-2/log.1")).unwrap();

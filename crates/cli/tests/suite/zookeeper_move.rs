@@ -1,4 +1,5 @@
-//! A move from ZooKeeper can be rehearsed and undone, and neither side serves a tree that the other has outdated.
+//! Tests that a migration from ZooKeeper can be rehearsed and rolled back, and that neither system
+//! serves a tree that the other has since changed.
 
 use crate::harness::zookeeper::{Client, EPHEMERAL, NO_AUTH, NO_NODE, SEQUENTIAL, string};
 use crate::harness::{Running, directory, ports, wait_until};
@@ -40,7 +41,7 @@ impl Machine {
         (node, Client::connect(self.port, 0, None))
     }
 
-    /// Returns what a command that succeeds has remarked.
+    /// Runs a command that must succeed, and returns its stderr.
     fn run(&self, line: &str) -> String {
         let result = trimaran(&self.dir, line);
         assert_eq!(result.code, Some(0), "{result:?}");
@@ -59,7 +60,7 @@ impl Machine {
         assert!(dry_run.code != Some(0) && format!("{dry_run:?}").contains(why), "{dry_run:?}");
     }
 
-    /// Makes a new file, which no process has open.
+    /// Writes a new file, so that no process has it open.
     fn write(&self, file: &str, content: impl AsRef<[u8]>) {
         let path = self.dir.join(file);
         let _ = fs::remove_file(&path);
@@ -81,7 +82,8 @@ impl Machine {
         fs::rename(self.dir.join(from), to).unwrap();
     }
 
-    /// Leaves each `version-2` as a start script makes it on a new volume.
+    /// Resets each `version-2` directory to the state that a startup script creates on a new
+    /// volume.
     fn empty(&self) {
         for directory in ["data/version-2", "logs/version-2"] {
             self.remove_all(directory);
@@ -114,7 +116,7 @@ fn golden(name: &str) -> Vec<u8> {
     fs::read(Path::new(GOLDEN).join(name)).unwrap()
 }
 
-/// The last log as a crash in its last record leaves it. Its last zxid is 41.
+/// Returns the last log with its final record torn by a crash. Its last intact zxid is 41.
 fn torn_log() -> Vec<u8> {
     let mut log = golden("log.16");
     let end = log.iter().rposition(|byte| *byte != 0).unwrap();
@@ -122,9 +124,9 @@ fn torn_log() -> Vec<u8> {
     log
 }
 
-/// The older tree was served without a word.
+/// Regression test: the node silently served the older tree.
 #[test]
-fn a_start_is_refused_if_zookeeper_has_run_since_the_import() {
+fn the_node_refuses_to_start_if_zookeeper_has_run_since_the_import() {
     let machine = Machine::new("zookeeper-stale");
     machine.write(LOG, torn_log());
     machine.write("data/version-2/currentEpoch", "0");
@@ -166,7 +168,7 @@ fn files_that_were_purged_copied_or_moved_away_are_accepted() {
 
 #[test]
 #[ignore = "long"]
-fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_has_run() {
+fn a_rehearsal_fences_zookeeper_and_is_not_resumed_or_overwritten_after_zookeeper_runs() {
     let machine = Machine::new("zookeeper-rehearsal");
     machine.remove(LOG);
     machine.run(IMPORT);
@@ -189,7 +191,7 @@ fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_
 }
 
 #[test]
-fn an_import_from_another_directory_is_compared_with_the_members_own() {
+fn an_import_from_another_directory_is_compared_with_the_local_files() {
     let machine = Machine::new("zookeeper-other");
     machine.write("copy/snapshot.15", golden("snapshot.15"));
     machine.write("copy/log.16", torn_log());
@@ -246,10 +248,11 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     );
 }
 
-/// Jobs went on copying the data of the day of the move, and a copy that was put back was ignored.
+/// Regression test: backup jobs kept copying the stale data from the day of the migration, and a
+/// restored copy was ignored.
 #[test]
 #[ignore = "long"]
-fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_imported() {
+fn imported_files_are_moved_aside_and_a_restored_copy_is_rejected_until_imported() {
     let machine = Machine::new("zookeeper-aside");
     machine.refuses_start("has not been imported");
     machine.run(IMPORT);
@@ -263,7 +266,8 @@ fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_
     drop(node);
     machine.refuses("snapshot status data/version-2", "no longer holds the data");
 
-    // The first copy replaces the fence and the notes. The second has the fence of release 0.1.
+    // The first copy overwrites the fence and the notes. The second contains the fence of release
+    // 0.1.
     machine.empty();
     install(&machine.dir, 1, &format!("clientPort={}", machine.port));
     machine.refuses_start(APPEARED);
@@ -281,10 +285,11 @@ fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_
     machine.refuses(IMPORT, "before-trimaran-N back");
 }
 
-/// Only a node with imported files warned, although a new one may run beside the same backup jobs.
+/// Regression test: only a node with imported files logged the warning, although the same backup
+/// jobs may run next to a new node.
 #[test]
 #[ignore = "long"]
-fn a_node_that_begins_empty_warns_of_jobs_that_copy_its_directory() {
+fn a_node_that_starts_empty_warns_about_jobs_that_copy_its_directory() {
     let machine = Machine::new("zookeeper-jobs");
     machine.empty();
     let line = machine.flags("doctor -- trimaran server --zookeeper-config zoo.cfg");
@@ -294,17 +299,17 @@ fn a_node_that_begins_empty_warns_of_jobs_that_copy_its_directory() {
     assert!(!warns());
 }
 
-/// A ZooKeeper that was started there served an empty tree.
+/// Regression test: starting ZooKeeper in that directory served an empty tree.
 #[test]
 #[ignore = "long"]
-fn a_node_that_began_empty_leaves_a_fence_and_refuses_data_that_appears() {
+fn a_node_that_starts_empty_writes_a_fence_and_rejects_data_that_appears_later() {
     let machine = Machine::new("zookeeper-empty");
     machine.empty();
     machine.remove_all("logs");
     drop(machine.start());
     assert!(machine.has(FENCE) && NOTES.iter().all(|it| machine.has(it)));
     assert_eq!(machine.names("logs"), ["version-2"]);
-    // The fence is not taken for data, and neither is the empty snapshot of a start script.
+    // Neither the fence nor the empty snapshot written by a startup script counts as data.
     machine.remove_all("data/trimaran");
     drop(machine.start());
     machine.empty();
@@ -317,7 +322,7 @@ fn a_node_that_began_empty_leaves_a_fence_and_refuses_data_that_appears() {
 
 #[test]
 #[ignore = "long"]
-fn a_start_completes_a_move_that_ended_after_any_step() {
+fn startup_completes_a_migration_that_was_interrupted_at_any_step() {
     let renames = [
         ["data/version-2/snapshot.0", "data/before-trimaran.partial/snapshot.0"],
         ["data/version-2/snapshot.15", "data/before-trimaran.partial/snapshot.15"],
@@ -330,7 +335,7 @@ fn a_start_completes_a_move_that_ended_after_any_step() {
     for done in 0..=renames.len() {
         let machine = Machine::new(&format!("zookeeper-interrupted-{done}"));
         machine.run(IMPORT);
-        // Release 0.1 leaves only this.
+        // Release 0.1 writes only this.
         machine.write(FENCE, "Trimaran");
         machine.write("note", "Trimaran");
         for [from, to] in &renames[..done] {
@@ -342,14 +347,15 @@ fn a_start_completes_a_move_that_ended_after_any_step() {
     }
 }
 
-/// The files moved, so whoever followed the text of the old fence got a ZooKeeper with an empty tree.
+/// Regression test: the files were moved, so following the instructions in the old fence resulted
+/// in a ZooKeeper with an empty tree.
 #[test]
 #[ignore = "long"]
 fn files_stay_while_the_fence_of_release_0_1_cannot_be_replaced() {
     let machine = Machine::new("zookeeper-old-fence");
     machine.run(IMPORT);
     machine.write(FENCE, "Trimaran");
-    // This obstacle has the effect of a full disk.
+    // This obstacle simulates a full disk.
     machine.write("logs/version-2/.fence.new/obstacle", "");
     drop(machine.start());
     assert!(machine.has(LOG) && machine.has("data/version-2/snapshot.15"));
@@ -362,7 +368,7 @@ fn files_stay_while_the_fence_of_release_0_1_cannot_be_replaced() {
 fn files_that_cannot_leave_version_2_move_into_a_subdirectory() {
     let machine = Machine::new("zookeeper-inside");
     machine.run(IMPORT);
-    // A mount point needs privileges. This obstacle has the same effect.
+    // Creating a mount point requires privileges, so use an obstacle with the same effect.
     std::os::unix::fs::symlink("missing", machine.dir.join("logs/before-trimaran.partial"))
         .unwrap();
     drop(machine.start());
@@ -374,7 +380,7 @@ fn files_that_cannot_leave_version_2_move_into_a_subdirectory() {
 fn logs_without_a_snapshot_are_imported_only_if_they_begin_at_an_empty_tree() {
     let machine = Machine::new("zookeeper-no-snapshot");
     machine.empty();
-    // All that a ZooKeeper 3.4.14 has left after a few writes.
+    // This is the only file that ZooKeeper 3.4.14 leaves after a few writes.
     let log = golden("../3.4/log.1");
     for name in [LOG, "logs/version-2/log.500000001"] {
         machine.write(name, &log);
@@ -388,10 +394,11 @@ fn logs_without_a_snapshot_are_imported_only_if_they_begin_at_an_empty_tree() {
     assert_eq!(client.create("/a/s", "", SEQUENTIAL).unwrap(), "/a/s0000000002");
 }
 
-/// The user who could reconfigure the ensemble lost that right, and everybody could read the list.
+/// Regression test: the user who could reconfigure the ensemble lost that permission, and the
+/// member list became readable by everyone.
 #[test]
 #[ignore = "long"]
-fn the_list_of_members_keeps_its_acl_through_an_import_and_an_export() {
+fn the_member_list_keeps_its_acl_across_an_import_and_an_export() {
     const CONFIG: &str = "/zookeeper/config";
     let acl = vec![("digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=".into())];
     let config = Znode { acl, data: b"old".into(), ..znode(CONFIG) };
@@ -415,7 +422,7 @@ fn the_list_of_members_keeps_its_acl_through_an_import_and_an_export() {
 struct Znode {
     path: String,
     data: Vec<u8>,
-    /// Schemes and ids; without any, everybody has all permissions.
+    /// Pairs of scheme and ID. If empty, everyone has all permissions.
     acl: Vec<(&'static str, String)>,
     created: i32,
 }
@@ -424,7 +431,7 @@ fn znode(path: &str) -> Znode {
     Znode { path: path.into(), ..Znode::default() }
 }
 
-/// A machine whose newest snapshot has these znodes.
+/// Returns a machine whose latest snapshot contains these znodes.
 fn with_tree(name: &str, znodes: &[Znode]) -> Machine {
     let mut acls = Vec::new();
     let mut tree = Vec::new();
@@ -453,9 +460,10 @@ fn with_tree(name: &str, znodes: &[Znode]) -> Machine {
     machine
 }
 
-/// A znode of 1.5 MB was imported without a word, and writing it back closed the connection.
+/// Regression test: a 1.5 MB znode was imported without a warning, and writing it back closed the
+/// connection.
 #[test]
-fn an_import_reports_what_clients_could_not_read_or_write_again() {
+fn an_import_warns_about_znodes_that_clients_could_not_read_or_rewrite() {
     let mut znodes = vec![
         Znode { data: vec![1; 1_500_000], ..znode("/large") },
         Znode {
@@ -494,7 +502,7 @@ fn an_import_reports_what_clients_could_not_read_or_write_again() {
 }
 
 #[test]
-fn an_import_names_all_znodes_that_it_refuses() {
+fn an_import_lists_all_znodes_that_it_rejects() {
     let of = |path, scheme| Znode { acl: vec![(scheme, "id".into())], ..znode(path) };
     let znodes = [of("/a", "plugin"), of("/b", "plugin"), of("/c", "other"), znode("/..")];
     let machine = with_tree("zookeeper-unfit", &znodes);
@@ -511,7 +519,7 @@ fn the_empty_snapshot_needs_no_import() {
     machine.refuses_start("has not been imported");
     machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
     drop(machine.start());
-    // Once it had been moved aside, it counted as data.
+    // The empty snapshot used to count as data after it had been moved aside.
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
     drop(machine.start());
 }

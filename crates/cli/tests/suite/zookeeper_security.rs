@@ -1,4 +1,4 @@
-//! The logins and the key stores of a `zoo.cfg`, with real processes.
+//! Tests the authentication and key store settings of `zoo.cfg` with real processes.
 
 use crate::harness::zookeeper::{
     CONNECTION_LOSS, Client, LOGIN_REQUIRED, NO_AUTH, challenge, log_in, respond, string, word,
@@ -43,7 +43,7 @@ impl Server {
 }
 
 #[test]
-fn each_connection_of_a_session_needs_the_required_login() {
+fn each_connection_of_a_session_must_authenticate_if_required() {
     let server =
         Server::start("login-required", "sessionRequireClientSASLAuth=true\nsuperUser.a=boss", &[]);
     let mut anonymous = server.connect();
@@ -63,7 +63,7 @@ fn each_connection_of_a_session_needs_the_required_login() {
 }
 
 #[test]
-fn no_other_port_shows_a_tree_that_only_the_login_protects() {
+fn no_other_port_exposes_a_tree_that_is_only_protected_by_authentication() {
     let lines = "enforce.auth.enabled=true\nenforce.auth.schemes=x509, sasl";
     let server = Server::start("login-other-ways", lines, &[]);
     log_in(server.connect(), "ann", "pw").unwrap().set("/ab", "secret").unwrap();
@@ -89,7 +89,7 @@ fn no_other_port_shows_a_tree_that_only_the_login_protects() {
 }
 
 #[test]
-fn a_client_that_may_fail_its_login_stays_anonymous_and_gets_no_second_guess() {
+fn a_client_that_is_allowed_to_fail_login_stays_anonymous_and_cannot_retry() {
     let server = Server::start("login-failed", "allowSaslFailedClients=true", &[]);
     let mut client = server.connect();
     let nonce = challenge(&mut client);
@@ -104,7 +104,7 @@ fn store(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/pkcs12").join(name)
 }
 
-/// Begins a session over TLS, and returns the error code of a ping.
+/// Opens a session over TLS and returns the error code of a ping.
 async fn ping(port: u16, key_store: Option<PathBuf>) -> std::io::Result<i32> {
     let own = key_store.map(|it| KeyPair { certificate: it.clone(), key: it });
     let mut files = Files { own, authorities: Some(store("ca.crt")), ..Files::default() };
@@ -114,7 +114,7 @@ async fn ping(port: u16, key_store: Option<PathBuf>) -> std::io::Result<i32> {
     stream
         .write_all(&[string([0; 28]), string([255, 255, 255, 254, 0, 0, 0, 11])].concat())
         .await?;
-    // The connect response, and the reply up to its error code.
+    // Skip the connect response, and the ping response up to its error code.
     stream.read_exact(&mut [0; 56]).await?;
     stream.read_i32().await
 }
@@ -148,9 +148,10 @@ fn an_ensemble_uses_pkcs12_stores_for_its_clients_and_its_quorum() {
     assert!(!fs::read_to_string(home.join("1/log")).unwrap().contains("changeit"));
 }
 
-/// An anonymous client could set a hard limit that blocked the owner's writes, and that the owner could not lift.
+/// Regression test: an anonymous client could set a hard quota that blocked the owner's writes, and
+/// the owner could not remove it.
 #[test]
-fn only_an_administrator_of_a_subtree_can_limit_it() {
+fn only_an_administrator_of_a_subtree_can_set_its_quota() {
     const LIMITS: &str = "/zookeeper/quota/app/zookeeper_limits";
     let server = Server::start("quota-admin", "", &[]);
     let mut ann = log_in(server.connect(), "ann", "pw").unwrap();
@@ -166,9 +167,10 @@ fn only_an_administrator_of_a_subtree_can_limit_it() {
     assert_eq!(ann.set("/app/b", ""), Err(-125), "QuotaExceeded");
 }
 
-/// `#` does not start a comment in a JAAS file, and the user behind it could log in.
+/// Regression test: `#` does not start a comment in a JAAS file, so the apparently commented-out
+/// user could log in.
 #[test]
-fn a_jaas_file_with_a_user_behind_a_hash_is_rejected() {
+fn a_jaas_file_with_a_user_after_a_hash_sign_is_rejected() {
     let dir = directory("jaas-hash");
     fs::create_dir_all(&dir).unwrap();
     let jaas = dir.join("jaas");

@@ -1,4 +1,5 @@
-//! The `java` wrapper under ZooKeeper's own start script, and the starts that are refused because they bypass it.
+//! Tests the `java` wrapper with ZooKeeper's own startup script, and that starts which bypass the
+//! wrapper are rejected.
 
 use crate::harness::zookeeper::{Client, LOGIN_REQUIRED, word};
 use crate::harness::{
@@ -14,10 +15,11 @@ const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 const ISRO: &str = "-Dzookeeper.4lw.commands.whitelist=isro";
 const LOGIN: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 const WRAPPER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/zookeeper/bin/java");
-/// From Debian's package `zookeeper`.
+/// The startup script from Debian's `zookeeper` package.
 const ZK_SERVER: &str = "/usr/share/zookeeper/bin/zkServer.sh";
 
-/// An installation prefix with ZooKeeper's configuration, and with the binary and the wrapper laid out as in the packages.
+/// An installation prefix with a ZooKeeper configuration. The binary and the wrapper are laid out
+/// as in our packages.
 struct Installation {
     home: PathBuf,
     file: PathBuf,
@@ -49,7 +51,8 @@ impl Installation {
         fs::write(self.home.join(path), content).expect("a file");
     }
 
-    /// Runs a script of this installation, with the variables that a test node needs.
+    /// Returns a command that runs a script of this installation with the environment that a test
+    /// node needs.
     fn script(&self, path: &str) -> Command {
         let mut script = Command::new("bash");
         script
@@ -75,7 +78,8 @@ impl Installation {
         server
     }
 
-    /// Installs the real `zkServer.sh`. Debian's `zkEnv.sh` has fixed paths, so this one replaces it.
+    /// Installs the real `zkServer.sh`. Debian's `zkEnv.sh` has hardcoded paths, so it is replaced
+    /// with our own.
     fn install_zk_server(&self) {
         fs::copy(ZK_SERVER, self.home.join("bin/zkServer.sh")).expect("Debian's package zookeeper");
         let environment = "ZOOCFGDIR=~/conf ZOOCFG=~/conf/zoo.cfg ZOO_LOG_DIR=~/logs JAVA=~/lib/trimaran/bin/java\n\
@@ -96,10 +100,11 @@ impl Installation {
     }
 }
 
-/// Release 0.2 interpreted `java.env` itself. It missed the login in these files, and served anonymous clients.
+/// Regression test: release 0.2 interpreted `java.env` itself, missed the authentication settings
+/// in these files, and served anonymous clients.
 #[test]
 #[ignore = "needs zkServer.sh"]
-fn a_login_that_only_a_shell_can_compute_is_enforced_or_the_start_is_refused() {
+fn auth_settings_computed_by_a_shell_are_enforced_or_prevent_startup() {
     for script in [
         format!(": ${{NEED:=true}}\nSERVER_JVMFLAGS={}", LOGIN.replace("true", "${NEED:-false}")),
         ". ~/secure.env".into(),
@@ -119,7 +124,7 @@ fn a_login_that_only_a_shell_can_compute_is_enforced_or_the_start_is_refused() {
 
 #[test]
 #[ignore = "needs zkServer.sh"]
-fn zookeepers_script_checks_starts_probes_and_stops_a_node() {
+fn the_zookeeper_script_checks_starts_probes_and_stops_a_node() {
     struct StopOnDrop<'a>(&'a Installation);
     impl Drop for StopOnDrop<'_> {
         fn drop(&mut self) {
@@ -161,7 +166,7 @@ fn the_wrapper_passes_everything_else_to_the_real_java() {
 }
 
 #[test]
-fn a_symlink_in_place_of_a_start_script_is_refused() {
+fn a_symlink_in_place_of_a_start_script_is_rejected() {
     let site = Installation::new("wrapper-symlinks");
     for (name, argument) in [
         ("zkServer.sh", "start-foreground"),
@@ -176,7 +181,7 @@ fn a_symlink_in_place_of_a_start_script_is_refused() {
 }
 
 #[test]
-fn the_inputs_of_a_start_script_are_refused_without_a_java_command_line() {
+fn start_script_inputs_are_rejected_without_a_java_command_line() {
     let site = Installation::new("wrapper-bypassed");
     let mut with_variable = site.server();
     with_variable.env("KAFKA_OPTS", LOGIN);
@@ -189,7 +194,7 @@ fn the_inputs_of_a_start_script_are_refused_without_a_java_command_line() {
 }
 
 #[test]
-fn each_start_command_passes_its_properties_on() {
+fn each_start_command_forwards_its_properties() {
     let site = Installation::new("wrapper-properties");
     let wrapper = site.java(&["-cp", "a.jar", ISRO, "-ea", "--add-opens", "a/b=ALL-UNNAMED"]);
     let mut direct = command();
@@ -204,15 +209,15 @@ fn each_start_command_passes_its_properties_on() {
 }
 
 #[test]
-fn an_exposed_port_is_refused_with_remedies_that_need_no_flags() {
+fn an_exposed_port_is_rejected_with_hints_that_need_no_flags() {
     let site = Installation::new("wrapper-exposed");
     site.configure("clientPortAddress=0.0.0.0");
     assert!(output(site.java(&[]), &[]).err.contains("clientPortAddress=127.0.0.1"));
 }
 
-/// The probes of Kubernetes' tutorial failed.
+/// Regression test: the probes from the Kubernetes ZooKeeper tutorial failed.
 #[test]
-fn the_probes_of_3_4_are_answered_unless_a_list_closes_them() {
+fn zookeeper_3_4_probes_work_unless_a_whitelist_disables_them() {
     let site = Installation::new("wrapper-words");
     let answered = |options: &[&str]| {
         let _node = Running::start(site.java(options));
@@ -239,7 +244,7 @@ fn log_of_failed_start(site: &Installation, name: &str) -> String {
 }
 
 #[test]
-fn the_log_file_says_why_the_node_has_failed() {
+fn the_log_file_explains_why_the_node_failed() {
     let site = Installation::new("wrapper-fatal");
     let _taken = std::net::TcpListener::bind(("127.0.0.1", site.port)).expect("a free port");
     let log = log_of_failed_start(&site, "logs");
@@ -247,7 +252,7 @@ fn the_log_file_says_why_the_node_has_failed() {
 }
 
 #[test]
-fn the_log_file_says_why_the_start_was_refused() {
+fn the_log_file_explains_why_the_node_refused_to_start() {
     let site = Installation::new("wrapper-logged-refusal");
     for key in ["clientPortAddress", "authProvider.1", "sslQuorum"] {
         site.configure(&format!("{key}=0.0.0.0"));

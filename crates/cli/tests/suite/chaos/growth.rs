@@ -1,7 +1,7 @@
-//! A cluster in three zones grows under load, loses a zone for good, repairs itself and shrinks to five nodes. Nothing
-//! is done to it but starting, killing and removing nodes.
+//! Grows a three-zone cluster under load, permanently loses a zone, waits for automatic recovery,
+//! and shrinks the cluster to five nodes. The test only starts, kills and removes nodes.
 //!
-//! `TRIMARAN_SOAK_NODES=30` lets it grow to so many nodes, of which seven vote.
+//! Set `TRIMARAN_SOAK_NODES=30` to grow the cluster to 30 nodes, seven of which vote.
 
 use super::load::{Load, Shared};
 use super::stores::{NAME, Targets};
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// A running server. It is killed with its owner.
+/// A running server, which is killed when dropped.
 struct Server {
     process: Child,
     endpoint: String,
@@ -89,7 +89,7 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
 }
 
 impl Fleet {
-    /// Starts a node. All but the first join that one.
+    /// Starts a node. Every node except the first joins the first.
     fn start(&mut self, number: usize) {
         let name = format!("n{number}");
         let [client, peer, zookeeper, consul] = ports();
@@ -134,7 +134,8 @@ impl Fleet {
         harness::output(command, words)
     }
 
-    /// Waits until the running nodes are the members, as many vote as may, and votes and shards are spread.
+    /// Waits until the members are exactly the running nodes, the number of voters is at its
+    /// maximum, and votes and shards are spread out.
     fn wait_until_whole(&self) {
         wait_until("the cluster is whole", || {
             std::thread::sleep(Duration::from_millis(300));
@@ -167,7 +168,7 @@ impl Fleet {
     fn has_spread_shards(&self) -> bool {
         let zones: BTreeSet<usize> = self.servers.keys().map(|number| number % 3).collect();
         let is_spread = |line: &str| {
-            // The leader, and the three holders.
+            // The line lists the leader and the three replicas.
             let nodes: Vec<usize> = line
                 .split_whitespace()
                 .filter_map(|it| it.strip_prefix('n')?.parse().ok())

@@ -1,8 +1,8 @@
-//! Clients that check every read.
+//! Load-generating clients that verify every read.
 //!
-//! Each client owns its keys and counts in them, so that every read can be judged at once: it
-//! must see the number that was acknowledged last. A write whose outcome is unknown may still
-//! take effect at any time, so its key is left alone until the end, and another one taken.
+//! Each client increments counters in its own keys, so every read can be checked immediately: it
+//! must return the last acknowledged value. A write with an unknown outcome may still take effect
+//! at any time, so the client abandons that key until the final check and switches to a new one.
 
 use super::stores::{self, STORES, Store, Targets};
 use crate::harness::{PATIENCE, wait_until};
@@ -14,29 +14,32 @@ use std::time::Duration;
 use std::{fmt, mem};
 use tokio::runtime::Runtime;
 
-/// Clients of each store.
+/// The number of clients per store.
 const CLIENTS: usize = 4;
 const KEYS: usize = 64;
-/// What a client does at once between two pauses.
+/// The number of operations that a client performs between two pauses.
 const BURST: usize = 48;
 const LIGHT_BURST: usize = 8;
-/// Long runs are paced: it is the faults that are to be hard.
+/// The pause between bursts. The load is paced, because the test is about faults and not
+/// throughput.
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// What clients did in each of [`STORES`], and where they find the nodes of the moment.
+/// State shared by all clients: operation counts for each of [`STORES`], and the current node
+/// addresses.
 #[derive(Default)]
 pub(crate) struct Shared {
     stop: AtomicBool,
     done: [AtomicU64; STORES.len()],
-    /// Operations without an answer.
+    /// The number of operations that got no response.
     pub(crate) unknown: [AtomicU64; STORES.len()],
-    /// Not yet: nobody fails because the machine is slow.
+    /// Whether clients use short timeouts. This starts out false, so that a slow machine does not
+    /// cause failures.
     pub(crate) hurried: AtomicBool,
     pub(crate) targets: RwLock<Targets>,
 }
 
 impl Shared {
-    /// Waits until clients get on with every store.
+    /// Waits until the clients make progress on every store.
     pub(crate) fn go_on(&self) {
         for (done, name) in self.done.iter().zip(STORES) {
             let enough = done.load(Ordering::Relaxed) + 200;
@@ -45,7 +48,7 @@ impl Shared {
         }
     }
 
-    /// Waits until each of these stores has answered some operations, and returns their total.
+    /// Waits until each of these stores has completed some operations, and returns the total.
     pub(crate) fn wait_for_operations(&self, kinds: &[usize]) -> u64 {
         let done = |kind: &usize| self.done[*kind].load(Ordering::Relaxed);
         wait_until("the clients are served", || kinds.iter().all(|it| done(it) >= KEYS as u64));
@@ -80,7 +83,7 @@ impl Load {
         Self::start_clients(shared, 0..CLIENTS * STORES.len(), BURST)
     }
 
-    /// One slow client for each of these positions in [`STORES`].
+    /// Starts one low-rate client for each of these indexes into [`STORES`].
     pub(crate) fn start_light(shared: &Arc<Shared>, kinds: &[usize]) -> Self {
         Self::start_clients(shared, kinds.iter().copied(), LIGHT_BURST)
     }
@@ -103,12 +106,12 @@ impl Load {
         Self { shared: Arc::clone(shared), clients, _runtime: runtime }
     }
 
-    /// Fails if a client has seen something wrong.
+    /// Panics if any client has detected an error.
     pub(crate) fn check(&self) {
         assert!(!self.clients.iter().any(JoinHandle::is_finished), "a client has failed");
     }
 
-    /// Stops the clients, each of which reads all its keys once more.
+    /// Stops the clients. Each one verifies all of its keys before it exits.
     pub(crate) fn finish(mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         for client in mem::take(&mut self.clients) {
@@ -117,26 +120,27 @@ impl Load {
     }
 }
 
-/// Stops the clients of a test that has failed.
+/// Stops the clients if the test fails.
 impl Drop for Load {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
     }
 }
 
-/// What a client knows of one of its keys.
+/// A client's record of one of its keys.
 #[derive(Clone, Copy, Default)]
 struct Known {
-    /// How many keys before this one were left alone.
+    /// The number of earlier keys that were abandoned.
     generation: u64,
-    /// The number that is there.
+    /// The key's current value.
     value: u64,
 }
 
-/// Counts in its keys, and reads them. After a burst or a failure it pauses and moves to another node.
+/// Increments and reads the client's keys. After a burst or a failure, pauses and switches to
+/// another node.
 fn count(number: usize, kind: usize, burst: usize, store: &mut dyn Store, shared: &Shared) {
     let mut known = [Known::default(); KEYS];
-    // The last acknowledged number of every key that was ever used.
+    // The last acknowledged value of every key that was ever used.
     let mut acknowledged = BTreeMap::<String, u64>::new();
     let mut steps = 0usize..;
     let mut turns = number / STORES.len()..;
@@ -159,7 +163,8 @@ fn count(number: usize, kind: usize, burst: usize, store: &mut dyn Store, shared
         }
         thread::sleep(PAUSE);
     }
-    // Every key has its last acknowledged number, or the next one if the outcome of that write was unknown.
+    // Every key must have its last acknowledged value, or the next value if that write had an
+    // unknown outcome.
     for (name, value) in acknowledged {
         wait_until("the cluster is whole again", || {
             let Some(seen) = read(store, &name) else {

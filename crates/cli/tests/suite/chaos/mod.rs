@@ -1,12 +1,15 @@
-//! Everything that happens to a cluster in its life, in an order that chance decides: nodes are
-//! killed, frozen, restarted, drained, replaced and added, while clients write and read a keyspace
-//! of twelve shards, `default`, ZooKeeper's tree and Consul's keys.
+//! Applies random faults and maintenance operations to a cluster under load.
 //!
-//! At first nodes only come, are drained and go as people have them do it, and then no call of etcd's API
-//! may fail. The other two clients do not retry, so they notice when their node leaves.
+//! Nodes are killed, paused, restarted, drained, replaced and added. Meanwhile, clients read and
+//! write a keyspace with twelve shards, the `default` keyspace, the ZooKeeper tree and the Consul
+//! keys.
 //!
-//! The nodes encrypt their files. `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, with nine nodes in place of five.
-//! `TRIMARAN_SOAK_SEED` decides what happens.
+//! The first phase only adds, drains and removes nodes gracefully, and no etcd API call may fail
+//! during it. The ZooKeeper and Consul clients do not retry, so they see errors when their node
+//! leaves.
+//!
+//! The nodes use encryption at rest. Set `TRIMARAN_SOAK_CHAOS=60` to run for 60 minutes with nine
+//! nodes instead of five. `TRIMARAN_SOAK_SEED` selects the sequence of faults.
 
 mod growth;
 pub(crate) mod load;
@@ -22,10 +25,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use stores::{NAME, Targets};
 
-/// Faults of a short run, and how many of them are in good order. Of a long run that is a sixth.
+/// The number of faults in a short run. `ORDERLY` of them are graceful. In a long run, one sixth is
+/// graceful.
 const FAULTS: u64 = 8;
 const ORDERLY: u64 = 3;
-/// The nodes that start the cluster. Further ones join it.
+/// The number of initial members. Any further nodes join later.
 const FOUNDERS: usize = 5;
 
 #[test]
@@ -47,10 +51,10 @@ fn cluster_under_load_survives_maintenance_and_random_faults() {
     load.finish();
 }
 
-/// A cluster, and what befell it so far.
+/// A cluster and the faults applied to it so far.
 struct Life {
     cluster: Cluster,
-    /// The number of nodes at the start. At times there is one more.
+    /// The initial number of nodes. The cluster sometimes has one more.
     size: usize,
     shared: Arc<Shared>,
     dice: u64,
@@ -79,7 +83,7 @@ impl Life {
             Targets { etcd: self.cluster.endpoints(), zookeeper, consul, ..Targets::default() };
     }
 
-    /// A verb, at all nodes; it may take its time.
+    /// Runs a command against all nodes with a long timeout.
     fn output(&self, words: &[&str]) -> String {
         let endpoints = self.cluster.endpoints().join(",");
         let mut command = command();
@@ -87,13 +91,14 @@ impl Life {
         crate::harness::Output::from(command.output().expect("the program runs")).ok()
     }
 
-    /// Knuth's generator: what happens depends on the seed, when it happens does not.
+    /// Returns a random number from Knuth's generator. The seed determines the sequence of faults,
+    /// but not their timing.
     fn roll(&mut self, sides: usize) -> usize {
         self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         usize::try_from(self.dice >> 33).unwrap_or_default() % sides
     }
 
-    /// So many things happen, and more until then.
+    /// Injects faults until there have been at least `faults` of them and `until` has passed.
     fn live(&mut self, load: &Load, faults: u64, until: Instant) {
         self.shared.go_on();
         while self.faults.values().sum::<u64>() < faults || Instant::now() < until {
@@ -103,7 +108,7 @@ impl Life {
         }
     }
 
-    /// One thing happens to one node, and is over when this returns.
+    /// Applies one random fault to one node, and returns when the fault is over.
     fn disturb(&mut self) {
         let nodes = self.cluster.ps();
         let at = self.roll(nodes.len());
@@ -133,14 +138,15 @@ impl Life {
                 self.cluster.dev(&["start", name]).ok();
                 "restarted"
             }
-            // Each of the first nodes may hold a replica of ZooKeeper's and Consul's keyspaces, so a drain needs one more.
+            // Each of the initial nodes may hold a replica of the ZooKeeper and Consul keyspaces,
+            // so a drain needs an extra node.
             4 if nodes.len() > self.size => {
                 self.output(&["member", "maintenance", "--drain", name]);
                 self.output(&["member", "activate", name]);
                 "drained"
             }
             5 => {
-                // Its disk is gone for good, and another machine takes its place.
+                // Destroy the node's disk and replace the node with another machine.
                 self.wait_until_whole();
                 end(Signal::KILL);
                 self.cluster.dev(&["leave", name]).ok();
@@ -162,8 +168,8 @@ impl Life {
         self.tell_clients();
     }
 
-    /// Three nodes hold each shard, and one of them leads it: of two disks that are lost before
-    /// that, a shard may need both.
+    /// Waits until each shard has three replicas and a leader. Losing two disks before that could
+    /// cost a shard its quorum.
     fn wait_until_whole(&self) {
         let whole = |line: &str| {
             let nodes = line.split_whitespace().filter(|word| word.starts_with('n')).count();
@@ -174,7 +180,7 @@ impl Life {
     }
 }
 
-/// Prints the counts, also after a failure.
+/// Prints the counts, even if the test failed.
 impl Drop for Life {
     fn drop(&mut self) {
         println!("after {:?}:{}", self.faults, self.shared);

@@ -1,4 +1,4 @@
-//! Numbers under names, through each of the three APIs.
+//! A common interface for storing named counters through each of the three APIs.
 
 use crate::harness::consul;
 use crate::harness::zookeeper::{self, NO_NODE};
@@ -7,10 +7,10 @@ use client::wire::{PutRequest, RangeRequest};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// The keyspace of several shards.
+/// The name of the sharded keyspace.
 pub(crate) const NAME: &str = "orders";
 
-/// Where the nodes of the moment are, and how long a call may take.
+/// The current node addresses, and the request timeout.
 #[derive(Clone, Default)]
 pub(crate) struct Targets {
     pub(crate) etcd: Vec<String>,
@@ -19,27 +19,28 @@ pub(crate) struct Targets {
     pub(crate) timeout: Duration,
 }
 
-/// One client's way to a store.
+/// One client's connection to a store.
 pub(crate) trait Store {
-    /// Moves to another node, which `turn` selects.
+    /// Switches to another node, selected by `turn`.
     fn connect(&mut self, targets: &Targets, turn: usize);
 
-    /// `None`: the outcome is unknown.
+    /// Writes a value. Returns `None` if the outcome is unknown.
     fn write(&mut self, name: &str, value: &str) -> Option<()>;
 
-    /// A value that is no older than this client's last write; empty if there is none. `None`: there was no answer.
+    /// Reads a value that is at least as recent as this client's last write, or an empty string if
+    /// the key does not exist. Returns `None` if there was no response.
     fn read(&mut self, name: &str) -> Option<String>;
 }
 
-/// What the stores of [`open`] are called.
+/// The names of the stores that [`open`] returns.
 pub(crate) const STORES: [&str; 4] = ["default", NAME, "ZooKeeper's tree", "Consul's keys"];
-/// The positions in [`STORES`].
+/// Indexes into [`STORES`].
 pub(crate) const DEFAULT: usize = 0;
 pub(crate) const SHARDED: usize = 1;
 pub(crate) const ZOOKEEPER: usize = 2;
 pub(crate) const CONSUL: usize = 3;
 
-/// The stores, in the order of [`STORES`].
+/// Returns a client for each store, in the order of [`STORES`].
 pub(crate) fn open(runtime: &Handle) -> [Box<dyn Store>; 4] {
     let etcd = |keyspace| Box::new(Etcd { runtime: runtime.clone(), keyspace, client: None });
     [etcd("default"), etcd(NAME), Box::<ZooKeeper>::default(), Box::<Consul>::default()]
@@ -72,7 +73,7 @@ impl Store for Etcd {
     }
 }
 
-/// One session that moves from node to node. The zxid that it has seen keeps its reads from going back.
+/// A single session that moves between nodes. Its last seen zxid keeps its reads monotonic.
 #[derive(Default)]
 struct ZooKeeper {
     client: Option<zookeeper::Client>,

@@ -1,6 +1,6 @@
-//! Where we differ from etcd; docs/etcd/differences.md has the reasons.
+//! Lists the known differences from etcd. docs/etcd/differences.md explains them.
 
-/// Whose program asks, and whose server answers.
+/// A combination of a client (etcdctl or ours) and a server (etcd or ours).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
     pub(crate) our_verbs: bool,
@@ -8,7 +8,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// The measure.
+    /// The reference combination: etcdctl with etcd.
     pub(crate) const THEIRS: Self = Self { our_verbs: false, our_server: false };
     pub(crate) const OTHERS: [Self; 3] = [
         Self { our_verbs: false, our_server: true },
@@ -17,8 +17,8 @@ impl Pair {
     ];
 }
 
-/// Each example that our verbs do not answer as etcdctl does. Our server has none:
-/// asked by etcdctl it says what etcd says.
+/// The examples for which our client's output differs from etcdctl's. There is no such list for the
+/// server: with etcdctl, it gives the same results as etcd.
 pub(crate) const KNOWN: &[&str] = &[
     "version",
     "version word",

@@ -1,16 +1,18 @@
-//! What no two clusters have in common: ids, addresses, terms, and by an
-//! example's marks sizes, sums and times. Each is replaced where it stands, so
-//! that the rest of its line is still compared.
+//! Masks the output that differs between any two clusters.
+//!
+//! IDs, addresses and terms are always masked. Sizes, hashes and times are masked if the example
+//! has the corresponding mark. Each value is replaced in place, so that the rest of its line is
+//! still compared.
 
 use super::peer::Server;
 use super::script::Example;
 
-/// How a lease is called in scripts.
+/// The placeholders for lease IDs in scripts.
 const LEASES: [&str; 9] =
     ["LEASE1", "LEASE2", "LEASE3", "LEASE4", "LEASE5", "LEASE6", "LEASE7", "LEASE8", "LEASE9"];
 
 pub(crate) struct Mask {
-    /// A text of this cluster, and what it is called.
+    /// Pairs of a cluster-specific string and its placeholder.
     names: Vec<(String, String)>,
     leases: Vec<i64>,
 }
@@ -36,12 +38,12 @@ impl Mask {
             ];
             names.extend(plain.map(|(text, name)| (text, format!("{name}{at}"))));
         }
-        // An id may be a part of a longer one.
+        // Replace longer strings first, because one ID may be a substring of another.
         names.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
         Self { names, leases: Vec::new() }
     }
 
-    /// Takes the id of a lease that was just granted.
+    /// Records the ID of a lease that was just granted.
     pub(crate) fn learn(&mut self, output: &[String]) {
         let Some(line) = output.first().filter(|line| line.contains(" granted with TTL(")) else {
             return;
@@ -53,7 +55,8 @@ impl Mask {
         }
     }
 
-    /// Takes the ids that the server has and that have no name yet. The member that was added last is `NEW`.
+    /// Assigns placeholders to the server's IDs that do not have one yet. The most recently added
+    /// member is `NEW`.
     pub(crate) fn learn_from(&mut self, server: &Server) {
         let (members, mut leases) = server.ids();
         leases.retain(|id| !self.leases.contains(id));
@@ -69,7 +72,7 @@ impl Mask {
         }
     }
 
-    /// The names in a script's word, made this cluster's own texts.
+    /// Replaces the placeholders in a script argument with this cluster's values.
     pub(crate) fn undo(&self, word: &str) -> String {
         let mut word = word.to_owned();
         for (id, name) in self.leases.iter().zip(LEASES) {
@@ -108,7 +111,7 @@ impl Mask {
             text = took(&text);
         }
         if example.marked("dump") {
-            // Go's dump of a value, with its addresses.
+            // Strip the Go value dump, which contains memory addresses.
             text.truncate(text.find(" (").unwrap_or(text.len()));
         }
         if example.marked("members") {
@@ -123,7 +126,7 @@ impl Mask {
     }
 }
 
-/// What stands before the numbers that a mark hides.
+/// For each mark, the prefixes of the numbers that it masks.
 const MARKS: &[(&str, &[&str])] = &[
     ("hash", &["\"hash\":", "\"Hash\" : ", "CLIENT0, ", "CLIENT1, ", "CLIENT2, "]),
     (
@@ -147,7 +150,8 @@ const MARKS: &[(&str, &[&str])] = &[
     ("perf", &["Throughput is ", "took ", "Stddev is ", "Compacted with revision "]),
 ];
 
-/// Members are listed by their ids, which differ. This breaks the lists in JSON and in `ETCD_INITIAL_CLUSTER` into lines.
+/// Splits the member lists in JSON and in `ETCD_INITIAL_CLUSTER` into one line per member. Members
+/// are sorted by ID, so their order differs between clusters.
 fn member_per_line(text: &str) -> String {
     let line = |line: &str| match line.starts_with("ETCD_INITIAL_CLUSTER=") {
         true => line.replace([',', '"'], "\n"),
@@ -156,7 +160,7 @@ fn member_per_line(text: &str) -> String {
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Digits (and a dot among them) after `head` become a sign.
+/// Replaces each decimal number that follows `head` with `#`.
 fn number_after(text: &str, head: &str) -> String {
     let mut parts = text.split(head);
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -169,8 +173,8 @@ fn number_after(text: &str, head: &str) -> String {
     out
 }
 
-/// Of a line of `endpoint status`, or a row of its table: version, size, term
-/// and indices hidden, and the width of columns with them.
+/// Masks the version, size, term and indexes in a line or table row of `endpoint status`, along
+/// with the column widths.
 fn columns(text: &str) -> String {
     let line = |line: &str| {
         if line.starts_with('+') {
@@ -190,7 +194,7 @@ fn columns(text: &str) -> String {
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// A duration as Go writes it, after each word that comes before one.
+/// Masks the Go-formatted durations that follow known words.
 fn took(text: &str) -> String {
     ["took = ", ". took ", "\"took\":\"", "\"Took\" : \"", "\"Took\" : "].iter().fold(
         text.to_owned(),

@@ -1,14 +1,15 @@
-//! etcdctl's documented examples, run by etcdctl and by our own verbs, against
-//! etcd's server and against ours.
+//! Runs the documented etcdctl examples with etcdctl and with our client, against etcd and against
+//! our server.
 //!
-//! What etcdctl says of etcd's server is the measure; the three other pairs must
-//! say the same, with the same exit codes. Each pair begins with servers that
-//! are new, so that even revisions are the same. Where we differ on purpose or
-//! not yet, `known.rs` says so, and docs/etcd/differences.md says why.
+//! The output of etcdctl with etcd is the reference. The other three combinations must produce the
+//! same output and exit codes. Each combination starts with fresh servers, so that even the
+//! revisions match. `known.rs` lists the known differences, and docs/etcd/differences.md explains
+//! them.
 //!
-//! `TRIMARAN_ETCD` names etcd, with etcdctl in the same directory. `cargo xtask interop etcd` sets it to 3.7, whose
-//! etcdctl ours must match in every example. `cargo xtask test` sets it to 3.5, which is quicker to install: then the
-//! examples marked `[new]` compare only the servers.
+//! `TRIMARAN_ETCD` is the path of etcd, and etcdctl must be in the same directory.
+//! `cargo xtask interop etcd` uses 3.7, and our client must match that etcdctl in every example.
+//! `cargo xtask test` uses 3.5, which is faster to install. In that case, the examples marked
+//! `[new]` only compare the servers.
 
 mod known;
 mod mask;
@@ -110,7 +111,7 @@ fn compare(name: &str, nodes: usize, text: &str) {
     let is_compared = |pair: Pair, example: &Example| {
         programs.is_current || !pair.our_verbs || !example.marked("new")
     };
-    // All four at the same time: they share nothing.
+    // Run all four combinations in parallel, since they share no state.
     let (measure, others) = std::thread::scope(|scope| {
         let pairs = Pair::OTHERS.into_iter();
         let pairs = pairs.filter(|pair| examples.iter().any(|it| is_compared(*pair, it)));
@@ -133,7 +134,8 @@ fn compare(name: &str, nodes: usize, text: &str) {
     assert!(faults.is_empty(), "{} differences:\n{}", faults.len(), faults.join("\n"));
 }
 
-/// A difference that is not known, or a known one that is not there any more.
+/// Returns an error message if the output has an unexpected difference, or if a known difference
+/// has disappeared.
 fn fault(pair: Pair, example: &Example, right: &Heard, heard: &Heard) -> Option<String> {
     let line = &example.line;
     match (right == heard, is_known(pair, line)) {

@@ -1,4 +1,4 @@
-//! Servers of both makes, and the programs that ask them.
+//! Starts etcd and Trimaran servers, and the clients that query them.
 
 use super::known::Pair;
 use crate::as_etcd::called;
@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tokio::runtime::Runtime;
 
-/// etcd's programs.
+/// The etcd and etcdctl binaries.
 pub(crate) struct Programs {
     etcd: PathBuf,
     etcdctl: PathBuf,
-    /// Whether they have the version that we say we have. Otherwise they are 3.5.
+    /// True if the binaries have the version that Trimaran reports. Otherwise, they are 3.5.
     pub(crate) is_current: bool,
 }
 
-/// The floor under a lease's life follows from these.
+/// The timing flags, which determine the minimum lease TTL.
 const ETCDS_TIMES: &[&str] = &["--heartbeat-interval=100", "--election-timeout=1000"];
 
 impl Programs {
@@ -29,7 +29,7 @@ impl Programs {
         Self { etcdctl: etcd.with_file_name("etcdctl"), etcd, is_current }
     }
 
-    /// The one that asks.
+    /// Returns the client command for a combination.
     pub(crate) fn asker(&self, pair: Pair, dir: &Path) -> Command {
         if pair.our_verbs {
             return called("etcdctl", dir);
@@ -40,14 +40,14 @@ impl Programs {
     }
 }
 
-/// A cluster of either make.
+/// An etcd or Trimaran cluster.
 pub(crate) struct Server {
-    /// Held for its end.
+    /// Stops the cluster when dropped.
     _held: Held,
-    /// Who belongs to it; whoever leads is the first.
+    /// The members, with the leader first.
     pub(crate) nodes: Vec<Node>,
     pub(crate) cluster_id: u64,
-    /// Where its client runs.
+    /// The working directory of the client.
     pub(crate) client_dir: PathBuf,
 }
 
@@ -56,7 +56,7 @@ enum Held {
     Etcd(Vec<Child>),
 }
 
-/// A member, as it says itself.
+/// A member, as reported by the member itself.
 pub(crate) struct Node {
     pub(crate) endpoint: String,
     pub(crate) member: Member,
@@ -81,7 +81,7 @@ impl Server {
         Self { _held: held, nodes, cluster_id, client_dir }
     }
 
-    /// The ids of all members and leases that it has now.
+    /// Returns the IDs of all current members and leases.
     pub(crate) fn ids(&self) -> (Vec<u64>, Vec<i64>) {
         Runtime::new().expect("a runtime").block_on(async {
             let client = Client::new([self.endpoints()]).expect("a client");
@@ -142,7 +142,7 @@ fn etcd(program: &Path, name: &str, nodes: usize) -> (Vec<Child>, Vec<String>) {
     (children, endpoints)
 }
 
-/// Waits for a leader; whoever it is comes first.
+/// Waits for a leader, and returns the members with the leader first.
 fn members(endpoints: &[String]) -> (Vec<Node>, u64) {
     let runtime = Runtime::new().expect("a runtime");
     let mut found = None;

@@ -1,4 +1,4 @@
-//! A script, played by one program to one server.
+//! Runs a script with one client against one server.
 
 use super::known::Pair;
 use super::mask::Mask;
@@ -10,17 +10,17 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// What stands for a line that did not come.
+/// The placeholder for a line that did not arrive in time.
 const SILENT: &str = "(silence)";
-/// How long a line may be waited for.
+/// How long to wait for a line.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// What an example came to, masked.
+/// The masked result of an example.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Heard {
     code: Option<i32>,
     out: String,
-    /// The last line of stderr: above it are usage and logs.
+    /// The last line of stderr. Earlier lines contain usage text and logs.
     fault: String,
 }
 
@@ -52,7 +52,7 @@ impl Asker<'_> {
         let err = lines(child.stderr.take());
         let mut output = Vec::new();
         for line in &example.input {
-            // Whoever does not read hangs up, which is not what is compared.
+            // A command that does not read stdin may close the pipe. Ignore that error.
             let _ = writeln!(stdin, "{line}");
         }
         for words in &example.meanwhile {
@@ -124,7 +124,8 @@ fn lines(stream: Option<impl Read + Send + 'static>) -> Receiver<String> {
     receiver
 }
 
-/// The output of `-w protobuf` as text, a line for each field. Other output stays as it is.
+/// Converts `-w protobuf` output to text, with one line per field. Other output is passed through
+/// unchanged.
 fn message(stream: Option<ChildStdout>, cluster_id: u64) -> Receiver<String> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
@@ -137,7 +138,8 @@ fn message(stream: Option<ChildStdout>, cluster_id: u64) -> Receiver<String> {
     receiver
 }
 
-/// Decodes a message without its schema: bytes that parse as a message are taken for one. The term in a header is left out.
+/// Decodes a message without its schema. Bytes that parse as a message are assumed to be one. The
+/// term in a response header is omitted.
 fn fields(mut bytes: &[u8], cluster_id: u64) -> Option<Vec<String>> {
     let mut all = Vec::new();
     while !bytes.is_empty() {
@@ -161,7 +163,7 @@ fn fields(mut bytes: &[u8], cluster_id: u64) -> Option<Vec<String>> {
     Some(all)
 }
 
-/// Its exit code; whoever does not end by itself has none.
+/// Returns the child's exit code, or `None` if it had to be killed.
 fn end(child: &mut Child) -> Option<i32> {
     let until = Instant::now() + SILENCE;
     while Instant::now() < until {
@@ -176,14 +178,14 @@ fn end(child: &mut Child) -> Option<i32> {
 }
 
 impl Heard {
-    /// Whether a line was waited for in vain.
+    /// Returns true if waiting for a line timed out.
     pub(crate) fn was_silent(&self) -> bool {
         self.out.contains(SILENT)
     }
 }
 
-/// The next line, or none at the end. Silence is told as a line of its own, so
-/// that it shows which example it was.
+/// Returns the next line, or `None` at EOF. A timeout is returned as a placeholder line, so that
+/// the failure identifies the example.
 fn next(lines: &Receiver<String>) -> Option<String> {
     match lines.recv_timeout(SILENCE) {
         Ok(line) => Some(line),

@@ -1,17 +1,23 @@
-//! Examples as text.
+//! Parses the scripts of examples.
 //!
-//! `$ WORDS` is an example, told to the program; `'…'` keeps words together. Lines that
-//! begin with `<` are told to its stdin, `!` is what somebody else does while it
-//! runs. `[lines=3]` before the words: it is ended after so many lines. `[sorted]`: lines in
-//! any order. `[took]`, `[sizes]`, `[perf]`, `[hash]`: see `mask.rs`.
+//! `$ WORDS` is an example, which is passed to the client as arguments. Use `'…'` to quote an
+//! argument. Leading words such as `ETCDCTL_X=1` set environment variables. A line that starts with
+//! `<` is written to the example's stdin, and a line that starts with `!` is a command that runs
+//! concurrently.
 //!
-//! `[formats]` stands for one example in each output format, whose name replaces `FORMAT`. `[new]`: etcdctl 3.5 does
-//! otherwise than 3.7. `[learn]`: it creates a member or a lease. Words like `ETCDCTL_X=1` at the start are variables.
+//! The following marks may precede the words:
+//!
+//! - `[lines=3]`: stop the command after three lines of output.
+//! - `[sorted]`: the lines may be in any order.
+//! - `[took]`, `[sizes]`, `[perf]`, `[hash]`: see `mask.rs`.
+//! - `[formats]`: run the example once for each output format, whose name replaces `FORMAT`.
+//! - `[new]`: etcdctl 3.5 behaves differently from 3.7.
+//! - `[learn]`: the example creates a member or a lease.
 
-/// One example.
+/// A parsed example.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Example {
-    /// As it stands in the text, without its brackets.
+    /// The example's line in the script, without its marks.
     pub(crate) line: String,
     pub(crate) words: Vec<String>,
     pub(crate) marks: Vec<String>,
@@ -24,7 +30,8 @@ impl Example {
         self.marks.iter().any(|it| it == mark)
     }
 
-    /// After how many lines it is ended, if it does not end by itself.
+    /// Returns the number of output lines after which to stop a command that does not exit on its
+    /// own.
     pub(crate) fn lines(&self) -> Option<usize> {
         let count = self.marks.iter().find_map(|mark| mark.strip_prefix("lines="))?;
         Some(count.parse().expect("a number of lines"))

@@ -1,4 +1,4 @@
-//! The agent of a host, as a process with a directory and ports of its own.
+//! Runs an agent process with its own directory and ports.
 
 use super::consul::{self, Response};
 use super::http::Request;
@@ -9,10 +9,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// An agent, which need not be running. It keeps its ports over a restart.
+/// An agent, which may or may not be running. It keeps its ports across restarts.
 pub(crate) struct Agent {
     home: PathBuf,
-    /// Of two flags with one name, the later one holds.
+    /// The command-line flags. If a flag is repeated, the last value wins.
     flags: Vec<String>,
     pub(crate) http: u16,
     pub(crate) dns: u16,
@@ -20,7 +20,8 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// An agent named `h1` that will join these servers. `name` is that of its directory.
+    /// Creates an agent named `h1` that will join these servers. `name` is the name of its
+    /// directory.
     pub(crate) fn new(name: &str, servers: &str) -> Self {
         let home = directory(&format!("{name}-agent"));
         fs::create_dir_all(home.join("conf")).expect("a new directory");
@@ -36,7 +37,7 @@ impl Agent {
         Self { home, flags, http, dns, process: None }
     }
 
-    /// The same, started, once the servers hear it.
+    /// Creates and starts an agent, and waits until the servers receive its heartbeats.
     pub(crate) fn up(name: &str, servers: &str) -> Self {
         let mut agent = Self::new(name, servers);
         agent.start();
@@ -49,12 +50,12 @@ impl Agent {
         self.flags.extend(flags.iter().map(|it| it.as_ref().to_owned()));
     }
 
-    /// A path in its directory, which has `conf`, `data` and `log`.
+    /// Returns a path in the agent's directory, which contains `conf`, `data` and `log`.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.home.join(name)
     }
 
-    /// Writes a file in its directory.
+    /// Writes a file in the agent's directory.
     pub(crate) fn write(&self, name: &str, content: &str) {
         fs::write(self.path(name), content).expect("room for a file");
     }
@@ -65,14 +66,14 @@ impl Agent {
         program
     }
 
-    /// Returns when it listens.
+    /// Starts the agent and waits until it is listening.
     pub(crate) fn start(&mut self) {
         let mut program = self.command();
         program.stderr(fs::File::create(self.path("log")).expect("a log"));
         self.process.insert(Running::start(program)).until("is listening on");
     }
 
-    /// The error with which it refuses to start.
+    /// Runs the agent, expecting it to refuse to start, and returns the error.
     pub(crate) fn refusal(&self) -> String {
         let Output { code, out, err } = output(self.command(), &[]);
         assert!(code.is_some_and(|it| it != 0) && out.is_empty(), "{code:?} {out} {err}");
@@ -83,18 +84,18 @@ impl Agent {
         send(self.process.as_ref().expect("it runs").pid(), signal);
     }
 
-    /// Waits for its end, and returns its exit code.
+    /// Waits for the agent to exit and returns its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.process.take().expect("it runs").wait()
     }
 
-    /// Ends it with a signal, and returns its exit code.
+    /// Stops the agent with a signal and returns its exit code.
     pub(crate) fn stop(&mut self, signal: Signal) -> Option<i32> {
         self.signal(signal);
         self.wait()
     }
 
-    /// What it has logged since its last start.
+    /// Returns the agent's log output since its last start.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
@@ -111,23 +112,24 @@ impl Agent {
         wait_until("the servers hear the agent", || self.is_heard());
     }
 
-    /// The address of its HTTP listener.
+    /// Returns the address of the agent's HTTP listener.
     pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.http)
     }
 
-    /// Sends a request once.
+    /// Sends a request without retrying.
     pub(crate) fn call(&self, request: &str, body: &str) -> Response {
         self.call_with("", request, body)
     }
 
-    /// The same with these header lines.
+    /// Sends a request with these header lines, without retrying.
     pub(crate) fn call_with(&self, headers: &str, request: &str, body: &str) -> Response {
         let socket = Request { headers, body, ..Request::new(request) }.send(&self.address());
         socket.and_then(Response::read).expect("a response")
     }
 
-    /// A `PUT` below `/v1/` that must succeed. Returns its JSON, if it has any.
+    /// Sends a `PUT` to a path under `/v1/` and asserts that it succeeds. Returns the JSON body, if
+    /// any.
     #[track_caller]
     pub(crate) fn put(&self, path: &str, body: &str) -> Value {
         let response = self.call(&format!("PUT /v1/{path}"), body);
@@ -135,17 +137,17 @@ impl Agent {
         serde_json::from_str(&response.body).unwrap_or_default()
     }
 
-    /// The JSON at a path below `/v1/`.
+    /// Returns the JSON at a path under `/v1/`.
     pub(crate) fn get(&self, path: &str) -> Value {
         self.call(&format!("GET /v1/{path}"), "").json()
     }
 
-    /// The ids of the services that it holds.
+    /// Returns the IDs of the agent's services.
     pub(crate) fn services(&self) -> Vec<String> {
         self.get("agent/services").as_object().expect("an object").keys().cloned().collect()
     }
 
-    /// How many instances of a service its DNS has.
+    /// Returns the number of instances of a service that the agent's DNS server reports.
     pub(crate) fn count_instances(&self, service: &str) -> u16 {
         consul::count_instances(self.dns, service, PATIENCE).expect("a response")
     }

@@ -1,4 +1,4 @@
-// A library for LD_PRELOAD that moves the wall clock of a process by CLOCK_AHEAD_SECONDS.
+// An LD_PRELOAD library that shifts the wall clock of a process by CLOCK_AHEAD_SECONDS.
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/syscall.h>

@@ -1,4 +1,4 @@
-//! A small client of Consul's HTTP API, with one connection for each request.
+//! A minimal client for the Consul HTTP API that opens one connection per request.
 
 use super::http::Request;
 use serde_json::Value;
@@ -15,7 +15,7 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    /// Reads the response. One that is cut short is an error.
+    /// Reads the response. A truncated response is an error.
     pub(crate) fn read(mut socket: TcpStream) -> io::Result<Self> {
         let mut text = String::new();
         socket.read_to_string(&mut text)?;
@@ -48,23 +48,23 @@ pub(crate) fn send(
     Request { headers: "host: localhost\r\n", body, timeout, ..Request::new(request) }.send(at)
 }
 
-/// The response of the node at this port of the loopback address, if there is one.
+/// Sends a request to this loopback port. Returns `None` if there is no response.
 pub(crate) fn call(port: u16, request: &str, body: &str, timeout: Duration) -> Option<Response> {
     send(&format!("127.0.0.1:{port}"), request, body, timeout).and_then(Response::read).ok()
 }
 
-/// Asks for the SRV records of a service over TCP, and returns how many there are.
+/// Queries the SRV records of a service over TCP, and returns their number.
 pub(crate) fn count_instances(port: u16, service: &str, timeout: Duration) -> io::Result<u16> {
     let [.., high, low] = resolve(port, service, timeout)?;
     Ok(u16::from_be_bytes([high, low]))
 }
 
-/// The same, but returns the response code.
+/// Queries the SRV records of a service over TCP, and returns the response code.
 pub(crate) fn dns_code(port: u16, service: &str, timeout: Duration) -> io::Result<u8> {
     resolve(port, service, timeout).map(|start| start[5] & 0xf)
 }
 
-/// The length of the response, and its header up to the count of answers.
+/// Returns the length prefix of the response, followed by its header up to the answer count.
 fn resolve(port: u16, service: &str, timeout: Duration) -> io::Result<[u8; 10]> {
     let name = [&[service.len() as u8], service.as_bytes(), b"\x07service\x06consul\0"].concat();
     let query = [&[0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], &name[..], &[0, 33, 0, 1]].concat();

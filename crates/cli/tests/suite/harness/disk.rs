@@ -1,10 +1,12 @@
-//! Disks that are slow or hang, for real processes of any make: `slowsync.c` says how.
+//! Simulates slow or hung disks for any real process. See `slowsync.c` for the mechanism.
 //!
 //! ```ignore
 //! let disk = SlowDisk::new(&directory.join("n1.delay"));
 //! let [slowsync, delay] = disk.words();
-//! Command::new(slowsync).args([delay, "trimaran", "server"]).spawn();   // this process is the server itself
-//! disk.delay(Duration::from_millis(500));           // each sync from now on, and those that wait already
+//! // The spawned process is the server itself.
+//! Command::new(slowsync).args([delay, "trimaran", "server"]).spawn();
+//! // This applies to all future syncs, and to those that are already waiting.
+//! disk.delay(Duration::from_millis(500));
 //! ```
 
 use super::text;
@@ -14,13 +16,13 @@ use std::time::Duration;
 
 /// The disk of one process.
 pub(crate) struct SlowDisk {
-    /// Holds the delay in milliseconds.
+    /// The file that contains the delay in milliseconds.
     delay: PathBuf,
     program: PathBuf,
 }
 
 impl SlowDisk {
-    /// One that is as fast as it really is, until the file `delay` says otherwise.
+    /// Creates a disk that adds no delay until the file `delay` specifies one.
     pub(crate) fn new(delay: &Path) -> Self {
         let program = delay.with_extension("slowsync");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/harness/slowsync.c");
@@ -31,14 +33,14 @@ impl SlowDisk {
         disk
     }
 
-    /// What stands before a command whose files are on it.
+    /// Returns the command prefix that runs a command on this disk.
     pub(crate) fn words(&self) -> [&str; 2] {
         [text(&self.program), text(&self.delay)]
     }
 
-    /// So much longer takes every sync.
+    /// Sets the delay that is added to every sync.
     pub(crate) fn delay(&self, delay: Duration) {
-        // In one step: a sync that looks meanwhile must not find an empty file.
+        // Replace the file atomically, so that a concurrent sync never sees it empty.
         let next = self.delay.with_extension("next");
         std::fs::write(&next, delay.as_millis().to_string()).expect("a small file can be written");
         std::fs::rename(&next, &self.delay).expect("a file can be replaced");

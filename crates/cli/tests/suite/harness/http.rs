@@ -1,16 +1,16 @@
-//! Sends HTTP requests, each on a connection of its own.
+//! Sends HTTP requests, each on its own connection.
 
 use super::PATIENCE;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// A request of HTTP/1.0, so that its response is not chunked and ends with the connection.
+/// An HTTP/1.0 request. The response is therefore not chunked, and ends when the connection closes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
     /// The method and the target, such as `GET /health`.
     pub(crate) line: &'a str,
-    /// Whole lines. A `host` among them replaces the address.
+    /// Complete header lines. A `host` header overrides the address.
     pub(crate) headers: &'a str,
     pub(crate) body: &'a str,
     pub(crate) timeout: Duration,
@@ -21,7 +21,7 @@ impl<'a> Request<'a> {
         Self { line, headers: "", body: "", timeout: PATIENCE }
     }
 
-    /// Returns the socket, from which the response can be read.
+    /// Sends the request and returns the socket for reading the response.
     pub(crate) fn send(self, at: &str) -> io::Result<TcpStream> {
         let Self { line, headers, body, timeout } = self;
         let at = at.trim_start_matches("http://");
@@ -35,7 +35,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The whole response to a `GET`.
+/// Sends a `GET` and returns the entire response.
 pub(crate) fn page(at: &str, path: &str) -> String {
     let socket = Request::new(&format!("GET {path}")).send(at).expect("it listens");
     io::read_to_string(socket).expect("it responds")

@@ -1,4 +1,5 @@
-//! The harness for real processes: the program, ports, directories, and a dev cluster that ends with its test.
+//! The test harness for real processes. It provides the binary, ports, directories, and a dev
+//! cluster that stops when its test ends.
 
 pub(crate) mod agent;
 pub(crate) mod consul;
@@ -20,7 +21,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long a condition may take on a very slow machine.
+/// How long to wait for a condition. It is long enough for a very slow machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The exit code and the output of a command.
@@ -32,7 +33,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// What it printed, if all went well.
+    /// Asserts that the command succeeded, and returns its stdout.
     pub(crate) fn ok(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.out
@@ -49,13 +50,15 @@ impl From<std::process::Output> for Output {
     }
 }
 
-/// The program under test. `TRIMARAN_PROGRAM` names another build: an optimised one, or one of another commit.
+/// Returns the path of the binary under test. Set `TRIMARAN_PROGRAM` to test another build, such as
+/// an optimised one or one from another commit.
 pub(crate) fn program() -> String {
     std::env::var("TRIMARAN_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_trimaran").to_owned())
 }
 
-/// The program under test, without anything that the caller's environment says. A server that is told no ports takes
-/// free ones: on the usual ones there may be a cluster of whoever runs the tests.
+/// Returns a command for the binary under test that ignores the caller's environment settings.
+/// Servers default to free ports, because the developer may be running a cluster on the standard
+/// ones.
 pub(crate) fn command() -> Command {
     let mut command = without_our_words(Command::new(program()));
     for variable in ["TRIMARAN_LISTEN_CLIENT_URLS", "TRIMARAN_LISTEN_PEER_URLS"] {
@@ -64,7 +67,8 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// The `etcdctl` on the PATH. A test that uses it is `#[ignore = "needs etcdctl"]`.
+/// Returns a command for the `etcdctl` on the PATH. Tests that use it must be marked
+/// `#[ignore = "needs etcdctl"]`.
 pub(crate) fn etcdctl() -> Command {
     let mut etcdctl = without_our_words(Command::new("etcdctl"));
     etcdctl.env("ETCDCTL_API", "3");
@@ -79,21 +83,21 @@ pub(crate) fn without_our_words(mut command: Command) -> Command {
         }
     }
     command.stdin(Stdio::null());
-    // The only node of this machine may be that of another test.
+    // Disable socket discovery, which could find a node that belongs to another test.
     command.env("TRIMARAN_SOCKET", "named");
-    // Long runs let every server speak another protocol.
+    // Soak runs can override the protocol for every server.
     if let Some(name) = std::env::var_os("TRIMARAN_SOAK_PROTOCOL") {
         command.env("TRIMARAN_PROTOCOL", name);
     }
     command
 }
 
-/// Runs it to its end.
+/// Runs the binary to completion.
 pub(crate) fn run(words: &[&str]) -> Output {
     output(command(), words)
 }
 
-/// Runs any program to its end.
+/// Runs any program to completion.
 pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
     program.args(words).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = spawn(&mut program);
@@ -101,13 +105,13 @@ pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
     with_deadline(pid, || child.wait_with_output()).expect("it ends").into()
 }
 
-/// Starts a program. A test fails if the program is not installed.
+/// Starts a program. Panics if the program is not installed.
 pub(crate) fn spawn(program: &mut Command) -> Child {
     let child = program.spawn();
     child.unwrap_or_else(|why| panic!("cannot run {}: {why}", program.get_program().display()))
 }
 
-/// Kills the process and fails the test if `wait` blocks for longer than any condition may take.
+/// Calls `wait`. If it blocks for longer than [`PATIENCE`], kills the process and fails the test.
 fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
     let (done, waiting) = mpsc::channel::<()>();
     let watchdog = std::thread::spawn(move || {
@@ -120,7 +124,7 @@ fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Waits until `holds`; the message says what did not come to be.
+/// Waits until `holds` returns true. `what` describes the condition in the timeout message.
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !holds() {
@@ -142,7 +146,8 @@ impl Drop for Directories {
     }
 }
 
-/// Removes the segments of write-ahead logs, and the reserves: those of all tests take over 10 GB. The other files help after a failure.
+/// Removes WAL segments and reserve files, which take over 10 GB across all tests. The other files
+/// are kept for debugging.
 fn remove_segments(dir: &Path) {
     for entry in dir.read_dir().into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|it| it.is_dir()) {
@@ -155,22 +160,24 @@ fn remove_segments(dir: &Path) {
     }
 }
 
-/// An empty directory of this test's own. Its write-ahead logs are removed when the calling thread ends.
+/// Returns an empty directory for this test. Its write-ahead logs are removed when the calling
+/// thread exits.
 pub(crate) fn directory(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     DIRECTORIES.with_borrow_mut(|all| all.0.push(dir.clone()));
     if dir.exists() {
-        // Left by a test that was stopped in the middle.
+        // Clean up after an earlier run that was interrupted.
         let _ = run(&["dev", "--dir", text(&dir), "stop"]);
         std::fs::remove_dir_all(&dir).expect("the old directory goes");
     }
     dir
 }
 
-/// A port that stays free until a server of this test binds it.
+/// Returns a port that stays free until a server of this test binds it.
 ///
-/// A port that the kernel chose would not: as soon as it is closed, another test's connection may get it. These are below
-/// the kernel's range and that of `dev --ports auto`, and the tests of all processes reserve them with abstract Unix sockets.
+/// A port chosen by the kernel is not safe, because another test's connection may take it as soon
+/// as it is closed. These ports are below both the kernel's ephemeral range and the range of
+/// `dev --ports auto`. Test processes reserve them with abstract Unix sockets.
 pub(crate) fn port() -> u16 {
     static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
     let reserve = |port: &u16| -> std::io::Result<()> {
@@ -191,19 +198,20 @@ pub(crate) fn text(path: &Path) -> &str {
     path.to_str().expect("test directories have plain names")
 }
 
-/// A field of `/proc/PID/status`, such as `Threads`; memory is in KiB. `None` if the process has ended.
+/// Reads a field of `/proc/PID/status`, such as `Threads`. Memory is in KiB. Returns `None` if the
+/// process has exited.
 pub(crate) fn process_status(pid: i32, field: &str) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
     value.split_whitespace().next()?.parse().ok()
 }
 
-/// Whether a process runs; one that only waits to be looked at does not.
+/// Returns true if a process is running. A zombie does not count as running.
 pub(crate) fn lives(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let Some((_, fields)) = stat.rsplit_once(')') else { return false };
     let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
-    // A zombie whose other threads still end holds its files and ports until they have.
+    // A zombie keeps its files and ports until its remaining threads have exited.
     let state = fields.first().copied();
     let threads = fields.get(17).copied();
     !matches!((state, threads), (Some("X"), _) | (Some("Z"), Some("0" | "1")))
@@ -213,7 +221,7 @@ pub(crate) fn send(pid: i32, signal: Signal) {
     kill_process(Pid::from_raw(pid).expect("a pid"), signal).expect("the signal is sent");
 }
 
-/// A line of `dev list`.
+/// A row of `dev list`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: String,
@@ -223,23 +231,24 @@ pub(crate) struct Node {
     pub(crate) leads: bool,
 }
 
-/// A dev cluster in the background.
+/// A dev cluster that runs in the background.
 pub(crate) struct Cluster {
     pub(crate) dir: PathBuf,
 }
 
 impl Cluster {
-    /// `trimaran dev -d` on free ports.
+    /// Runs `trimaran dev -d` on free ports.
     pub(crate) fn up(name: &str, nodes: usize) -> Self {
         Self::up_with(name, nodes, &[])
     }
 
-    /// The same with more words. There are no relays, so that tests see the nodes' own sockets.
+    /// Starts a cluster with extra `dev` arguments. Relays are disabled, so that tests connect
+    /// directly to the nodes.
     pub(crate) fn up_with(name: &str, nodes: usize, words: &[&str]) -> Self {
         Self::relayed(name, nodes, &[&["--direct"], words].concat())
     }
 
-    /// A cluster as a user starts it, whose network can be disturbed.
+    /// Starts a cluster with relays, as a user would, so that network faults can be injected.
     pub(crate) fn relayed(name: &str, nodes: usize, words: &[&str]) -> Self {
         let cluster = Self { dir: directory(name) };
         let count = nodes.to_string();
@@ -256,7 +265,7 @@ impl Cluster {
         cluster
     }
 
-    /// `trimaran dev --dir … WORDS`.
+    /// Runs `trimaran dev --dir … WORDS`.
     pub(crate) fn dev(&self, words: &[&str]) -> Output {
         let dir = text(&self.dir);
         run(&[&["dev", "--dir", dir], words].concat())
@@ -275,7 +284,7 @@ impl Cluster {
         self.ps().into_iter().map(|node| node.endpoint).collect()
     }
 
-    /// Each node's port for an API: `zookeeper`, `consul` or `dns`.
+    /// Returns each node's port for an API: `zookeeper`, `consul` or `dns`.
     pub(crate) fn ports(&self, api: &str) -> Vec<u16> {
         let state = std::fs::read(self.dir.join("cluster")).expect("the cluster's state");
         let state: serde_json::Value = serde_json::from_slice(&state).expect("JSON");
@@ -285,7 +294,7 @@ impl Cluster {
         nodes.iter().map(|it| port(it).expect("a port")).collect()
     }
 
-    /// The node that leads, once there is one.
+    /// Waits for a leader and returns it.
     pub(crate) fn leader(&self) -> Node {
         let mut found = None;
         wait_until("somebody leads", || {
@@ -317,7 +326,7 @@ impl Cluster {
         for number in 1..=3 {
             let path = self.dir.join(format!("n{number}.log"));
             if path.is_symlink() {
-                // To a device, which has no end.
+                // The symlink points to a device, which would never reach EOF.
                 continue;
             }
             let log = std::fs::read_to_string(&path).unwrap_or_default();
@@ -343,14 +352,14 @@ fn parse_line(line: &str) -> Node {
     }
 }
 
-/// A program whose output is read while it runs.
+/// A running process whose output can be read incrementally.
 pub(crate) struct Running {
     pub(crate) child: Child,
     lines: BufReader<Box<dyn Read + Send>>,
 }
 
 impl Running {
-    /// Reads its stdout.
+    /// Starts the command and captures its stdout.
     pub(crate) fn start(mut command: Command) -> Self {
         command.stdout(Stdio::piped());
         let mut child = spawn(&mut command);
@@ -362,7 +371,7 @@ impl Running {
         i32::try_from(self.child.id()).expect("a pid")
     }
 
-    /// The next line; empty at the end.
+    /// Returns the next line, or an empty string at EOF.
     pub(crate) fn line(&mut self) -> String {
         let mut line = String::new();
         let pid = Pid::from_child(&self.child);
@@ -370,7 +379,7 @@ impl Running {
         line.trim_end().to_owned()
     }
 
-    /// Lines up to and with the first that contains `part`.
+    /// Returns the lines up to and including the first one that contains `part`.
     pub(crate) fn until(&mut self, part: &str) -> Vec<String> {
         let mut lines = Vec::new();
         let found = with_deadline(Pid::from_child(&self.child), || {
@@ -383,13 +392,13 @@ impl Running {
         lines
     }
 
-    /// Says a line to it.
+    /// Writes a line to the process's stdin.
     pub(crate) fn tell(&mut self, line: &str) {
         let stdin = self.child.stdin.as_mut().expect("its stdin is a pipe");
         writeln!(stdin, "{line}").expect("it listens");
     }
 
-    /// Its exit code.
+    /// Waits for the process to exit and returns its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         with_deadline(Pid::from_child(&self.child), || self.child.wait()).expect("it ends").code()
     }
@@ -402,7 +411,7 @@ impl Drop for Running {
     }
 }
 
-/// Every file and folder, with the time of its last change.
+/// Returns every file and directory under `path` with its modification time.
 pub(crate) fn listing(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let mut all = BTreeMap::from([(path.into(), path.metadata().unwrap().modified().unwrap())]);
     for entry in path.read_dir().into_iter().flatten() {

@@ -1,17 +1,21 @@
-//! Links between real processes: far, narrow, stalled, cut, or through a firewall that forgets.
+//! Simulates network links between real processes: high latency, low bandwidth, stalls, partitions,
+//! and firewalls that drop connection state.
 //!
-//! [`in_namespaces`] runs a test in namespaces that end with it. There, [`Network::new`] gives each member a network
-//! namespace, and each direction between two of them a queue in this process, through which all packets go. So
-//! the connections are the kernel's, and everything that TCP does about a bad link happens. It needs root, or user
-//! namespaces that may open `/dev/net/tun`, and `ip`.
+//! [`in_namespaces`] runs a test in temporary namespaces. Inside them, [`Network::new`] gives each
+//! member its own network namespace, and routes the packets for each direction between two members
+//! through a queue in this process. The connections are real kernel TCP connections, so TCP reacts
+//! to a bad link as it would in production.
+//!
+//! This requires `ip`, and either root or user namespaces with access to `/dev/net/tun`.
 //!
 //! ```ignore
 //! #[test]
 //! fn members_far_apart_agree() {
 //!     in_namespaces("", |_| {
 //!         let network = Network::new(3);
-//!         network.shape(network.members(), Shape { delay: Duration::from_millis(50), ..Shape::default() });
-//!         Network::at(1).args(["trimaran", "server"]).spawn();     // member 1 is 10.0.0.1
+//!         let shape = Shape { delay: Duration::from_millis(50), ..Shape::default() };
+//!         network.shape(network.members(), shape);
+//!         Network::at(1).args(["trimaran", "server"]).spawn(); // Member 1 is 10.0.0.1.
 //!         // This process is at 10.0.0.254. Its own links are perfect unless they are shaped too.
 //!     });
 //! }
@@ -27,31 +31,34 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tun_tap::{Iface, Mode};
 
-/// Set in the process that runs in the namespaces, to the argument of its test.
+/// The environment variable that passes the test's argument to the process in the namespaces.
 const ARGUMENT: &str = "TRIMARAN_TEST_ARGUMENT";
-/// The exit code of that process. It is not 0, because a test program that finds no test exits with 0.
+/// The exit code of the process in the namespaces on success. It is not 0, because a test binary
+/// also exits with 0 if it finds no matching test.
 const BODY_PASSED: i32 = 42;
-/// The last part of this process's own address.
+/// The last octet of this process's address.
 const SELF: usize = 254;
-/// What waits before a narrow link, in bytes; what comes then is dropped.
+/// The queue size of a rate-limited link, in bytes. Packets are dropped when it is full.
 const QUEUE: u64 = 256 << 10;
-/// Packets on a link at once, at most.
+/// The maximum number of packets in flight on a link.
 const PACKETS: usize = 1 << 16;
-/// Larger than any packet of an interface.
+/// The buffer size for a packet, which is larger than any interface's MTU.
 const PACKET: usize = 2048;
-/// A link's delay changes so often if it varies.
+/// How often the delay of a link with jitter changes.
 const JITTER_EVERY: Duration = Duration::from_millis(50);
-/// How soon a link notices that a stall has begun or ended.
+/// How often a link checks whether a stall has started or ended.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Runs the calling test again in new namespaces, where this function calls `body(argument)`. The processes, mounts and
-/// networks end with it. Each call has one network, so a test that needs several calls this several times. The working
-/// directory is empty, and is kept if the test fails.
+/// Runs the calling test again in new namespaces, where this function calls `body(argument)`.
+///
+/// All processes, mounts and networks are cleaned up afterwards. Each call supports one network, so
+/// a test that needs several must call this repeatedly. The working directory starts empty, and is
+/// kept if the test fails.
 pub(crate) fn in_namespaces(argument: &str, body: impl FnOnce(&str)) {
     if let Ok(argument) = std::env::var(ARGUMENT) {
         sh("mount -t tmpfs tmpfs /run");
         body(&argument);
-        // The rest of the test belongs to the parent process.
+        // The rest of the test runs in the parent process.
         std::process::exit(BODY_PASSED);
     }
     assert!(std::path::Path::new("/dev/net/tun").exists(), "this test needs /dev/net/tun");
@@ -73,29 +80,29 @@ pub(crate) fn in_namespaces(argument: &str, body: impl FnOnce(&str)) {
     std::fs::remove_dir_all(&dir).expect("its files can be removed");
 }
 
-/// What a link does to packets, in one direction.
+/// The properties of a link in one direction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Shape {
     pub(crate) delay: Duration,
-    /// Up to so much more, which changes all the time; the order stays.
+    /// The maximum random extra delay. Packets are never reordered.
     pub(crate) jitter: Duration,
-    /// Bytes a second; 0: as many as come.
+    /// The bandwidth in bytes per second, or 0 for unlimited.
     pub(crate) rate: u64,
-    /// Nothing arrives.
+    /// Whether all packets are dropped.
     pub(crate) cut: bool,
 }
 
-/// From one to another; members are counted from 1.
+/// A source and a destination member. Members are numbered from 1.
 pub(crate) type Pair = (usize, usize);
 
-/// The links of a process. It has one network at most, which ends with it.
+/// The simulated network. A process can have at most one, which lasts until the process exits.
 pub(crate) struct Network {
     count: usize,
     links: Vec<(Pair, Arc<Link>)>,
 }
 
 impl Network {
-    /// So many members, and this process.
+    /// Creates a network that connects `count` members and this process.
     pub(crate) fn new(count: usize) -> Self {
         let ends: Vec<usize> = (1..=count).chain([SELF]).collect();
         let devices: Vec<_> = ends.iter().map(|end| (*end, Arc::new(device(*end)))).collect();
@@ -113,46 +120,47 @@ impl Network {
         Self { count, links }
     }
 
-    /// The address of a member.
+    /// Returns the IP address of a member.
     pub(crate) fn address(member: usize) -> String {
         format!("10.0.0.{member}")
     }
 
-    /// Runs the command that is given to it as arguments at a member.
+    /// Returns a command that runs its arguments in a member's namespace.
     pub(crate) fn at(member: usize) -> Command {
         let mut command = Command::new("nsenter");
         command.args([&format!("--net=/run/netns/n{member}"), "--"]);
         command
     }
 
-    /// Both directions between every two members.
+    /// Returns both directions of every link between members.
     pub(crate) fn members(&self) -> Vec<Pair> {
         let all = 1..=self.count;
         all.clone().flat_map(|from| all.clone().map(move |to| (from, to))).collect()
     }
 
-    /// Both directions between one member and all others.
+    /// Returns both directions of every link between one member and the others.
     pub(crate) fn around(&self, member: usize) -> Vec<Pair> {
         self.members().into_iter().filter(|(from, to)| *from == member || *to == member).collect()
     }
 
-    /// From now on, these links are like that.
+    /// Applies a shape to these links.
     pub(crate) fn shape(&self, pairs: Vec<Pair>, shape: Shape) {
         self.each(pairs, |state| state.shape = shape);
     }
 
-    /// Nothing arrives for so long, and then everything.
+    /// Holds back all packets on these links for `long`, and then delivers them.
     pub(crate) fn stall(&self, pairs: Vec<Pair>, long: Duration) {
         let until = Instant::now() + long;
         self.each(pairs, |state| state.stalled = until);
     }
 
-    /// The connections of now are known no more: what they send vanishes, and nobody is told. New ones pass.
+    /// Silently drops all further packets of existing connections, like a firewall that lost its
+    /// state. New connections are not affected.
     pub(crate) fn forget(&self, pairs: Vec<Pair>) {
         self.each(pairs, |state| state.connections.clear());
     }
 
-    /// The bytes of all packets that went onto a link so far.
+    /// Returns the total number of bytes sent over a link.
     pub(crate) fn bytes(&self, pair: Pair) -> u64 {
         let found = self.links.iter().find(|(it, _)| *it == pair);
         found.map_or(0, |(_, link)| link.bytes.load(Ordering::Relaxed))
@@ -165,7 +173,7 @@ impl Network {
     }
 }
 
-/// One direction between two ends.
+/// One direction of a link between two endpoints.
 struct Link {
     state: Mutex<State>,
     packets: SyncSender<Packet>,
@@ -175,12 +183,12 @@ struct Link {
 struct State {
     shape: Shape,
     begun: Instant,
-    /// When a narrow link will have sent all that waits before it.
+    /// The time at which a rate-limited link will have drained its queue.
     free: Instant,
-    /// When the last packet arrives: none overtakes it.
+    /// The arrival time of the latest packet. Later packets never arrive before it.
     last: Instant,
     stalled: Instant,
-    /// Ports of both sides, for each connection whose first packet was seen here.
+    /// The source and destination ports of each connection whose first packet crossed this link.
     connections: BTreeSet<[u8; 4]>,
 }
 
@@ -215,7 +223,7 @@ impl Link {
     fn take(&self, bytes: &[u8]) {
         let Some(due) = self.state().due(Instant::now(), bytes) else { return };
         self.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        // A full queue drops what comes, like any other.
+        // Drop the packet if the queue is full.
         let _ = self.packets.try_send(Packet { due, bytes: bytes.to_vec() });
     }
 
@@ -229,14 +237,14 @@ impl Link {
                 }
                 thread::sleep(left.min(LOOK));
             }
-            // An interface that is full drops it.
+            // The interface drops the packet if it is full.
             let _ = to.send(&packet.bytes);
         }
     }
 }
 
 impl State {
-    /// When this packet arrives, if it does.
+    /// Returns the arrival time of a packet, or `None` if it is dropped.
     fn due(&mut self, now: Instant, packet: &[u8]) -> Option<Instant> {
         if self.shape.cut || !self.passes(packet) {
             return None;
@@ -255,14 +263,15 @@ impl State {
         Some(self.last)
     }
 
-    /// A share of the jitter that looks random and is the same for a while.
+    /// Returns a pseudo-random fraction of the jitter that stays constant for a short interval.
     fn jitter(&self, now: Instant) -> Duration {
         let turn = (now - self.begun).as_millis() / JITTER_EVERY.as_millis();
         let share = (turn as u32).wrapping_mul(0x9e37_79b9) >> 24;
         self.shape.jitter * share / 256
     }
 
-    /// Like a firewall: a connection passes if its first packet was seen.
+    /// Returns true if the first packet of this packet's connection was seen, like a stateful
+    /// firewall.
     fn passes(&mut self, packet: &[u8]) -> bool {
         const TCP: u8 = 6;
         const SYN: u8 = 2;
@@ -276,12 +285,12 @@ impl State {
     }
 }
 
-/// Gives each packet of an interface to the link that leads to its destination.
+/// Routes each packet from an interface to the link for its destination.
 fn read(from: &Iface, links: &[(usize, Arc<Link>)]) {
     let mut buffer = [0; PACKET];
     while let Ok(length) = from.recv(&mut buffer) {
         let packet = buffer.get(..length).unwrap_or_default();
-        // IPv4, whose destination ends with the number of a member.
+        // For IPv4, the last octet of the destination address is the member number.
         let to = packet.get(19).filter(|_| packet.first().is_some_and(|first| first >> 4 == 4));
         let link = links.iter().find(|(end, _)| to.is_some_and(|to| usize::from(*to) == *end));
         if let Some((_, link)) = link {
@@ -290,7 +299,7 @@ fn read(from: &Iface, links: &[(usize, Arc<Link>)]) {
     }
 }
 
-/// The interface of a member in a namespace of its own, or that of this process.
+/// Creates the interface for a member in its own namespace, or the interface for this process.
 fn device(end: usize) -> Iface {
     let name = format!("t{end}");
     let device = Iface::without_packet_info(&name, Mode::Tun)

@@ -2,7 +2,7 @@
 
 use super::{Running, command};
 
-/// A proxy on a free port, and its URL.
+/// Starts a proxy on a free port. Returns it with its URL.
 pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
     let mut program = command();
     program.args(["proxy", "--listen=127.0.0.1:0"]).args(flags);

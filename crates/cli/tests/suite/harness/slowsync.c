@@ -1,12 +1,14 @@
-/* A disk that is slow, for one process and its threads:
+/* Simulates a slow disk for one process and its threads:
  *
  *   slowsync FILE COMMAND [ARGUMENT]...
  *
- * Each fsync and fdatasync of the command begins as many milliseconds late as FILE says at that time. One that waits
- * already goes by what FILE says now, so a disk that hangs is a large number, and it recovers when that is replaced.
+ * Delays each fsync and fdatasync of the command by the number of milliseconds in FILE. The file
+ * also applies to calls that are already waiting, so a large number simulates a hung disk, and
+ * replacing it with a small one lets the disk recover.
  *
- * The kernel holds the calls back (seccomp_unotify(2)), and not a library that is loaded first: programs without the
- * C library, like those in Go, sync too. The command keeps the process id and the parent that this program has. */
+ * The calls are intercepted with seccomp_unotify(2) instead of LD_PRELOAD, so that this also works
+ * for programs that bypass libc, such as Go programs. The command inherits the process ID and the
+ * parent of this program. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <linux/filter.h>
@@ -23,7 +25,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* More syncs at once than this wait in the kernel. */
+/* The maximum number of pending syncs. Any further ones wait in the kernel. */
 #define WAITING_MAX 64
 
 struct waiting {
@@ -50,7 +52,7 @@ static long long delay_ms(const char *path)
 	return delay;
 }
 
-/* Lets syncs go on when their time has come, until the command has ended. */
+/* Resumes each sync once its delay has elapsed, until the command exits. */
 static void hold(int listener, const char *path)
 {
 	struct waiting waiting[WAITING_MAX];
@@ -71,7 +73,7 @@ static void hold(int listener, const char *path)
 				at++;
 				continue;
 			}
-			/* It fails if the process was killed meanwhile. */
+			/* This fails if the process has been killed in the meantime. */
 			struct seccomp_notif_resp go_on = {
 				.id = waiting[at].id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE
 			};
@@ -105,7 +107,7 @@ int main(int argc, char **argv)
 	}
 	if (pipe(number))
 		return fail("pipe");
-	/* The child sees what is opened here from now on, until this process becomes the command. */
+	/* The child shares our file descriptor table until this process execs the command. */
 	switch (syscall(SYS_clone, CLONE_FILES | SIGCHLD, 0, 0, 0, 0)) {
 	case -1:
 		return fail("clone");
@@ -116,7 +118,7 @@ int main(int argc, char **argv)
 	}
 	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 		return fail("prctl");
-	/* Signals that do not kill must not end a wait, or it would begin anew with each. */
+	/* Non-fatal signals must not interrupt a wait, or each one would restart the delay. */
 	listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER,
 			   SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV, &filter);
 	if (listener < 0)

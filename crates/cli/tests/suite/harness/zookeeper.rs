@@ -1,4 +1,4 @@
-//! A small client of ZooKeeper's protocol, with one request at a time.
+//! A minimal ZooKeeper client that sends one request at a time.
 
 use super::{PATIENCE, wait_until};
 use md5::{Digest, Md5};
@@ -16,7 +16,7 @@ pub(crate) const SEQUENTIAL: i32 = 2;
 
 const SASL: i32 = 102;
 
-/// The bytes with their length.
+/// Encodes bytes with a length prefix.
 pub(crate) fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
     [&(bytes.as_ref().len() as i32).to_be_bytes(), bytes.as_ref()].concat()
 }
@@ -27,14 +27,15 @@ fn number(bytes: &[u8]) -> i64 {
 
 pub(crate) struct Client {
     socket: TcpStream,
-    /// The id and the password, as a connect request has them. The id of an expired session is zero.
+    /// The session ID and password, encoded as in a connect request. The ID of an expired session
+    /// is zero.
     pub(crate) session: Vec<u8>,
-    /// The highest zxid that it has seen.
+    /// The highest zxid that the client has seen.
     pub(crate) zxid: i64,
 }
 
 impl Client {
-    /// Waits until the node takes the client. Without `session` it gets a new one.
+    /// Retries until the node accepts the client. If `session` is `None`, creates a new session.
     pub(crate) fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
         let mut client = None;
         wait_until("the node takes a client", || {
@@ -44,7 +45,8 @@ impl Client {
         client.unwrap()
     }
 
-    /// One attempt. `timeout` is that of the session and of each reply.
+    /// Makes one connection attempt. `timeout` is used both as the session timeout and for each
+    /// response.
     pub(crate) fn try_connect(
         port: u16,
         zxid: i64,
@@ -60,7 +62,8 @@ impl Client {
         Ok(Self { socket, session, zxid })
     }
 
-    /// The body of the reply, or its error. After `CONNECTION_LOSS` the client is of no use.
+    /// Sends a request, and returns the response body or the error code. The client is unusable
+    /// after `CONNECTION_LOSS`.
     pub(crate) fn call(&mut self, opcode: i32, fields: &[&[u8]]) -> Result<Vec<u8>, i32> {
         let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), &fields.concat()[..]].concat();
         let mut reply = exchange(&mut self.socket, &request).map_err(|_| CONNECTION_LOSS)?;
@@ -71,21 +74,23 @@ impl Client {
         }
     }
 
-    /// Sends a request, and waits until its reply begins or the connection is closed. It takes nothing of the reply.
+    /// Sends a request, and waits until the response starts to arrive or the connection closes.
+    /// Does not consume the response.
     pub(crate) fn call_without_reading(&mut self, opcode: i32, fields: &[u8]) {
         let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), fields].concat();
         self.socket.write_all(&string(request)).unwrap();
         self.socket.peek(&mut [0]).unwrap();
     }
 
-    /// Sends a request up to so many times, until the server stops reading. It takes no reply.
+    /// Sends a request up to `times` times, or until the server stops reading. Does not read any
+    /// responses.
     pub(crate) fn send_repeatedly(&mut self, opcode: i32, fields: &[u8], times: usize) {
         let request = string([&[0, 0, 0, 1], &opcode.to_be_bytes(), fields].concat());
         self.socket.set_write_timeout(Some(std::time::Duration::from_secs(1))).unwrap();
         let _ = (0..times).try_for_each(|_| self.socket.write_all(&request));
     }
 
-    /// Returns the path of the new znode.
+    /// Creates a znode and returns its path.
     pub(crate) fn create(&mut self, path: &str, data: &str, flags: i32) -> Result<String, i32> {
         let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();
         let mut reply =
@@ -93,7 +98,7 @@ impl Client {
         Ok(String::from_utf8(reply.split_off(4)).unwrap())
     }
 
-    /// Sets the data of a znode, which is created if it is missing.
+    /// Sets the data of a znode, creating the znode if necessary.
     pub(crate) fn set(&mut self, path: &str, data: &str) -> Result<(), i32> {
         match self.call(5, &[&string(path), &string(data), &[0xff; 4]]) {
             Err(NO_NODE) => self.create(path, data, PERSISTENT).map(drop),
@@ -101,18 +106,18 @@ impl Client {
         }
     }
 
-    /// The data with its length, and then the `Stat`.
+    /// Returns the length-prefixed data of a znode, followed by its `Stat`.
     pub(crate) fn get(&mut self, path: &str) -> Result<Vec<u8>, i32> {
         self.call(4, &[&string(path), &[0]])
     }
 
-    /// The data alone.
+    /// Returns the data of a znode as text.
     pub(crate) fn text(&mut self, path: &str) -> Result<String, i32> {
         let reply = self.get(path)?;
         Ok(String::from_utf8(reply[4..][..number(&reply[..4]) as usize].to_vec()).unwrap())
     }
 
-    /// Leaves a watch on a path, whether or not its znode exists.
+    /// Sets a watch on a path, whether or not the znode exists.
     pub(crate) fn watch(&mut self, path: &str) -> Result<(), i32> {
         match self.call(3, &[&string(path), &[1]]) {
             Ok(_) | Err(NO_NODE) => Ok(()),
@@ -157,7 +162,7 @@ fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// The answer to a four-letter word.
+/// Sends a four-letter word and returns the response.
 pub(crate) fn word(port: u16, word: &str) -> io::Result<String> {
     let mut socket = TcpStream::connect(("127.0.0.1", port))?;
     socket.set_read_timeout(Some(PATIENCE))?;
@@ -165,7 +170,7 @@ pub(crate) fn word(port: u16, word: &str) -> io::Result<String> {
     io::read_to_string(socket)
 }
 
-/// Begins a login with DIGEST-MD5, and returns the nonce.
+/// Starts a DIGEST-MD5 login and returns the nonce.
 pub(crate) fn challenge(client: &mut Client) -> String {
     let token = client.call(SASL, &[&string("")]).unwrap().split_off(4);
     let token = String::from_utf8(token).unwrap();

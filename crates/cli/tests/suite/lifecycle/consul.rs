@@ -1,4 +1,5 @@
-//! Consul's dialect: `-retry-join`, `leave`, `force-leave`, `operator raft` and the autopilot's health.
+//! The Consul operator workflow: `-retry-join`, `leave`, `force-leave`, `operator raft` and
+//! autopilot health.
 
 use super::fleet::{self, Attempt, Dialect, Fleet, Step, VOTERS_MAX, fetch, run_tool};
 use super::moves;
@@ -18,7 +19,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     relocate: moves::restart_elsewhere,
     steps: &[
         Step { name: "join", voters: 1..=VOTERS_MAX - 1, weight: 7, run: fleet::join },
-        // A server that leaves a smaller cluster stays a member.
+        // In a smaller cluster, a server that leaves remains a member.
         Step { name: "leave", voters: 4..=VOTERS_MAX, weight: 2, run: leave },
         Step { name: "leave at SIGTERM", voters: 4..=VOTERS_MAX, weight: 2, run: terminate },
         Step { name: "force-leave", voters: 3..=VOTERS_MAX, weight: 2, run: force_leave },
@@ -31,7 +32,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     ],
 };
 
-/// The start line of a server, without the flags that say where its cluster is.
+/// Returns the command line of a server, without the flags that locate its cluster.
 pub(crate) fn agent(fleet: &Fleet, server: usize) -> Command {
     let mut command = called("consul", &fleet.dir);
     command.args(words(&format!(
@@ -65,7 +66,8 @@ fn http_address(fleet: &Fleet, server: usize) -> String {
     format!("127.0.0.1:{}", fleet.api_port(server))
 }
 
-/// Consul is also healthy while a new server waits for its vote, so scripts look for that too.
+/// Checks autopilot health. Consul reports healthy even while a new server is waiting for its vote,
+/// so scripts also check that the server is a voter.
 fn probe(fleet: &Fleet, server: usize) -> Attempt {
     let body = fetch(&http_address(fleet, server), "/v1/operator/autopilot/health")?;
     let health: Value = serde_json::from_str(&body).expect("JSON");
@@ -75,7 +77,7 @@ fn probe(fleet: &Fleet, server: usize) -> Attempt {
     if votes { Ok(()) } else { Err(body) }
 }
 
-/// Runs Consul's own program against a server.
+/// Runs the real Consul CLI against a server.
 pub(crate) fn consul(fleet: &Fleet, at: usize, line: &str) -> Attempt<String> {
     let mut tool = Command::new("consul");
     tool.env("CONSUL_HTTP_ADDR", http_address(fleet, at));
@@ -117,7 +119,7 @@ fn remove_peer(fleet: &mut Fleet) {
     );
 }
 
-/// Nobody removes the old server: Consul's autopilot does that.
+/// Replaces a server without removing the old one, which autopilot does automatically.
 fn replace(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.destroy(server);

@@ -1,4 +1,4 @@
-//! etcd's dialect: `etcdctl member`, `--initial-cluster-state existing` and `/health`.
+//! The etcd operator workflow: `etcdctl member`, `--initial-cluster-state existing` and `/health`.
 
 use super::fleet::{Attempt, Dialect, Fleet, Move, Step, VOTERS_MAX, fetch, run_tool};
 use super::moves;
@@ -22,17 +22,17 @@ pub(crate) const DIALECT: Dialect = Dialect {
         Step { name: "remove", voters: 2..=VOTERS_MAX, weight: 4, run: remove },
         Step { name: "stop and remove", voters: 3..=VOTERS_MAX, weight: 2, run: remove_stopped },
         Step { name: "empty", voters: 3..=VOTERS_MAX, weight: 2, run: replace_disk },
-        // The others must be a quorum while a member is not at its peer URL.
+        // The other members must form a quorum while a member is unreachable at its peer URL.
         Step { voters: 3..=VOTERS_MAX, ..moves::ONE },
         Step { voters: 3..=VOTERS_MAX, ..moves::SWAP },
         Step { voters: 3..=VOTERS_MAX, ..moves::ALL },
     ],
 };
 
-/// The same script for etcd itself.
+/// The same workflow, run against real etcd.
 pub(crate) const REAL: Dialect = Dialect { name: "real-etcd", command: real_command, ..DIALECT };
 
-/// The errors of a repeated `member add`, `promote` and `remove`.
+/// The errors returned when `member add`, `promote` or `remove` is repeated.
 pub(crate) const ADDED: &str = "Peer URLs already exists";
 pub(crate) const PROMOTED: &str = "can only promote a learner member\n";
 const REMOVED: &str = "member not found";
@@ -48,7 +48,7 @@ fn real_command(fleet: &Fleet, server: usize) -> Command {
     with_initial_cluster(without_our_words(Command::new(program)), fleet, server)
 }
 
-/// `trimaran server`, at the place of this server.
+/// Returns a `trimaran server` command for this server.
 pub(crate) fn own_server(fleet: &Fleet, server: usize) -> Command {
     let mut command = Command::new(program());
     if fleet.is_in_network {
@@ -59,7 +59,7 @@ pub(crate) fn own_server(fleet: &Fleet, server: usize) -> Command {
     without_our_words(command)
 }
 
-/// Adds the name, the directory, the addresses and the certificate of a server.
+/// Adds the flags for a server's name, directory, addresses and certificate.
 pub(crate) fn with_identity(mut command: Command, fleet: &Fleet, server: usize) -> Command {
     let client = fleet.client_url(server);
     let peer = peer_url(fleet, server);
@@ -69,7 +69,7 @@ pub(crate) fn with_identity(mut command: Command, fleet: &Fleet, server: usize) 
     with_certificate(command, fleet, server)
 }
 
-/// Adds the flags for TLS between the servers, if the fleet has that.
+/// Adds the peer TLS flags if the fleet uses TLS.
 pub(crate) fn with_certificate(mut command: Command, fleet: &Fleet, server: usize) -> Command {
     if fleet.has_tls {
         let stem = fleet.certificate(server);
@@ -97,7 +97,7 @@ pub(crate) fn etcdctl(url: &str, line: &str) -> Attempt<String> {
     run_tool(harness::etcdctl(), &format!("--endpoints {url} {line}"))
 }
 
-/// Repeats `etcdctl member LINE` at a server until it succeeds, or fails with `done`.
+/// Retries `etcdctl member LINE` on a server until it succeeds or fails with the error `done`.
 fn change_members(fleet: &Fleet, at: usize, line: &str, done: &str) {
     fleet.retry_change(&format!("etcdctl member {line}, at n{at}"), done, || {
         etcdctl(&fleet.client_url(at), &format!("member {line}"))
@@ -153,7 +153,7 @@ fn remove_stopped(fleet: &mut Fleet) {
     remove_member(fleet, server);
 }
 
-/// etcd takes an emptied server back only as a new member.
+/// Replaces a server's disk. etcd only accepts a wiped server as a new member.
 fn replace_disk(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.empty(server);
@@ -162,7 +162,8 @@ fn replace_disk(fleet: &mut Fleet) {
     fleet.start_until_ready(&[server]);
 }
 
-/// etcd needs `member update`, and so a quorum: servers move one at a time, and swap by way of a third address.
+/// Moves servers one at a time, because etcd requires `member update` and therefore a quorum. A
+/// swap goes through a third address.
 fn relocate(fleet: &mut Fleet, moves: &[Move]) {
     for Move { server, ip } in moves {
         if let Some(occupant) = fleet.voters.iter().copied().find(|it| fleet.ip(*it) == *ip) {

@@ -1,4 +1,4 @@
-//! The servers of one script, and what the script has been told about them. Servers are numbered from 1.
+//! Manages the servers of one script and tracks their expected state. Servers are numbered from 1.
 
 use crate::as_etcd::words;
 use crate::chaos::load::Shared;
@@ -21,38 +21,39 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::runtime::Runtime;
 
-/// The smallest cluster that tolerates two losses.
+/// The size of the smallest cluster that tolerates two failures.
 pub(crate) const VOTERS_MAX: usize = 5;
-/// How long one attempt of a probe or a write may take.
+/// The timeout for one attempt of a probe or a write.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time between two attempts.
+/// The maximum interval between two attempts.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// The name that every certificate has beside its address. Consul demands this one.
+/// The name that every certificate contains in addition to its address. Consul requires this name.
 pub(crate) const SERVER_NAME: &str = "server.dc1.consul";
-/// What the script writes to its keys.
+/// The value that the script writes to its keys.
 const VALUE: &str = "written";
 
-/// The result of a command or a probe. The error is what the server or the tool said.
+/// The result of a command or a probe. The error is the output of the server or tool.
 pub(crate) type Attempt<T = ()> = Result<T, String>;
 
-/// How the operators of one system start, probe and change a cluster.
+/// Describes how the operators of one system start, probe and reconfigure a cluster.
 pub(crate) struct Dialect {
     pub(crate) name: &'static str,
-    /// The stores that its clients use, out of [`STORES`].
+    /// The stores that this system's clients use, as indexes into [`STORES`].
     pub(crate) stores: &'static [usize],
-    /// How many servers these stores can lose at once, however many vote.
+    /// The maximum number of simultaneous server failures that these stores tolerate, regardless of
+    /// the number of voters.
     pub(crate) losses_max: usize,
-    /// The start line of a server, for the present voters.
+    /// Returns the command line of a server, given the current voters.
     pub(crate) command: fn(&Fleet, usize) -> Command,
     pub(crate) probe: fn(&Fleet, usize) -> Attempt,
     /// Runs before the first random step.
     pub(crate) prepare: fn(&mut Fleet),
-    /// Takes running voters to other addresses, with their disks.
+    /// Moves running voters to new addresses, keeping their disks.
     pub(crate) relocate: fn(&mut Fleet, &[Move]),
     pub(crate) steps: &'static [Step],
 }
 
-/// A server and its next address.
+/// A server and its new address.
 pub(crate) struct Move {
     pub(crate) server: usize,
     pub(crate) ip: String,
@@ -61,34 +62,37 @@ pub(crate) struct Move {
 struct Machine {
     ip: String,
     api_port: u16,
-    /// The length of its log at its last start.
+    /// The length of the server's log file when it was last started.
     log_offset: usize,
 }
 
-/// One task of an operator. It returns at its last reply or green probe, and all voters run then.
+/// One operator task. It returns as soon as its last command or probe succeeds, at which point all
+/// voters are running.
 pub(crate) struct Step {
     pub(crate) name: &'static str,
-    /// The numbers of voters at which it is permitted.
+    /// The voter counts for which this step is allowed.
     pub(crate) voters: RangeInclusive<usize>,
-    /// How often it is chosen, relative to the other steps.
+    /// The relative probability of choosing this step.
     pub(crate) weight: usize,
     pub(crate) run: fn(&mut Fleet),
 }
 
-/// The processes of one cluster. If the test fails, it keeps their files and prints what the script did.
+/// The processes of one cluster. If the test fails, their files are kept and the script's steps are
+/// printed.
 pub(crate) struct Fleet {
     pub(crate) dialect: &'static Dialect,
     pub(crate) dir: PathBuf,
-    /// The servers that vote, or will at the end of the present step.
+    /// The servers that are voters, or will be by the end of the current step.
     pub(crate) voters: Vec<usize>,
     pub(crate) started_last: usize,
-    /// Whether the cluster exists, so that a server without data must join it.
+    /// Whether the cluster has been bootstrapped, in which case a server without data must join it.
     pub(crate) is_founded: bool,
-    /// Whether each server runs at its member of the [`Network`], and not at a loopback address.
+    /// Whether the servers run in the simulated [`Network`] instead of on loopback addresses.
     pub(crate) is_in_network: bool,
-    /// Whether the servers use TLS between them.
+    /// Whether the servers use peer TLS.
     pub(crate) has_tls: bool,
-    /// Makes all choices. None depends on timing, so a seed always gives the same steps.
+    /// The source of all random choices. No choice depends on timing, so a seed always produces the
+    /// same steps.
     pub(crate) prng: Prng,
     pub(crate) clients: Arc<Shared>,
     pub(crate) begun: Instant,
@@ -122,7 +126,7 @@ impl Fleet {
         }
     }
 
-    /// Starts a cluster of so many servers, and writes to it.
+    /// Bootstraps a cluster of `count` servers and writes to it.
     pub(crate) fn found(&mut self, count: usize) {
         let founders: Vec<_> = (0..count).map(|_| self.new_voter()).collect();
         self.start_until_ready(&founders);
@@ -137,30 +141,31 @@ impl Fleet {
         self.machines[server - 1].ip.clone()
     }
 
-    /// An address that no server has had.
+    /// Returns an address that no server has used before.
     pub(crate) fn new_ip(&mut self) -> String {
         if self.unused_ips.is_empty() {
-            // No other test has this port, so none has the addresses that are made of it.
+            // Derive the addresses from a reserved port, so that they are unique to this test.
             let [high, low] = port().to_be_bytes();
             self.unused_ips.extend((1..255).rev().map(|host| format!("127.{high}.{low}.{host}")));
         }
         self.unused_ips.pop().expect("it was filled")
     }
 
-    /// Kills a server, and gives it this address in all later start lines.
+    /// Kills a server and assigns it this address for all later starts.
     pub(crate) fn set_ip(&mut self, server: usize, ip: &str) {
         self.kill(server);
         self.note(&format!("  move n{server} from {} to {ip}", self.ip(server)));
         self.machines[server - 1].ip = ip.to_owned();
     }
 
-    /// The same with a new address.
+    /// Kills a server and assigns it an unused address for all later starts.
     pub(crate) fn change_ip(&mut self, server: usize) {
         let ip = self.new_ip();
         self.set_ip(server, &ip);
     }
 
-    /// The path, without `.crt` or `.key`, of a certificate for the present address of a server. `ca.crt` has signed it.
+    /// Returns the path, without `.crt` or `.key`, of a certificate for a server's current address.
+    /// It is signed by `ca.crt`.
     pub(crate) fn certificate(&self, server: usize) -> String {
         if !self.dir.join("ca.crt").exists() {
             certs(&self.dir, &["init"]).ok();
@@ -173,7 +178,8 @@ impl Fleet {
         self.dir.join(name).display().to_string()
     }
 
-    /// The address of etcd's API. All dialects use Consul's ports, which are the same at each server.
+    /// Returns the URL of a server's etcd API. All workflows use Consul's port numbers, which are
+    /// the same on every server.
     pub(crate) fn client_url(&self, server: usize) -> String {
         format!("http://{}:8301", self.ip(server))
     }
@@ -182,7 +188,7 @@ impl Fleet {
         format!("{}:8300", self.ip(server))
     }
 
-    /// The port of ZooKeeper's or Consul's API, at 127.0.0.1.
+    /// Returns the port of a server's ZooKeeper or Consul API on 127.0.0.1.
     pub(crate) fn api_port(&self, server: usize) -> u16 {
         self.machines[server - 1].api_port
     }
@@ -191,7 +197,7 @@ impl Fleet {
         self.dir.join(format!("n{server}"))
     }
 
-    /// Takes a new machine, without starting it.
+    /// Allocates a new machine as a voter, without starting it.
     pub(crate) fn new_voter(&mut self) -> usize {
         let ip = self.new_ip();
         self.machines.push(Machine { ip, api_port: port(), log_offset: 0 });
@@ -220,7 +226,7 @@ impl Fleet {
 
     pub(crate) fn start_with(&mut self, server: usize, mut command: Command) {
         self.note(&format!("  start n{server}"));
-        // With small files, a new member needs a checkpoint and not only the log.
+        // Use small files, so that a new member needs a checkpoint as well as the log.
         command.env("TRIMARAN_SEGMENT_BYTES", "2097152").env("TRIMARAN_CHECKPOINT_BYTES", "65536");
         let log = append_to(&self.log_path(server));
         self.machines[server - 1].log_offset = log.metadata().expect("a file").len() as usize;
@@ -250,7 +256,7 @@ impl Fleet {
         self.dir.join(format!("n{server}.log"))
     }
 
-    /// What a server has logged since its last start.
+    /// Returns a server's log output since its last start.
     pub(crate) fn log(&self, server: usize) -> String {
         let log = fs::read(self.log_path(server)).expect("it has been started");
         String::from_utf8_lossy(&log[self.machines[server - 1].log_offset..]).into_owned()
@@ -264,7 +270,7 @@ impl Fleet {
         assert!(lives(self.pid(server)), "n{server} has exited:\n{}", self.log(server));
     }
 
-    /// Returns the exit code.
+    /// Waits for a server to exit and returns its exit code.
     pub(crate) fn wait_for_exit(&mut self, server: usize) -> Option<i32> {
         wait_until(&format!("n{server} exits"), || !lives(self.pid(server)));
         self.running.remove(&server).expect("it was started").wait()
@@ -276,7 +282,7 @@ impl Fleet {
         }
     }
 
-    /// Sends a signal, and waits for the exit.
+    /// Sends a signal to a server and waits for it to exit.
     pub(crate) fn stop(&mut self, server: usize, signal: Signal) {
         self.note(&format!("  stop n{server} with {signal:?}"));
         let mut process = self.running.remove(&server).expect("it runs");
@@ -291,13 +297,13 @@ impl Fleet {
         self.note(&format!("  empty n{server}"));
     }
 
-    /// Empties a server that never returns.
+    /// Kills and wipes a server permanently.
     pub(crate) fn destroy(&mut self, server: usize) {
         self.empty(server);
         self.voters = self.others(server);
     }
 
-    /// Kills these servers, demands a write of the others, and starts them again.
+    /// Kills these servers, checks that the others still accept writes, and restarts them.
     pub(crate) fn write_without(&mut self, victims: &[usize]) {
         for server in victims {
             self.kill(*server);
@@ -306,7 +312,7 @@ impl Fleet {
         self.start_until_ready(victims);
     }
 
-    /// Fails unless every store of the dialect acknowledges writes.
+    /// Asserts that every store of this workflow acknowledges writes.
     pub(crate) fn write(&self) {
         for kind in self.dialect.stores {
             self.write_to(*kind);
@@ -319,7 +325,7 @@ impl Fleet {
         self.retry(&format!("write to {}", STORES[kind]), || {
             turn += 1;
             store.connect(&self.targets(), turn);
-            // Several keys reach several shards.
+            // Write several keys, to cover several shards.
             for key in 0..8 {
                 store.write(&format!("script-{key}"), VALUE).ok_or("no acknowledgement")?;
             }
@@ -348,7 +354,7 @@ impl Fleet {
         Targets { etcd, zookeeper: ports.clone(), consul: ports, timeout: ATTEMPT_TIMEOUT }
     }
 
-    /// Repeats an attempt, and returns in the instant in which it succeeds.
+    /// Retries an attempt, and returns as soon as it succeeds.
     pub(crate) fn retry<T>(&self, what: &str, mut attempt: impl FnMut() -> Attempt<T>) -> T {
         let begun = Instant::now();
         let mut attempts = 1;
@@ -361,13 +367,13 @@ impl Fleet {
                 Err(error) => assert!(begun.elapsed() < PATIENCE, "{what}: {error}"),
             }
             attempts += 1;
-            // Attempts without a pause would take the processor from the servers.
+            // Back off, so that the retries do not starve the servers of CPU.
             std::thread::sleep((begun.elapsed() / 20).min(RETRY_INTERVAL_MAX));
         }
     }
 
-    /// Repeats a change of the members. After the first attempt the error `done` is a success too: it says that an
-    /// earlier attempt has taken effect.
+    /// Retries a membership change. After the first attempt, the error `done` also counts as
+    /// success, because it means that an earlier attempt took effect.
     pub(crate) fn retry_change(
         &self,
         what: &str,
@@ -383,7 +389,7 @@ impl Fleet {
         });
     }
 
-    /// Adds a line to the script's log, with the time of day that the servers' logs have.
+    /// Adds a line to the script's log, with a timestamp that matches the server logs.
     pub(crate) fn note(&self, line: &str) {
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("a clock");
         let seconds = now.as_secs();
@@ -404,26 +410,26 @@ impl Drop for Fleet {
     }
 }
 
-/// The step in which a new server finds the cluster through its start line.
+/// Adds a new server that finds the cluster through its command line.
 pub(crate) fn join(fleet: &mut Fleet) {
     let server = fleet.new_voter();
     fleet.start_until_ready(&[server]);
 }
 
-/// The step in which a server returns on an empty disk.
+/// Restarts a server with a wiped disk.
 pub(crate) fn replace_disk(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.empty(server);
     fleet.start_until_ready(&[server]);
 }
 
-/// Runs a tool, and returns what it printed.
+/// Runs a tool and returns its output.
 pub(crate) fn run_tool(tool: Command, line: &str) -> Attempt<String> {
     let result = output(tool, &words(line));
     if result.code == Some(0) { Ok(result.out) } else { Err(result.out + &result.err) }
 }
 
-/// The body of a page, if its status is 200.
+/// Fetches a page, and returns its body if the status is 200.
 pub(crate) fn fetch(at: &str, path: &str) -> Attempt<String> {
     let line = format!("GET {path}");
     let socket = Request { timeout: ATTEMPT_TIMEOUT, ..Request::new(&line) }.send(at);

@@ -1,10 +1,11 @@
-//! Members come, move and go under a script that never waits: it takes each reply and each green probe as permission
-//! to destroy the next machine.
+//! Adds, moves and removes members with a script that never waits longer than it has to. The script
+//! treats each successful command or probe as permission to destroy the next machine.
 //!
-//! `fleet` has the processes. Each dialect has a module with its start line, its probe and its steps. The tests here
-//! run random steps, and `regressions` has the sequences that once lost a cluster.
+//! `fleet` manages the processes. Each system's operator workflow (a `Dialect`) has a module with
+//! its command line, its probe and its steps. The tests in this module run random steps, and
+//! `regressions` contains the sequences that used to make a cluster unrecoverable.
 //!
-//! `cargo xtask test` runs a few steps, and `cargo xtask lifecycle` a hundred.
+//! `cargo xtask test` runs a few steps, and `cargo xtask lifecycle` runs a hundred.
 
 pub(crate) mod consul;
 pub(crate) mod etcd;
@@ -21,7 +22,8 @@ use rustix::process::Signal;
 
 const SHORT_RUN_STEPS: u64 = 6;
 
-/// The steps of every dialect. Only a kill shows whether the step before it was really done, so kills are frequent.
+/// The steps shared by all workflows. Kills are frequent, because only a kill reveals whether the
+/// previous step really finished.
 static COMMON_STEPS: [Step; 3] = [
     Step { name: "kill a minority", voters: 3..=VOTERS_MAX, weight: 10, run: kill_minority },
     Step { name: "restart", voters: 1..=VOTERS_MAX, weight: 1, run: restart },
@@ -40,7 +42,7 @@ fn random_steps_lose_nothing_with_etcd() {
     run_random_steps(&etcd::DIALECT);
 }
 
-/// The script asks no more of Trimaran than etcd gives.
+/// Checks that the script does not require more of Trimaran than etcd provides.
 #[test]
 #[ignore = "needs etcd and etcdctl"]
 fn random_steps_lose_nothing_with_real_etcd() {
@@ -103,7 +105,7 @@ fn choose_step(fleet: &mut Fleet) -> &'static Step {
     fleet.prng.pick(&choices).copied().expect("a restart is always possible")
 }
 
-/// Spares the voter that started last, so that the quorum depends on it.
+/// Kills a minority. The most recently started voter is spared, so that the quorum depends on it.
 fn kill_minority(fleet: &mut Fleet) {
     let count = ((fleet.voters.len() - 1) / 2).min(fleet.dialect.losses_max);
     let mut victims = fleet.others(fleet.started_last);
@@ -113,14 +115,15 @@ fn kill_minority(fleet: &mut Fleet) {
     fleet.write_without(&victims);
 }
 
-/// SIGINT stops a server of any dialect in good order. At SIGTERM, Consul's would leave.
+/// Restarts a voter with SIGINT, which stops every kind of server gracefully. SIGTERM would make a
+/// Consul server leave the cluster.
 fn restart(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.stop(server, Signal::INT);
     fleet.start_until_ready(&[server]);
 }
 
-/// What a reply has promised must also be on the disks.
+/// Kills and restarts all servers, to check that every acknowledged change is durable.
 fn kill_all(fleet: &mut Fleet) {
     let voters = fleet.voters.clone();
     for server in &voters {

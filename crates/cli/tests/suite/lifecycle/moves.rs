@@ -1,5 +1,5 @@
-//! The steps in which servers change their addresses and keep their disks. A lone server does not move here, so
-//! that a short run reaches a cluster of several.
+//! Steps in which servers change their addresses but keep their disks. These steps do not apply to
+//! a single server, so that even a short run reaches a multi-server cluster.
 
 use super::fleet::{Fleet, Move, Step, VOTERS_MAX};
 
@@ -33,7 +33,7 @@ fn move_all(fleet: &mut Fleet) {
     (fleet.dialect.relocate)(fleet, &moves);
 }
 
-/// Kills all of these servers, starts them at their next addresses, and returns their numbers.
+/// Kills these servers, restarts them at their new addresses, and returns their numbers.
 pub(super) fn start_elsewhere(fleet: &mut Fleet, moves: &[Move]) -> Vec<usize> {
     for Move { server, ip } in moves {
         fleet.set_ip(*server, ip);
@@ -45,7 +45,8 @@ pub(super) fn start_elsewhere(fleet: &mut Fleet, moves: &[Move]) -> Vec<usize> {
     servers
 }
 
-/// Moves servers as a scheduler moves pods: the others get no command and no new configuration.
+/// Moves servers the way a scheduler moves pods, without any command or configuration change on the
+/// other servers.
 pub(super) fn restart_elsewhere(fleet: &mut Fleet, moves: &[Move]) {
     for server in start_elsewhere(fleet, moves) {
         fleet.wait_until_ready(server);

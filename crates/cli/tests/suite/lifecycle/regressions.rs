@@ -1,4 +1,5 @@
-//! Ordinary changes of members that lost a cluster of 0.1.0, while etcd, ZooKeeper and Consul keep theirs.
+//! Regression tests for routine membership changes that made a 0.1.0 cluster unrecoverable,
+//! although etcd, ZooKeeper and Consul handle them.
 
 use super::etcd::{self, etcdctl};
 use super::fleet::{Fleet, run_tool};
@@ -9,19 +10,21 @@ use crate::startup::remedies::find_command;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The restored store has so many values of [`VALUE_BYTES`]. Its copy takes 16 election timeouts.
+/// The number of values of size [`VALUE_BYTES`] in the restored store. Copying the store takes 16
+/// election timeouts.
 const VALUES: u64 = 20;
 const VALUE_BYTES: u64 = 1_000_000;
 /// 10 Mbit/s.
 const LINK_BYTES_PER_SECOND: u64 = 1_250_000;
 
-/// The reply came before the groups had dropped the member, so the other one had no leader for good.
+/// Regression test: the command returned before all groups had removed the member, so the remaining
+/// member was permanently left without a leader.
 #[test]
 #[ignore = "needs etcdctl"]
 fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
     let mut fleet = Fleet::new("removal", &etcd::DIALECT);
     fleet.found(1);
-    // The first is a follower, and the second the leader.
+    // Remove a follower first, and then the leader.
     for server in [2, 1] {
         etcd::add(&mut fleet);
         etcd::remove_member(&mut fleet, server);
@@ -30,10 +33,11 @@ fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
     }
 }
 
-/// The command went on asking the removed member about its shards, and failed although the removal had succeeded.
+/// Regression test: the command kept querying the removed member about its shards, and failed
+/// although the removal had succeeded.
 #[test]
 #[ignore = "long"]
-fn a_holder_of_shards_can_be_removed_through_its_own_endpoint() {
+fn a_member_with_shards_can_be_removed_through_its_own_endpoint() {
     let mut fleet = Fleet::new("own-removal", &trimaran::DIALECT);
     fleet.found(1);
     (trimaran::DIALECT.prepare)(&mut fleet);
@@ -46,7 +50,8 @@ fn a_holder_of_shards_can_be_removed_through_its_own_endpoint() {
     fleet.write();
 }
 
-/// A restored store stands at index 1, so an empty member counted as caught up, and got its vote.
+/// Regression test: a restored store is at index 1, so an empty member appeared to be caught up and
+/// was promoted.
 #[test]
 #[ignore = "needs etcdctl and network namespaces"]
 fn a_member_that_joins_a_restored_node_has_no_vote_during_the_copy() {
@@ -64,7 +69,7 @@ fn a_member_that_joins_a_restored_node_has_no_vote_during_the_copy() {
     });
 }
 
-/// `member promote` asked only whether the learner had the metadata.
+/// Regression test: `member promote` only checked that the learner had the metadata.
 #[test]
 #[ignore = "needs etcdctl and network namespaces"]
 fn a_learner_of_a_restored_node_is_not_promoted_during_the_copy() {
@@ -95,7 +100,7 @@ fn a_learner_of_a_restored_node_is_not_promoted_during_the_copy() {
     });
 }
 
-/// The error only said to repeat the call until it succeeds, which it never did.
+/// Regression test: the error only suggested retrying, but a retry never succeeded.
 #[test]
 #[ignore = "needs etcdctl and network namespaces"]
 fn a_removal_names_the_new_member_that_died_during_its_copy() {
@@ -127,7 +132,8 @@ fn a_removal_names_the_new_member_that_died_during_its_copy() {
         });
         assert!(error.contains("blocked by n4, a new member that stopped"), "{error}");
 
-        // Our own command keeps waiting, and finishes once the printed fix has been applied.
+        // Unlike etcdctl, our command keeps waiting, and finishes once the suggested fix has been
+        // applied.
         let mut command = harness::command();
         command.args(["--endpoints", &url, "member", "remove", "n3"]);
         command.stderr(std::fs::File::create("notes").expect("a file"));
@@ -147,7 +153,8 @@ fn narrow_network() -> Network {
     network
 }
 
-/// Writes the backup to the working directory, which [`in_namespaces`] has made.
+/// Starts a node that is restored from a backup. The backup is written to the working directory
+/// that [`in_namespaces`] created.
 fn restored_node(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &etcd::DIALECT);
     fleet.is_in_network = true;
@@ -171,7 +178,7 @@ fn restored_node(name: &str) -> Fleet {
 fn put_large_values(fleet: &mut Fleet, count: u64) {
     let url = fleet.client_url(1);
     for key in 0..count {
-        // Equal values would be sent only once.
+        // Use random values, because identical values would only be sent once.
         let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
         std::fs::write("value", value).expect("a file");
         fleet.retry("put a large value", || {
@@ -182,7 +189,7 @@ fn put_large_values(fleet: &mut Fleet, count: u64) {
     }
 }
 
-/// Kills the second server. Its link is fast afterwards, to keep the test short.
+/// Kills the second server during its copy. Its link is then made fast, to keep the test short.
 fn kill_during_copy(fleet: &mut Fleet, network: &Network) {
     wait_until("a third of the store is sent", || network.bytes((1, 2)) > VALUES * VALUE_BYTES / 3);
     etcdctl(&fleet.client_url(1), "put during copy").expect("writes go on");
@@ -200,17 +207,19 @@ fn assert_second_has_the_data(fleet: &mut Fleet) {
     });
 }
 
-/// An emptied server had a `Mode` before it had a vote, so the ensemble lost its quorum for good.
+/// Regression test: a wiped server reported a `Mode` before it could vote, so the ensemble
+/// permanently lost its quorum.
 #[test]
 #[ignore = "needs zkCli.sh"]
-fn the_next_follower_can_be_emptied_as_soon_as_srvr_has_a_mode() {
+fn the_next_follower_can_be_wiped_as_soon_as_srvr_reports_a_mode() {
     empty_both_followers("mode", |_| ());
 }
 
-/// `mntr` spoke of the tree alone, and the other groups got their voters later.
+/// Regression test: `mntr` only covered the ZooKeeper keyspace, and the other groups gained their
+/// voters later.
 #[test]
 #[ignore = "needs zkCli.sh"]
-fn the_next_follower_can_be_emptied_as_soon_as_mntr_counts_two_synced_followers() {
+fn the_next_follower_can_be_wiped_as_soon_as_mntr_counts_two_synced_followers() {
     empty_both_followers("synced", |fleet| {
         find_server(fleet, "mntr", "zk_synced_followers\t2\n");
     });
@@ -220,7 +229,7 @@ fn empty_both_followers(name: &str, further_probe: fn(&Fleet)) {
     let mut fleet = Fleet::new(name, &zookeeper::DIALECT);
     fleet.found(3);
     let leader = find_server(&fleet, "srvr", "Mode: leader");
-    // A probe that is green too early loses a race only at times.
+    // Repeat, because a probe that passes too early only loses the race occasionally.
     for follower in fleet.others(leader).repeat(2) {
         fleet.empty(follower);
         fleet.start_until_ready(&[follower]);
@@ -230,7 +239,7 @@ fn empty_both_followers(name: &str, further_probe: fn(&Fleet)) {
     assert_tree_is_kept(&fleet);
 }
 
-/// Waits for a server whose answer to a four-letter word contains `part`.
+/// Waits for a server whose response to a four-letter word contains `part`.
 fn find_server(fleet: &Fleet, word: &str, part: &str) -> usize {
     fleet.retry(&format!("look for {part:?}"), || {
         for server in &fleet.voters {
@@ -251,7 +260,8 @@ fn assert_tree_is_kept(fleet: &Fleet) {
     });
 }
 
-/// The stopped servers kept their votes, so there were no writes after the second stop.
+/// Regression test: stopped servers kept their votes, so writes failed after the second server was
+/// stopped.
 #[test]
 #[ignore = "needs consul"]
 fn a_new_consul_server_takes_the_vote_of_a_stopped_one() {
@@ -273,7 +283,8 @@ fn a_new_consul_server_takes_the_vote_of_a_stopped_one() {
     consul::call(&fleet, fleet.started_last, "kv get script-0");
 }
 
-/// The new server became a fourth voter, so two of the three in the files were no quorum.
+/// Regression test: the new server became a fourth voter, so two of the three configured servers
+/// were not a quorum.
 #[test]
 #[ignore = "needs zkCli.sh"]
 fn a_server_that_replaces_another_in_all_files_takes_its_vote() {

@@ -1,4 +1,5 @@
-//! Trimaran's own dialect: `--join`, `member`, `member maintenance --drain`, `/readyz` and `status --wait`, with a sharded keyspace.
+//! The native operator workflow, with a sharded keyspace: `--join`, `member`,
+//! `member maintenance --drain`, `/readyz` and `status --wait`.
 
 use super::etcd::{self, ADDED, PROMOTED, peer_url};
 use super::fleet::{self, Attempt, Dialect, Fleet, SERVER_NAME, Step, VOTERS_MAX, fetch, run_tool};
@@ -7,9 +8,9 @@ use crate::chaos::stores::{self, NAME};
 use crate::harness;
 use std::process::Command;
 
-/// The replicas of each shard, if there are so many members.
+/// The number of replicas per shard, if there are enough members.
 const REPLICAS: usize = 3;
-/// The error of a repeated `member remove NAME`.
+/// The error returned when `member remove NAME` is repeated.
 const REMOVED: &str = "does not exist";
 
 pub(crate) const DIALECT: Dialect = Dialect {
@@ -54,14 +55,15 @@ pub(crate) fn call(fleet: &Fleet, at: usize, line: &str) {
     fleet.retry(&format!("trimaran {line}, at n{at}"), || attempt(fleet, at, line));
 }
 
-/// Repeats `trimaran member VERB SERVER` until it succeeds, or fails with `done`.
+/// Retries `trimaran member VERB SERVER` until it succeeds or fails with the error `done`.
 fn change_member(fleet: &mut Fleet, verb: &str, server: usize, done: &str) {
     let at = fleet.pick_other(server);
     let line = format!("member {verb} n{server}");
     fleet.retry_change(&format!("trimaran {line}, at n{at}"), done, || attempt(fleet, at, &line));
 }
 
-/// The reply to `keyspace set` only says that the copying has begun.
+/// Changes the replica count and waits for the change to finish. `keyspace set` returns as soon as
+/// the copy has started.
 fn set_replicas(fleet: &mut Fleet, count: usize) {
     let at = fleet.pick_voter();
     call(fleet, at, &format!("keyspace set {NAME} --replicas {count}"));
@@ -109,7 +111,8 @@ fn remove_stopped(fleet: &mut Fleet) {
     change_member(fleet, "remove", server, REMOVED);
 }
 
-/// No shard needs a drained server, so a second one may fail with it if the voters tolerate that.
+/// Drains a server. No shard depends on it afterwards, so a second server may fail along with it if
+/// there are enough voters.
 fn drain(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     let at = fleet.pick_voter();
@@ -126,7 +129,8 @@ fn replace(fleet: &mut Fleet) {
     let server = fleet.pick_voter();
     fleet.destroy(server);
     fleet::join(fleet);
-    // In a larger cluster some replicas move to other members, of which the newcomer's probe says nothing.
+    // In a larger cluster, some replicas move to other members, which the new member's probe does
+    // not cover.
     if fleet.voters.len() == REPLICAS {
         let victim = fleet.pick_other(fleet.started_last);
         fleet.write_without(&[victim]);

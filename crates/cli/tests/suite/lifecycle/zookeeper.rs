@@ -1,4 +1,4 @@
-//! ZooKeeper's dialect: `zoo.cfg`, rolling restarts, `reconfig` and the four-letter words.
+//! The ZooKeeper operator workflow: `zoo.cfg`, rolling restarts, `reconfig` and four-letter words.
 
 use super::etcd::{own_server, with_certificate};
 use super::fleet::{self, Attempt, Dialect, Fleet, Move, Step, VOTERS_MAX};
@@ -37,7 +37,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
 
 const PARTICIPANT: &str = "participant";
 const OBSERVER: &str = "observer";
-/// The file with the settings that every `zoo.cfg` begins with.
+/// The file with the settings that are common to every `zoo.cfg`.
 const TEMPLATE: &str = "template.cfg";
 
 fn command(fleet: &Fleet, server: usize, role: &str) -> Command {
@@ -65,7 +65,7 @@ fn server_line(fleet: &Fleet, server: usize, role: &str) -> String {
     format!("server.{server}={}:3888:{role};127.0.0.1:{port}", fleet.peer_address(server))
 }
 
-/// Succeeds if the answer to a four-letter word contains `part`.
+/// Succeeds if the response to a four-letter word contains `part`.
 pub(crate) fn expect(fleet: &Fleet, server: usize, command: &str, part: &str) -> Attempt {
     let answer = word(fleet.api_port(server), command).map_err(|error| error.to_string())?;
     if answer.contains(part) { Ok(()) } else { Err(answer) }
@@ -78,7 +78,8 @@ fn restart_in_turn(fleet: &mut Fleet, servers: Vec<usize>) {
     }
 }
 
-/// An ensemble changes either by `reconfig` or by its files, and a rolling restart switches between the two.
+/// Replaces the common settings with a rolling restart. An ensemble is reconfigured either with
+/// `reconfig` or through its files, and this switches between the two.
 fn set_template(fleet: &mut Fleet, settings: &str) {
     if template(fleet) != settings {
         fs::write(fleet.dir.join(TEMPLATE), settings).expect("a file");
@@ -86,7 +87,8 @@ fn set_template(fleet: &mut Fleet, settings: &str) {
     }
 }
 
-/// Sends the request itself, because the time that `zkCli.sh` takes to exit would help the cluster.
+/// Sends a `reconfig` request directly. `zkCli.sh` is slow to exit, which would give the cluster
+/// extra time and hide races.
 fn reconfig(fleet: &Fleet, at: usize, joining: Option<&str>, leaving: Option<usize>) {
     let leaving = leaving.map(|it| it.to_string());
     fleet.retry(&format!("reconfig adds {joining:?} and removes {leaving:?}, at n{at}"), || {
@@ -108,7 +110,7 @@ fn remove_server(fleet: &mut Fleet, server: usize) {
     reconfig(fleet, at, None, Some(server));
 }
 
-/// ZooKeeper's guide starts a new server before the `reconfig` that adds it.
+/// Starts a new server before the `reconfig` that adds it, as the ZooKeeper guide recommends.
 fn start_joiner(fleet: &mut Fleet, role: &str) -> usize {
     set_template(fleet, RECONFIG);
     let server = fleet.new_voter();
@@ -143,7 +145,7 @@ fn remove_stopped(fleet: &mut Fleet) {
     remove_server(fleet, server);
 }
 
-/// The server returns with the directory that it had.
+/// Removes a server and adds it back with its old data directory.
 fn add_again(fleet: &mut Fleet) {
     set_template(fleet, RECONFIG);
     let server = fleet.pick_voter();
@@ -157,7 +159,7 @@ fn add_again(fleet: &mut Fleet) {
 fn swap(fleet: &mut Fleet) {
     let new = start_joiner(fleet, PARTICIPANT);
     if fleet.voters.len() <= 3 {
-        // Most participants of the new list must be members already.
+        // A majority of the participants in the new configuration must already be members.
         give_role(fleet, new, OBSERVER);
         fleet.wait_until_ready(new);
     }
@@ -167,7 +169,7 @@ fn swap(fleet: &mut Fleet) {
     fleet.destroy(old);
 }
 
-/// Starts a new server, and restarts the others with files that list the present voters.
+/// Starts a new server, and restarts the others with files that list the current voters.
 pub(crate) fn add_by_files(fleet: &mut Fleet) {
     set_template(fleet, "");
     let server = fleet.new_voter();
@@ -183,7 +185,7 @@ fn replace_by_files(fleet: &mut Fleet) {
     add_by_files(fleet);
 }
 
-/// ZooKeeper needs the new addresses in all files.
+/// Moves servers and updates their addresses in all configuration files, as ZooKeeper requires.
 fn relocate(fleet: &mut Fleet, moves: &[Move]) {
     set_template(fleet, "");
     let moved = moves::start_elsewhere(fleet, moves);

@@ -1,14 +1,14 @@
-//! The scenes with their figures, for `bench links`.
+//! Runs the network scenarios and prints their measurements for `bench links`.
 
 use super::members::{Make, Members};
 use super::scenes::{self, FAST, USUAL, link};
 use crate::harness::network::{Shape, in_namespaces};
 use std::time::Duration;
 
-/// A scene's name, and what prints its figures.
+/// A scenario's name, and the function that runs it and prints its measurements.
 type Scene = (&'static str, fn(&str, Make));
 
-/// Each runs on fresh members.
+/// The scenarios. Each one runs on a fresh cluster.
 const SCENES: &[Scene] = &[
     ("narrow", |name, make| writes(name, make, link(100, FAST), 300, 30, 0)),
     ("narrow-stall", |name, make| writes(name, make, link(100, FAST), 300, 30, 1)),
@@ -36,7 +36,8 @@ const SCENES: &[Scene] = &[
 const MAKES: [Make; 4] =
     [Make::Trimaran("raft"), Make::Trimaran("paxos"), Make::Trimaran("zab"), Make::Etcd];
 
-/// Runs the scenes that are asked for with the makes that are: `narrow,reads raft,etcd`. `all` are all scenes.
+/// Runs the requested scenarios on the requested systems, such as `narrow,reads raft,etcd`. `all`
+/// selects every scenario.
 pub(crate) fn run(asked: &str) {
     let (scenes, makes) = asked.split_once(' ').unwrap_or((asked, "raft,etcd"));
     let named = |list: &str, name: &str| list.split(',').any(|it| it == name || it == "all");
@@ -77,7 +78,7 @@ fn lost(name: &str, make: Make, sync_ms: u64) {
     tell(&members, name, format_args!("{}, {syncs:.1?} syncs", after(back)));
 }
 
-/// From links of no length to 400 ms, and back, under writes.
+/// Raises the link latency from zero to 400 ms and lowers it again, under a write load.
 fn jump(name: &str, make: Make) {
     let members = Members::up(make, Shape::default());
     for round_trip in [400, 1] {

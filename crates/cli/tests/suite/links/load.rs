@@ -1,4 +1,5 @@
-//! Requests that begin on time, whatever became of earlier ones, and what became of each.
+//! An open-loop load generator. It starts requests on schedule regardless of earlier results, and
+//! records the outcome of each.
 
 use super::members::Members;
 use client::Client;
@@ -11,30 +12,30 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// What is asked.
+/// The kind of request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
-    /// A write of so many bytes.
+    /// A write of this many bytes.
     Put(usize),
     /// A linearizable read.
     Get,
 }
 
-/// How much, of whom.
+/// The size, rate and targets of a load.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) ask: Operation,
-    /// So many requests altogether.
+    /// The total number of requests.
     pub(crate) count: usize,
-    /// So many begin in a second.
+    /// The number of requests started per second.
     pub(crate) rate: u32,
-    /// These are asked in turn.
+    /// The members that receive the requests, in round-robin order.
     pub(crate) members: Vec<usize>,
-    /// A request without an answer after so long has failed.
+    /// The timeout after which a request counts as failed.
     pub(crate) patience: Duration,
 }
 
-/// What became of one request. Times count from the beginning of the load.
+/// The outcome of one request. Times are relative to the start of the load.
 #[derive(Clone, Debug)]
 pub(crate) struct Done {
     pub(crate) begun: Duration,
@@ -48,7 +49,7 @@ impl Done {
     }
 }
 
-/// Requests under way.
+/// A running load.
 pub(crate) struct Load {
     begun: Arc<AtomicUsize>,
     done: Arc<Mutex<Vec<Done>>>,
@@ -64,22 +65,22 @@ impl Load {
         Self { begun, done, task: runtime.spawn(task) }
     }
 
-    /// How many have begun.
+    /// Returns the number of requests started so far.
     pub(crate) fn begun(&self) -> usize {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// What became of those that have ended.
+    /// Returns the outcomes of the requests that have finished.
     pub(crate) fn so_far(&self) -> Vec<Done> {
         self.done.lock().expect("no request panics").clone()
     }
 
-    /// Nobody waits for the rest.
+    /// Aborts the remaining requests.
     pub(crate) fn cancel(self) {
         self.task.abort();
     }
 
-    /// What became of all. The last request has ended.
+    /// Waits for all requests to finish and returns their outcomes.
     pub(crate) fn join(self, runtime: &Runtime) -> Results {
         runtime.block_on(self.task).expect("no request panics");
         Results { all: std::mem::take(&mut self.done.lock().expect("no request panics")) }
@@ -106,7 +107,7 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
     under_way.join_all().await;
 }
 
-/// One request. An error is told in few words.
+/// Sends one request. On failure, returns a short description of the error.
 pub(crate) async fn request(client: &Client, ask: Operation, number: usize) -> Result<(), String> {
     let key = format!("links/{number:06}").into();
     let ended = match ask {
@@ -122,14 +123,14 @@ pub(crate) async fn request(client: &Client, ask: Operation, number: usize) -> R
     ended.map_err(|error| error.to_string())
 }
 
-/// What became of a load.
+/// The outcomes of all requests of a load.
 #[derive(Debug)]
 pub(crate) struct Results {
     pub(crate) all: Vec<Done>,
 }
 
 impl Results {
-    /// Each kind of failure, and how often.
+    /// Returns the number of failures of each kind.
     pub(crate) fn failures(&self) -> BTreeMap<&str, usize> {
         let mut kinds = BTreeMap::new();
         for failed in self.all.iter().filter_map(|done| done.failed.as_deref()) {
@@ -138,7 +139,7 @@ impl Results {
         kinds
     }
 
-    /// The longest time in which no request ended well.
+    /// Returns the longest interval without a successful request.
     pub(crate) fn longest_gap(&self) -> Duration {
         let mut ends: Vec<Duration> = self.well().map(|done| done.ended).collect();
         ends.push(Duration::ZERO);
@@ -151,13 +152,13 @@ impl Results {
             .unwrap_or_default()
     }
 
-    /// The moment after which every request ended well and within this time.
+    /// Returns the time after which every request succeeded within `within`.
     pub(crate) fn whole_from(&self, within: Duration) -> Duration {
         let bad = self.all.iter().filter(|done| done.failed.is_some() || done.took() > within);
         bad.map(|done| done.begun).max().unwrap_or_default()
     }
 
-    /// So long took this share of those that ended well, at most.
+    /// Returns a latency percentile of the successful requests.
     pub(crate) fn took(&self, percent: usize) -> Duration {
         let mut all: Vec<Duration> = self.well().map(Done::took).collect();
         all.sort_unstable();

@@ -1,4 +1,4 @@
-//! Three members of ours or of etcd's on links and disks that can be made bad.
+//! Runs three Trimaran or etcd members on links and disks that can be degraded.
 
 use super::load::{self, Operation};
 use crate::harness::disk::SlowDisk;
@@ -13,10 +13,10 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// How many there are.
+/// The number of members.
 pub(crate) const MEMBERS: usize = 3;
 
-/// Whose servers, and with which protocol.
+/// The server implementation and its protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Make {
     Trimaran(&'static str),
@@ -24,7 +24,7 @@ pub(crate) enum Make {
 }
 
 impl Make {
-    /// What the tests try: Raft, unless long runs say otherwise.
+    /// Returns the default for tests: Raft, unless a soak run overrides the protocol.
     pub(crate) fn usual() -> Self {
         Self::Trimaran(match std::env::var("TRIMARAN_SOAK_PROTOCOL").as_deref() {
             Ok("paxos") => "paxos",
@@ -40,7 +40,7 @@ impl Make {
         }
     }
 
-    /// The path of the server.
+    /// Returns the path of the server binary.
     fn program(self) -> String {
         match self {
             Self::Trimaran(_) => crate::harness::program(),
@@ -48,7 +48,8 @@ impl Make {
         }
     }
 
-    /// The words that only this one takes. All else, timers too, is as it is by itself.
+    /// Returns the arguments that are specific to this implementation. All other settings,
+    /// including timeouts, keep their defaults.
     fn words(self) -> Vec<&'static str> {
         match self {
             Self::Trimaran(protocol) => vec!["server", "--insecure", "--protocol", protocol],
@@ -57,7 +58,7 @@ impl Make {
     }
 }
 
-/// The members, counted from 1, and the network between them.
+/// The members, numbered from 1, and the network between them.
 pub(crate) struct Members {
     pub(crate) make: Make,
     pub(crate) network: Network,
@@ -78,8 +79,8 @@ impl Drop for Node {
 }
 
 impl Members {
-    /// New ones, all of which serve. Their links are like that from the beginning, so that no connection between them
-    /// has known better ones.
+    /// Starts new members and waits until they are ready. The links have this shape from the start,
+    /// so that no connection has adapted to better conditions.
     pub(crate) fn up(make: Make, links: Shape) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let network = Network::new(MEMBERS);
@@ -123,49 +124,49 @@ impl Members {
             .expect("`nsenter` is there")
     }
 
-    /// Its disk.
+    /// Returns a member's disk.
     pub(crate) fn disk(&self, member: usize) -> &SlowDisk {
         &self.nodes.get(&member).expect("a member").disk
     }
 
-    /// `kill -9`.
+    /// Kills a member with SIGKILL.
     pub(crate) fn kill(&mut self, member: usize) {
         let node = self.nodes.get_mut(&member).expect("a member");
         node.child.kill().expect("it runs");
         node.child.wait().expect("it was killed");
     }
 
-    /// The same member starts on its data.
+    /// Restarts a member with its existing data.
     pub(crate) fn start(&mut self, member: usize) {
         let child = self.spawn(member, self.disk(member));
         self.nodes.get_mut(&member).expect("a member").child = child;
     }
 
-    /// A client of one member. Writes are sent once, and nobody else is asked.
+    /// Returns a client for one member. It neither retries writes nor fails over to other members.
     pub(crate) fn client(member: usize, patience: Duration) -> Client {
         let endpoint = format!("{}:2379", Network::address(member));
         Client::builder([endpoint]).timeout(patience).build().expect("an address").plain()
     }
 
-    /// Whether a write at a member is acknowledged.
+    /// Returns true if a member acknowledges a write.
     pub(crate) fn writes(&self, member: usize) -> bool {
         let client = Self::client(member, Duration::from_secs(5));
         self.runtime.block_on(load::request(&client, Operation::Put(100), 0)).is_ok()
     }
 
-    /// What a member says of itself, if it does.
+    /// Returns a member's status, or `None` if it does not respond.
     pub(crate) fn status(&self, member: usize) -> Option<(ResponseHeader, u64)> {
         let client = Self::client(member, Duration::from_secs(2));
         let status = self.runtime.block_on(client.send(StatusRequest {})).ok()?.response;
         Some((status.header?, status.leader))
     }
 
-    /// How far a member's own state is; nothing if it does not say so.
+    /// Returns a member's local revision, or `None` if it does not respond.
     pub(crate) fn revision(&self, member: usize) -> Option<i64> {
         Some(self.status(member)?.0.revision)
     }
 
-    /// The member that leads, once one says so of itself.
+    /// Waits until a member reports that it is the leader, and returns that member.
     pub(crate) fn leader(&self) -> usize {
         let leads = |member: &usize| {
             self.status(*member).is_some_and(|(own, leader)| own.member_id == leader)
@@ -178,13 +179,13 @@ impl Members {
         found.expect("it was found")
     }
 
-    /// All but one.
+    /// Returns all members except `member`.
     pub(crate) fn others(member: usize) -> [usize; MEMBERS - 1] {
         [member % MEMBERS + 1, (member + 1) % MEMBERS + 1]
     }
 }
 
-/// A file of these members.
+/// Returns the path of a file in this test's directory.
 fn own(name: &str) -> PathBuf {
     std::env::current_dir().expect("the directory of this test").join(name)
 }

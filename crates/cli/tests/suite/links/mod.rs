@@ -1,7 +1,8 @@
-//! Real processes on the links and disks that companies have: far, narrow, stalled, forgotten, slow.
+//! Tests real processes on realistic networks and disks: high latency, low bandwidth, stalls,
+//! dropped connections and slow syncs.
 //!
-//! The tests here demand facts: that requests are answered and that there is a leader. How fast, beside etcd, says
-//! `bench links`, which runs the same scenes with the usual time limits.
+//! These tests only check that requests succeed and that there is a leader. `bench links` runs the
+//! same scenarios with normal timeouts and compares the performance with etcd.
 
 mod figures;
 mod load;
@@ -14,35 +15,39 @@ use members::{MEMBERS, Make, Members};
 use scenes::{FAST, link};
 use std::time::Duration;
 
-/// Longer than any answer takes, so that these are facts: here it does not matter how fast.
+/// A timeout that is longer than any response takes, because these tests do not check latency.
 const PATIENT: Duration = Duration::from_secs(60);
 
-/// `bench links` chooses the scenes with `TRIMARAN_LINKS`: see [`figures::run`]. By default a short one runs.
+/// `bench links` selects the scenarios with `TRIMARAN_LINKS`; see [`figures::run`]. By default, one
+/// short scenario runs.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
-fn benchmark_scenes_print_their_figures() {
+fn benchmark_scenarios_print_their_measurements() {
     figures::run(&std::env::var("TRIMARAN_LINKS").unwrap_or_else(|_| "bytes-2 raft".into()));
 }
 
-/// After ten seconds no write ended any more, until the load stopped: what a follower had not confirmed within a fixed
-/// time was sent again, behind its own copies.
+/// Regression test: after ten seconds, no write completed until the load stopped. Entries that a
+/// follower had not acknowledged within a fixed time were retransmitted, and queued up behind their
+/// own earlier copies.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
-fn ordinary_writes_over_a_narrow_link_are_all_answered() {
+fn all_writes_succeed_over_a_low_bandwidth_link() {
     in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(100, FAST));
-        // Shorter than the election timeout: after a longer one another member may lead, and say so.
+        // Keep the stall shorter than the election timeout. A longer one could cause a leader
+        // change, which clients would see as errors.
         let stall = Duration::from_millis(500);
         let results = scenes::writes(&members, 300, 25, stall, PATIENT);
         assert!(results.failures().is_empty(), "{results}");
-        // Copies do not always end in a collapse. A write of 10 kB needs 27 kB: two of three are forwarded.
+        // Retransmissions do not always cause a collapse, so also check the traffic. A 10 kB write
+        // needs 27 kB on average, because two of three writes are forwarded.
         let links = members.network.members().into_iter();
         let bytes = links.map(|pair| members.network.bytes(pair)).sum::<u64>() / (300 * 25);
         assert!(bytes < 36_000, "{bytes} bytes between members for each write");
     });
 }
 
-/// A candidate gave up before two syncs could end, each time.
+/// Regression test: a candidate always timed out before its two syncs could finish.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn a_lost_leader_is_replaced_on_slow_disks() {
@@ -53,10 +58,11 @@ fn a_lost_leader_is_replaced_on_slow_disks() {
     });
 }
 
-/// The question was renamed before its answer could arrive.
+/// Regression test: the read index query was retried with a new ID before the response to the
+/// previous one could arrive.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
-fn linearizable_reads_far_from_the_leader_are_all_answered() {
+fn all_linearizable_reads_succeed_far_from_the_leader() {
     in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(500, 0));
         let results = scenes::reads(&members, 16, 3, PATIENT);
@@ -64,7 +70,7 @@ fn linearizable_reads_far_from_the_leader_are_all_answered() {
     });
 }
 
-/// Whatever the distance: a write goes to each follower once.
+/// A write must be sent to each follower only once, regardless of the latency.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn write_is_sent_to_each_follower_once_on_high_latency_links() {
@@ -78,7 +84,8 @@ fn write_is_sent_to_each_follower_once_on_high_latency_links() {
     });
 }
 
-/// The kernel gave up the old connection after a quarter of an hour, and nobody else did.
+/// Regression test: the dead connection was only replaced when the kernel timed it out after 15
+/// minutes.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn peer_connection_dropped_by_a_firewall_is_replaced() {
@@ -91,7 +98,8 @@ fn peer_connection_dropped_by_a_firewall_is_replaced() {
     });
 }
 
-/// `trimaran status` waited for the follower, which has no leader to ask, and then called everything unknown.
+/// Regression test: `trimaran status` waited for the partitioned follower, which had no leader to
+/// query, and then reported everything as unknown.
 #[test]
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn status_reports_degraded_while_a_follower_is_partitioned() {

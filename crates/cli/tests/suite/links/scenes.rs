@@ -1,4 +1,4 @@
-//! What is done to three members, and what their clients see of it.
+//! Fault scenarios for a three-member cluster, and their effect on clients.
 
 use super::load::{self, Done, Load, Operation, Plan, Results};
 use super::members::{MEMBERS, Members};
@@ -6,19 +6,19 @@ use crate::harness::network::Shape;
 use crate::harness::wait_until;
 use std::time::{Duration, Instant};
 
-/// What etcdctl waits for an answer.
+/// The default request timeout of etcdctl.
 pub(crate) const USUAL: Duration = Duration::from_secs(5);
 /// 100 Mbit/s.
 pub(crate) const FAST: u64 = 12_500_000;
-/// Long enough for a disk that hangs.
+/// A delay that is long enough to simulate a hung disk.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 
-/// A link with this round trip and as many bytes a second.
+/// Returns a link shape with this round-trip time and a bandwidth of `rate` bytes per second.
 pub(crate) fn link(round_trip_ms: u64, rate: u64) -> Shape {
     Shape { delay: Duration::from_micros(round_trip_ms * 500), rate, ..Shape::default() }
 }
 
-/// Writes of 10 kB to all members, whose links stall in the middle for a while.
+/// Sends 10 kB writes to all members, and stalls their links halfway through.
 pub(crate) fn writes(
     members: &Members,
     rate: u32,
@@ -36,9 +36,11 @@ pub(crate) fn writes(
     load.join(&members.runtime)
 }
 
-/// The leader is killed, and both others have slow disks: how long until one takes a write.
+/// Kills the leader while both followers have slow disks. Returns the time until one of them
+/// accepts a write.
 pub(crate) fn leader_lost_on_slow_disks(members: &mut Members, sync: Duration) -> Option<Duration> {
-    // A cluster that has just been created still records its members, and the last one to start has no vote yet.
+    // Warm up first. A new cluster is still recording its members, and the last member to start
+    // cannot vote yet.
     let all = (1..=MEMBERS).collect();
     let warm_up =
         Plan { ask: Operation::Put(100), count: 60, rate: 20, members: all, patience: USUAL };
@@ -50,7 +52,7 @@ pub(crate) fn leader_lost_on_slow_disks(members: &mut Members, sync: Duration) -
     first_write(members, others.to_vec())
 }
 
-/// From now until a member takes a write, if one does in a minute.
+/// Returns the time until a member accepts a write, or `None` if that takes more than a minute.
 fn first_write(members: &Members, asked: Vec<usize>) -> Option<Duration> {
     const RATE: u32 = 20;
     let count = RATE as usize * 60;
@@ -66,7 +68,8 @@ fn first_write(members: &Members, asked: Vec<usize>) -> Option<Duration> {
     first
 }
 
-/// Writes of 1,000 bytes at the leader: their latencies, and the bytes on the links to its followers for each.
+/// Sends 1,000-byte writes to the leader. Returns their latencies, and the bytes sent to the
+/// followers per write.
 pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
     const COUNT: usize = 1000;
     let leader = members.leader();
@@ -87,7 +90,7 @@ pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
     (results, each)
 }
 
-/// Linearizable reads at a follower by some clients, each of which begins when its last one has ended.
+/// Sends linearizable reads to a follower from several clients, each with one request in flight.
 pub(crate) fn reads(members: &Members, clients: usize, each: usize, patience: Duration) -> Results {
     let [follower, _] = Members::others(members.leader());
     let start = Instant::now();
@@ -106,17 +109,17 @@ pub(crate) fn reads(members: &Members, clients: usize, each: usize, patience: Du
     Results { all: ended.flat_map(|all| all.expect("no request panics")).collect() }
 }
 
-/// How a follower got what it lacked.
+/// Measurements of a follower's catch-up.
 pub(crate) struct CaughtUp {
     pub(crate) took: Duration,
-    /// What it lacked, and what was written meanwhile, in bytes.
+    /// The bytes that the follower had missed, including those written during the catch-up.
     pub(crate) lacked: u64,
-    /// What came over its links.
+    /// The bytes that the follower received over its links.
     pub(crate) received: u64,
 }
 
-/// A follower is away while much is written, and comes back over a link of 1 MB/s. Clients may go on writing 10 kB
-/// so many times a second.
+/// Writes `megabytes` of data while a follower is down, and lets it catch up over a 1 MB/s link.
+/// Meanwhile, clients send `rate` writes of 10 kB per second.
 pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> CaughtUp {
     let leader = members.leader();
     let [follower, _] = Members::others(leader);
@@ -143,7 +146,7 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     plan.count = rate as usize * 600;
     plan.rate = rate.max(1);
     let load = Load::start(&members.runtime, &plan);
-    // The leader is asked first, so that what is written after that is not demanded of the follower.
+    // Query the leader first, so that the follower is not required to have later writes.
     while members.revision(leader).is_none_or(|all| members.revision(follower) < Some(all)) {
         assert!(start.elapsed() < Duration::from_secs(600), "the follower does not catch up");
         std::thread::sleep(Duration::from_millis(50));
@@ -153,8 +156,8 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     CaughtUp { took: start.elapsed(), lacked, received: received(members) - before }
 }
 
-/// The connections between the leader and a follower are forgotten on the way. Both are asked for writes and reads
-/// for so many seconds; what comes back is when all of these were answered within a second again.
+/// Silently drops the connections between the leader and a follower, and sends reads and writes to
+/// both for `seconds`. Returns the time after which all requests completed within a second again.
 pub(crate) fn forgotten(members: &Members, seconds: usize) -> (Duration, Results) {
     let leader = members.leader();
     let [follower, _] = Members::others(leader);
@@ -173,7 +176,8 @@ pub(crate) fn forgotten(members: &Members, seconds: usize) -> (Duration, Results
     (results.whole_from(Duration::from_secs(1)), results)
 }
 
-/// No member hears another one for so long. What comes back is how long writes are out after that.
+/// Partitions all members from each other for `long`. Returns how long writes remain unavailable
+/// after the partition heals.
 pub(crate) fn cut(members: &Members, long: Duration) -> Option<Duration> {
     let pairs = || members.network.members();
     members.network.shape(pairs(), Shape { cut: true, ..Shape::default() });
@@ -183,7 +187,7 @@ pub(crate) fn cut(members: &Members, long: Duration) -> Option<Duration> {
     first_write(members, all())
 }
 
-/// The disk of the leader hangs while the other members are asked for writes.
+/// Hangs the leader's disk while sending writes to the other members.
 pub(crate) fn leader_with_a_hung_disk(members: &Members, seconds: usize) -> Results {
     let leader = members.leader();
     members.disk(leader).delay(FOR_EVER);

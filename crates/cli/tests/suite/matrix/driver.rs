@@ -1,4 +1,4 @@
-//! The keyspaces of the matrix, and a small client for the wire protocol of each.
+//! The keyspaces of the matrix, and a minimal client for the wire protocol of each.
 
 use crate::harness::{PATIENCE, consul, wait_until, zookeeper};
 use client::{Client, Lock};
@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-/// The key that the rows use. Every key that begins with a slash is in the same shard of `many`.
+/// The key that the rows use. All keys that start with a slash are in the same shard of `many`.
 pub(super) const KEY: &str = "/key";
 
 const LOCK: &str = "/lock";
@@ -34,7 +34,7 @@ impl Keyspace {
         }
     }
 
-    /// The kind of port that serves it.
+    /// Returns the kind of port that serves this keyspace.
     pub(super) const fn api(self) -> &'static str {
         match self {
             Self::Default | Self::OneShard | Self::ManyShards => "client",
@@ -42,7 +42,7 @@ impl Keyspace {
         }
     }
 
-    /// A client that uses only this port.
+    /// Returns a client that uses only this port.
     pub(super) fn connect(self, port: u16) -> Box<dyn Driver> {
         match self {
             Self::Default | Self::OneShard | Self::ManyShards => Box::new(Etcd::new(self, port)),
@@ -54,18 +54,18 @@ impl Keyspace {
     }
 }
 
-/// What every API can do. A call that fails, fails the test.
+/// The operations that every API supports. Any error fails the test.
 pub(super) trait Driver {
     /// Creates the key, or replaces its value.
     fn write(&mut self, key: &str, value: &str);
     /// Reads linearizably.
     fn read(&mut self, key: &str) -> String;
-    /// Watches a key, runs `change`, and waits to be told of it.
+    /// Watches a key, runs `change`, and waits for the notification.
     fn watch(&mut self, key: &str, change: &mut dyn FnMut());
-    /// Takes the lock, unless another client holds it.
+    /// Acquires the lock unless another client holds it.
     fn try_lock(&mut self) -> bool;
     fn unlock(&mut self);
-    /// Whether the API's own probe says that the port serves.
+    /// Returns true if the API's own health check passes on this port.
     fn is_healthy(&mut self) -> bool;
 }
 
@@ -81,7 +81,7 @@ impl Etcd {
         let runtime = Runtime::new().unwrap();
         let builder = Client::builder([format!("127.0.0.1:{port}")]).timeout(PATIENCE);
         let client = runtime.block_on(async { builder.keyspace(keyspace.name()).build() });
-        // Otherwise it would call the leader of the shard.
+        // Use a plain client, because the default one would connect to the shard leader.
         Self { port, client: client.unwrap().plain(), lock: None, runtime }
     }
 
@@ -92,7 +92,7 @@ impl Etcd {
 
 impl Driver for Etcd {
     fn write(&mut self, key: &str, value: &str) {
-        // A plain client does not repeat a write, and leaders may still be moving.
+        // A plain client does not retry writes, and leadership may still be moving.
         let put = || self.runtime.block_on(self.client.put(key, value).into_future());
         wait_until("the key is written", || put().inspect_err(|why| println!("{why}")).is_ok());
     }
@@ -108,7 +108,8 @@ impl Driver for Etcd {
     }
 
     fn try_lock(&mut self) -> bool {
-        // The first in the queue holds the lock. A client that finds another one there would wait.
+        // The first client in the queue holds the lock. Check for a holder first, because acquiring
+        // a held lock would block.
         if self.run(self.client.leader(LOCK)).is_none() {
             self.lock = Some(self.run(self.client.lock(LOCK).ttl(PATIENCE)));
         }
@@ -177,7 +178,7 @@ impl Consul {
     }
 }
 
-/// Repeats a request of Consul's API until its outcome is known.
+/// Retries a Consul API request until its outcome is known.
 pub(super) fn served(port: u16, request: &str, body: &str) -> consul::Response {
     let mut response = None;
     wait_until(request, || {

@@ -1,4 +1,4 @@
-//! Every way in has the same guards.
+//! Tests that every entry point enforces the same security checks.
 
 use super::driver::{KEY, Keyspace, served};
 use super::site::{History, Site};
@@ -10,7 +10,7 @@ use std::process::Command;
 const ANONYMOUS_TOKEN: &str = "00000000-0000-0000-0000-000000000002";
 const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
 
-/// The status of the response to a request with exactly these header lines.
+/// Sends a request with exactly these header lines, and returns the response status.
 fn status(port: u16, line: &str, headers: &str) -> u16 {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
     write!(socket, "{line} HTTP/1.1\r\n{headers}\r\n").unwrap();
@@ -19,7 +19,7 @@ fn status(port: u16, line: &str, headers: &str) -> u16 {
     first.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-pub(super) fn no_way_in_serves_the_page_of_another_site(site: &Site) {
+pub(super) fn no_entry_point_serves_cross_site_requests(site: &Site) {
     let rebound = "host: evil.example\r\norigin: http://evil.example\r\n";
     let cross_site = "host: 127.0.0.1\r\norigin: http://evil.example\r\n";
     let by_name = "host: store.example\r\n";
@@ -38,7 +38,8 @@ pub(super) fn no_way_in_serves_the_page_of_another_site(site: &Site) {
     }
 }
 
-/// The management token. In a restored cluster only an administrator gets it.
+/// Bootstraps ACLs and returns the management token. In a restored cluster, only an administrator
+/// may do this.
 fn bootstrap(site: &Site, port: u16) -> serde_json::Value {
     let reply = served(port, "PUT /v1/acl/bootstrap", "");
     if site.history != History::Restored {
@@ -51,7 +52,7 @@ fn bootstrap(site: &Site, port: u16) -> serde_json::Value {
     serde_json::from_str(&output(curl, &["http://localhost/v1/acl/bootstrap"]).ok()).unwrap()
 }
 
-pub(super) fn a_consul_caller_without_rights_is_refused_first_and_learns_no_key(site: &Site) {
+pub(super) fn an_unauthorized_consul_caller_is_rejected_first_and_learns_no_key(site: &Site) {
     let ways_in = site.ways_in(Keyspace::Consul);
     let first = ways_in[0].1;
     let token = bootstrap(site, first);
@@ -69,7 +70,7 @@ pub(super) fn a_consul_caller_without_rights_is_refused_first_and_learns_no_key(
         }
         assert_eq!(list(&format!("{KEY}?keys&token={token}")).json()[0], KEY[1..], "{way:?}");
     }
-    // The later rows use no token.
+    // Grant full access to the anonymous token, because the later rows use no token.
     let open = format!("PUT /v1/acl/token/{ANONYMOUS_TOKEN}?token={token}");
     let rights = format!(r#"{{"Policies":[{{"ID":"{MANAGEMENT_POLICY}"}}]}}"#);
     assert_eq!(served(first, &open, &rights).status, 200);

@@ -1,4 +1,4 @@
-//! The cluster keeps its copies, and each API tells the truth about its health.
+//! Tests that the cluster maintains its replicas, and that each API reports its health accurately.
 
 use super::driver::{KEY, Keyspace, served};
 use super::settings::alive_members;
@@ -11,7 +11,8 @@ use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
-/// How long something may take that needs a few seconds. It ends before the cluster declares a silent member dead.
+/// The timeout for operations that normally take a few seconds. It expires before the cluster
+/// declares an unresponsive member dead.
 pub(super) const SOON: Duration = Duration::from_secs(30);
 
 const SERVFAIL: u8 = 2;
@@ -24,13 +25,13 @@ fn soon(what: &str, mut holds: impl FnMut() -> bool) {
     });
 }
 
-/// The list that Consul's API has at this path of a member.
+/// Returns the list at this path of a member's Consul API.
 fn list(site: &Site, at: &str, path: &str) -> Vec<Value> {
     let response = served(site.port(at, "consul"), &format!("GET /v1/{path}"), "");
     serde_json::from_value(response.json()).unwrap()
 }
 
-/// Sends a signal to the running members of these names.
+/// Sends a signal to the running members whose names match.
 fn signal(site: &Site, signal: Signal, matches: impl Fn(&String) -> bool) {
     let nodes = site.cluster.ps().into_iter().filter(|node| matches(&node.name));
     let pids: Vec<i32> = nodes.filter_map(|node| node.pid).collect();
@@ -38,7 +39,7 @@ fn signal(site: &Site, signal: Signal, matches: impl Fn(&String) -> bool) {
     wait_until("they are gone", || signal != Signal::KILL || !pids.iter().any(|it| lives(*it)));
 }
 
-pub(super) fn the_keyspaces_of_zookeeper_and_consul_grow_with_the_cluster(site: &Site) {
+pub(super) fn the_zookeeper_and_consul_keyspaces_grow_with_the_cluster(site: &Site) {
     if site.history != History::Grown {
         return println!("growth does not apply: the cluster has not grown");
     }
@@ -76,8 +77,8 @@ pub(super) fn a_killed_member_is_reported_as_failed(site: &Site) {
     soon("no member shows it as passing", || !others.iter().any(is_passing));
 }
 
-/// Kills two of a keyspace's three holders, checks the third and a member without a replica, and starts them again. In the
-/// grown cluster `default` keeps its quorum meanwhile.
+/// Kills two of a keyspace's three replicas, checks the third and a member without a replica, and
+/// restarts the killed members. In the grown cluster, `default` keeps its quorum throughout.
 fn without_quorum(site: &Site, keyspace: Keyspace, check: impl Fn(&str, WayIn)) {
     let placement = site.with_three_replicas(keyspace);
     let left = [WayIn::Leader, WayIn::WithoutReplica]
@@ -94,7 +95,7 @@ fn without_quorum(site: &Site, keyspace: Keyspace, check: impl Fn(&str, WayIn)) 
 
 pub(super) fn without_a_quorum_zookeeper_closes_a_connect_and_is_not_writable(site: &Site) {
     without_quorum(site, Keyspace::ZooKeeper, |name, way| {
-        // The front end gives up after ten seconds, by which time most clients have.
+        // The frontend times out after ten seconds, by which time most clients have given up.
         let port = site.port(name, "zookeeper");
         let connect = zookeeper::Client::try_connect(port, 0, None, Duration::from_secs(9));
         assert_eq!(connect.err().map(|it| it.kind()), Some(ErrorKind::UnexpectedEof), "{way:?}");
@@ -109,7 +110,7 @@ pub(super) fn without_a_quorum_consul_knows_no_leader_and_no_member_is_ready(sit
             consul::call(site.port(name, kind), &format!("GET {path}"), "", PATIENCE).unwrap()
         };
         if site.history == History::Grown {
-            // It may have had an election, during which no leader at all was known.
+            // The keyspace may have just had an election, during which no leader was known at all.
             Keyspace::Default.connect(site.port(name, "client")).write(KEY, "served");
         }
         soon(&format!("no leader is known at {way:?}"), || {
@@ -129,14 +130,15 @@ pub(super) fn without_a_quorum_consul_knows_no_leader_and_no_member_is_ready(sit
     });
 }
 
-pub(super) fn a_node_that_knows_nothing_answers_dns_with_servfail(site: &Site) {
+pub(super) fn a_node_without_data_responds_to_dns_with_servfail(site: &Site) {
     if matches!(site.history, History::Grown | History::Shrunk) {
         return println!("an empty disk does not apply: the node would join before it listens");
     }
     let emptied = site.names().pop().unwrap();
     signal(site, Signal::KILL, |name| *name == emptied);
     std::fs::remove_dir_all(site.cluster.dir.join(&emptied)).unwrap();
-    // `dev` starts no single node of a cluster whose nodes are all gone.
+    // Pause the other nodes instead of killing them, because `dev` cannot start a single node when
+    // all nodes are down.
     signal(site, Signal::STOP, |_| true);
     site.cluster.dev(&["start", &emptied]).ok();
     signal(site, Signal::KILL, |name| *name != emptied);

@@ -1,7 +1,9 @@
-//! The matrix of guarantees with real processes: each API over its wire protocol, at every way in and after each history.
+//! The guarantee matrix for real processes. It tests each API over its wire protocol, through every
+//! entry point and after each cluster history.
 //!
-//! A row is a function of a [`Site`], which has all keyspaces. Each history has one cluster, on which the rows run in order.
-//! The matrix of `node` has the rows that need faults at exact moments.
+//! A row is a function that takes a [`Site`], which contains all keyspaces. Each history uses one
+//! cluster, on which the rows run in order. Rows that need precisely timed faults are in the matrix
+//! of the `node` crate.
 
 mod driver;
 mod guard;
@@ -21,33 +23,34 @@ macro_rules! rows {
 
 type Row = (&'static str, fn(&Site));
 
-/// The later rows leave the cluster changed: they move shards and kill members.
+/// The rows, in order. The later ones modify the cluster by moving shards and killing members.
 const ROWS: &[Row] = rows![
-    serving::every_way_in_writes_reads_watches_locks_and_is_healthy,
-    serving::a_progress_request_is_answered_for_watches_in_several_shards,
-    serving::the_catalog_has_what_the_agent_holds,
-    guard::no_way_in_serves_the_page_of_another_site,
-    guard::a_consul_caller_without_rights_is_refused_first_and_learns_no_key,
-    revert::a_deletion_is_undone_at_every_way_in,
-    revert::a_full_keyspace_stops_a_revert_until_it_has_room,
-    settings::consul_members_and_only_passing_hold_at_every_way_in,
-    health::the_keyspaces_of_zookeeper_and_consul_grow_with_the_cluster,
+    serving::every_entry_point_writes_reads_watches_locks_and_is_healthy,
+    serving::a_progress_request_covers_watches_in_several_shards,
+    serving::the_catalog_matches_the_agent,
+    guard::no_entry_point_serves_cross_site_requests,
+    guard::an_unauthorized_consul_caller_is_rejected_first_and_learns_no_key,
+    revert::a_deletion_is_undone_through_every_entry_point,
+    revert::a_full_keyspace_stops_a_revert_until_it_has_space,
+    settings::consul_members_and_only_passing_work_at_every_entry_point,
+    health::the_zookeeper_and_consul_keyspaces_grow_with_the_cluster,
     health::without_a_quorum_zookeeper_closes_a_connect_and_is_not_writable,
     health::without_a_quorum_consul_knows_no_leader_and_no_member_is_ready,
-    settings::every_member_requires_the_login_of_zookeeper,
+    settings::every_member_requires_zookeeper_authentication,
     health::a_killed_member_is_reported_as_failed,
-    health::a_node_that_knows_nothing_answers_dns_with_servfail,
+    health::a_node_without_data_responds_to_dns_with_servfail,
 ];
 
-/// The rows for one and two members. The other rows need spare members, or have tests at these sizes elsewhere.
+/// The rows for clusters of one or two members. The other rows need spare members, or are tested at
+/// these sizes elsewhere.
 const ROWS_OF_SMALL: &[Row] = rows![
-    revert::a_deletion_is_undone_at_every_way_in,
-    revert::a_full_keyspace_stops_a_revert_until_it_has_room,
-    settings::consul_members_and_only_passing_hold_at_every_way_in,
-    settings::every_member_requires_the_login_of_zookeeper,
+    revert::a_deletion_is_undone_through_every_entry_point,
+    revert::a_full_keyspace_stops_a_revert_until_it_has_space,
+    settings::consul_members_and_only_passing_work_at_every_entry_point,
+    settings::every_member_requires_zookeeper_authentication,
 ];
 
-/// Runs all rows, also after one has failed.
+/// Runs all rows, continuing after a failure.
 fn run(name: &str, history: History, rows: &[Row]) {
     let site = Site::new(name, history);
     let fails = |(name, row): &&Row| {
@@ -61,42 +64,42 @@ fn run(name: &str, history: History, rows: &[Row]) {
 }
 
 #[test]
-fn a_founded_cluster_serves() {
+fn a_bootstrapped_cluster_serves() {
     run("matrix-quick", History::Founded, &ROWS[..5]);
 }
 
 #[test]
 #[ignore = "long"]
-fn alone() {
+fn with_one_member() {
     run("matrix-alone", History::Alone, ROWS_OF_SMALL);
 }
 
 #[test]
 #[ignore = "long"]
-fn as_a_pair() {
+fn with_two_members() {
     run("matrix-pair", History::Pair, ROWS_OF_SMALL);
 }
 
 #[test]
 #[ignore = "long"]
-fn as_founded() {
+fn after_bootstrap() {
     run("matrix-founded", History::Founded, ROWS);
 }
 
 #[test]
 #[ignore = "long"]
-fn grown() {
+fn after_growing() {
     run("matrix-grown", History::Grown, ROWS);
 }
 
 #[test]
 #[ignore = "long"]
-fn shrunk() {
+fn after_shrinking() {
     run("matrix-shrunk", History::Shrunk, ROWS);
 }
 
 #[test]
 #[ignore = "long"]
-fn restored() {
+fn after_restore() {
     run("matrix-restored", History::Restored, ROWS);
 }

@@ -1,11 +1,12 @@
-//! `trimaran recover keys` undoes a mistake in each keyspace of etcd.
+//! Tests that `trimaran recover keys` undoes a mistake in each etcd keyspace.
 
 use super::driver::Keyspace;
 use super::site::Site;
 use crate::harness::{Output, run, text, wait_until};
 use serde_json::Value;
 
-/// The keys below `/undo/` of a keyspace, at one way in. They are in the shard by which the ways in are chosen.
+/// The keys under `/undo/` in a keyspace, accessed through one entry point. They are in the shard
+/// that the entry points are chosen for.
 struct Range {
     keyspace: Keyspace,
     port: u16,
@@ -40,7 +41,7 @@ impl Range {
     }
 }
 
-pub(super) fn a_deletion_is_undone_at_every_way_in(site: &Site) {
+pub(super) fn a_deletion_is_undone_through_every_entry_point(site: &Site) {
     for keyspace in [Keyspace::Default, Keyspace::OneShard, Keyspace::ManyShards] {
         for (way, port) in site.ways_in(keyspace) {
             println!("revert in {keyspace:?} at {way:?}");
@@ -52,11 +53,11 @@ pub(super) fn a_deletion_is_undone_at_every_way_in(site: &Site) {
     }
 }
 
-/// A full keyspace gives up its history, so the keys come from a backup. The quota of `default` is a flag of the members, so
-/// that keyspace is left out.
-pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_room(site: &Site) {
+/// A full keyspace compacts its history, so the keys are recovered from a backup. `default` is
+/// skipped, because its quota is set by a server flag.
+pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_space(site: &Site) {
     let backup = site.agent.path("undo.snap");
-    // It has the keys that the row before has put back.
+    // The backup contains the keys that the previous row restored.
     site.cli(&["snapshot", "save", text(&backup)]);
     let revert = "recover keys /undo/ --prefix --from-keyspace=before --yes";
     for keyspace in [Keyspace::OneShard, Keyspace::ManyShards] {
@@ -76,7 +77,7 @@ pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_room(site: &Site) {
         });
         assert_eq!(first.values(), "later\n");
         wait_until("the same command ends", || {
-            // A member that had yet to learn of the new quota may have raised the alarm again.
+            // A member that had not yet learned of the new quota may have raised the alarm again.
             first.call("ctl alarm disarm").ok();
             let output = first.call(revert);
             assert!(output.code == Some(0) || output.err.contains("space"), "{output:?}");

@@ -1,4 +1,4 @@
-//! Every member serves, and so do the proxy and the agent.
+//! Tests that every member, the proxy and the agent serve requests.
 
 use super::driver::{KEY, Keyspace, served};
 use super::site::Site;
@@ -14,7 +14,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
 use tonic::transport::Channel;
 
-pub(super) fn every_way_in_writes_reads_watches_locks_and_is_healthy(site: &Site) {
+pub(super) fn every_entry_point_writes_reads_watches_locks_and_is_healthy(site: &Site) {
     for keyspace in Keyspace::ALL {
         let mut other = keyspace.connect(site.port("n1", keyspace.api()));
         let mut last = "first".to_owned();
@@ -26,7 +26,8 @@ pub(super) fn every_way_in_writes_reads_watches_locks_and_is_healthy(site: &Site
             client.watch(KEY, &mut || other.write(KEY, "other"));
             client.write(KEY, &cell);
             assert_eq!(other.read(KEY), cell);
-            // The key of the last holder goes a moment after its lease, if that is in another shard.
+            // If the previous holder's lease is in another shard, its key is deleted shortly after
+            // the lease.
             wait_until("the lock is free", || client.try_lock());
             assert!(!other.try_lock(), "{cell}");
             client.unlock();
@@ -36,8 +37,8 @@ pub(super) fn every_way_in_writes_reads_watches_locks_and_is_healthy(site: &Site
     }
 }
 
-/// The agent has replaced the service `old` by `new`, which a backup does not know.
-pub(super) fn the_catalog_has_what_the_agent_holds(site: &Site) {
+/// The agent has replaced the service `old` with `new` since the backup was taken.
+pub(super) fn the_catalog_matches_the_agent(site: &Site) {
     assert_eq!(site.agent.services(), ["new"]);
     for (way, port) in site.ways_in(Keyspace::Consul) {
         let count = |name: &str| {
@@ -49,8 +50,9 @@ pub(super) fn the_catalog_has_what_the_agent_holds(site: &Site) {
     wait_until("so does DNS", || ["old", "new"].map(|it| site.agent.count_instances(it)) == [0, 1]);
 }
 
-/// A member did not respond, and the proxy reported the revision of one shard for all watches.
-pub(super) fn a_progress_request_is_answered_for_watches_in_several_shards(site: &Site) {
+/// Regression test: a member did not respond, and the proxy reported one shard's revision for all
+/// watches.
+pub(super) fn a_progress_request_covers_watches_in_several_shards(site: &Site) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for (way, port) in site.ways_in(Keyspace::ManyShards) {
         println!("progress at {way:?}");
@@ -89,7 +91,7 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
     }
     assert!(revisions.values().min() < revisions.values().max(), "{revisions:?}");
 
-    // As with etcd, a client repeats the request while a watch lags.
+    // As with etcd, the client must repeat the request while a watch is lagging.
     let mut reported = BTreeMap::new();
     let until = Instant::now() + super::health::SOON;
     while reported != revisions {
@@ -99,7 +101,7 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
             let response = response.unwrap().unwrap();
             reported.insert(response.watch_id, response.header.unwrap().revision);
         }
-        // The key of a lock is deleted a moment after its lease ends.
+        // A lock's key is deleted shortly after its lease ends.
         revisions = read_revisions().await;
     }
 }

@@ -1,4 +1,5 @@
-//! What the setups of ZooKeeper and Consul rely on holds at every member, also while the keyspace is full.
+//! Tests that the settings that ZooKeeper and Consul deployments depend on apply on every member,
+//! even while the keyspace is full.
 
 use super::driver::{KEY, Keyspace, served};
 use super::site::Site;
@@ -10,7 +11,7 @@ use std::os::unix::process::CommandExt;
 
 const QUOTA_EXCEEDED: i32 = -125;
 
-/// The name and the type of each member that `consul members` calls alive.
+/// Returns the name and type of each member that `consul members` reports as alive.
 pub(super) fn alive_members(port: u16) -> Vec<String> {
     let mut link = command();
     link.arg0("consul");
@@ -19,9 +20,10 @@ pub(super) fn alive_members(port: u16) -> Vec<String> {
     rows.filter(|it| it[2] == "alive").map(|it| format!("{} {}", it[0], it[3])).collect()
 }
 
-pub(super) fn consul_members_and_only_passing_hold_at_every_way_in(site: &Site) {
+pub(super) fn consul_members_and_only_passing_work_at_every_entry_point(site: &Site) {
     let first = site.port("n1", "consul");
-    // The passing one is last, so a member that answers with it knows the other two.
+    // Register the passing instance last, so that a member that returns it also knows the other
+    // two.
     for (number, status) in (1..).zip(["warning", "warning", "passing"]) {
         let instance = json!({
             "Node": format!("external{number}"), "Address": format!("10.0.0.{number}"),
@@ -53,10 +55,11 @@ pub(super) fn consul_members_and_only_passing_hold_at_every_way_in(site: &Site) 
     });
 }
 
-/// The members keep this setting, and the cluster stays closed to administration without a socket.
-pub(super) fn every_member_requires_the_login_of_zookeeper(site: &Site) {
+/// The members keep this setting afterwards, so the cluster can then only be administered through a
+/// socket.
+pub(super) fn every_member_requires_zookeeper_authentication(site: &Site) {
     site.agent.write("jaas", "Server { a.Module required user_ann=pw; };");
-    // A cluster that has etcd keys can be closed only while it has users.
+    // A cluster with etcd keys can only be closed while it has users.
     site.cli(&["ctl", "user", "add", "root:pw"]);
     site.cli(&["auth", "enable"]);
     site.cluster.dev(&["stop"]).ok();
@@ -71,7 +74,7 @@ pub(super) fn every_member_requires_the_login_of_zookeeper(site: &Site) {
     let session = Client::connect(ports[0], 0, None).session;
     let check = |write: Result<(), i32>| {
         for &port in &ports {
-            // The session has logged in at the member before this one.
+            // The session has already authenticated on the previous member.
             let mut resumed = Client::connect(port, 0, Some(&session));
             assert_eq!(resumed.get(KEY), Err(LOGIN_REQUIRED));
             wait_until(&format!("a user reads at {port}, and a write gives {write:?}"), || {

@@ -1,4 +1,4 @@
-//! The clusters of the matrix: their histories, and the ways into them.
+//! The clusters of the matrix, with their histories and entry points.
 
 use super::driver::{KEY, Keyspace};
 use crate::harness::agent::Agent;
@@ -10,24 +10,25 @@ use std::path::Path;
 
 const ONLY_PASSING: &str = "dns_config { only_passing = true }";
 
-/// How a cluster came to be.
+/// The way in which a cluster reached its current state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum History {
-    /// It was founded with one member.
+    /// Bootstrapped with one member.
     Alone,
-    /// It was founded with two.
+    /// Bootstrapped with two members.
     Pair,
-    /// It was founded with four members.
+    /// Bootstrapped with four members.
     Founded,
-    /// It got its keyspaces as one member, and grew to nine.
+    /// The keyspaces were created on one member, and the cluster then grew to nine.
     Grown,
-    /// It got them as six members, and shrank to four.
+    /// The keyspaces were created on six members, and the cluster then shrank to four.
     Shrunk,
-    /// Its four members were restored from a backup, into encrypted directories.
+    /// Four members, restored from a backup into encrypted directories.
     Restored,
 }
 
-/// What a client connects to. The first three say what the member is to the shard of [`KEY`].
+/// The entry point that a client connects to. The first three variants describe the member's role
+/// in the shard of [`KEY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WayIn {
     Leader,
@@ -49,10 +50,10 @@ pub(super) struct Placement {
     pub(super) holders: Vec<String>,
 }
 
-/// A cluster that has all keyspaces, a proxy, and the agent of a host.
+/// A cluster with all keyspaces, a proxy, and an agent.
 pub(super) struct Site {
     pub(super) history: History,
-    /// The flags of `dev` with which the members run.
+    /// The `dev` flags that the members run with.
     flags: Vec<String>,
     _proxy: Running,
     proxy_port: u16,
@@ -137,7 +138,7 @@ impl Site {
         self.start_with(&[]);
     }
 
-    /// Starts the stopped cluster with further flags of `dev`.
+    /// Starts the stopped cluster with extra `dev` flags.
     pub(super) fn start_with(&self, more: &[&str]) {
         let flags = Vec::from_iter(self.flags.iter().map(String::as_str));
         self.cluster.dev(&[&["-d", "--direct"], &flags[..], more].concat()).ok();
@@ -152,28 +153,28 @@ impl Site {
         checked.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
-    /// Runs a command at the first member.
+    /// Runs a command against the first member.
     pub(super) fn cli(&self, words: &[&str]) -> String {
         let at = format!("127.0.0.1:{}", self.port("n1", "client"));
         run(&[&["--endpoints", &at, "--command-timeout=60s"], words].concat()).ok()
     }
 
-    /// The rows that a command prints.
+    /// Runs a command and returns the rows of its output.
     fn table(&self, words: &[&str]) -> Vec<Value> {
         serde_json::from_str(&self.cli(&[words, &["-w=json"]].concat())).unwrap()
     }
 
-    /// The members are `n1`, `n2` and so on, without a gap.
+    /// Returns the member names, which are `n1`, `n2` and so on without gaps.
     pub(super) fn names(&self) -> Vec<String> {
         (1..=self.cluster.ports("peer").len()).map(|number| format!("n{number}")).collect()
     }
 
-    /// A member's port of this kind: `client`, `peer`, `zookeeper`, `consul` or `dns`.
+    /// Returns a member's port of this kind: `client`, `peer`, `zookeeper`, `consul` or `dns`.
     pub(super) fn port(&self, name: &str, kind: &str) -> u16 {
         self.cluster.ports(kind)[name[1..].parse::<usize>().unwrap() - 1]
     }
 
-    /// Where the shard of [`KEY`] is, once it has a leader and does not move.
+    /// Waits until the shard of [`KEY`] has a leader and is not moving, and returns its placement.
     pub(super) fn placement(&self, keyspace: Keyspace) -> Placement {
         let text = |it: &Value| it.as_str().unwrap().to_owned();
         if keyspace == Keyspace::Default {
@@ -196,7 +197,7 @@ impl Site {
         found.unwrap()
     }
 
-    /// Gives a keyspace three replicas, and waits until no shard has a reason to move.
+    /// Sets a keyspace to three replicas, and waits until its shards are balanced.
     pub(super) fn with_three_replicas(&self, keyspace: Keyspace) -> Placement {
         self.cli(&["keyspace", "set", keyspace.name(), "--replicas=3"]);
         wait_until("the shards are balanced", || {
@@ -207,7 +208,7 @@ impl Site {
         self.placement(keyspace)
     }
 
-    /// The first member that is this way in, or why there is none.
+    /// Returns the first member that can act as this entry point, or the reason why there is none.
     pub(super) fn member(&self, placement: &Placement, way: WayIn) -> Result<String, &'static str> {
         let Placement { leader, holders } = placement;
         let mut others = self.names().into_iter().filter(|it| it != leader);
@@ -222,7 +223,8 @@ impl Site {
         }
     }
 
-    /// The port of each way into a keyspace. A cell that does not apply says why.
+    /// Returns the port of each entry point for a keyspace. For an entry point that does not apply,
+    /// prints the reason.
     pub(super) fn ways_in(&self, keyspace: Keyspace) -> Vec<(WayIn, u16)> {
         let placement = self.placement(keyspace);
         let cell = |way| {

@@ -1,12 +1,13 @@
-//! Whether a measured value grows: a leak does, a cache that fills up does not.
+//! Detects sustained growth in a measured value, to distinguish a leak from a cache that is filling
+//! up.
 
 use std::fmt;
 
-/// Values that were measured at equal intervals, and how much they may grow.
+/// Samples taken at regular intervals, and their allowed growth.
 ///
-/// The first third of them is warm-up. The median of the last third may exceed that of the middle
-/// third by `percent`, and by `more`. Medians, because a sawtooth (log files) and single peaks (a
-/// compaction, a busy machine) are no growth.
+/// The first third of the samples is warm-up. The median of the last third may exceed the median of
+/// the middle third by `percent` plus `more`. Medians are used so that sawtooth patterns (log
+/// files) and isolated peaks (a compaction, a busy machine) do not count as growth.
 #[derive(Debug)]
 pub(crate) struct Series {
     pub(crate) name: &'static str,
@@ -26,7 +27,7 @@ impl Series {
         Self { name, unit, percent, more, values: Vec::new() }
     }
 
-    /// The medians of the three thirds.
+    /// Returns the median of each third of the samples.
     fn medians(&self) -> [f64; 3] {
         let third = self.values.len() / 3;
         assert!(third > 2, "{}: {} values say nothing", self.name, self.values.len());
@@ -70,7 +71,7 @@ pub(crate) fn median(values: &[f64]) -> f64 {
 mod tests {
     use super::Series;
 
-    /// 300 values, which may grow by 10 % and 5.
+    /// Returns true if 300 samples of `value` grow by more than 10% plus 5.
     fn grows(value: impl Fn(u32) -> f64) -> bool {
         let values = (0..300).map(value).collect();
         Series { values, ..Series::new("memory", "MiB", 10.0, 5.0) }.grows()

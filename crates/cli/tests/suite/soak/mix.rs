@@ -1,6 +1,8 @@
-//! An ordinary mix of work: puts, reads, watches, leases, locks, transactions, compactions, snapshots,
-//! keyspaces that come and go, ZooKeeper's sessions and Consul's services. Every client goes on after an error, because nodes
-//! are killed.
+//! A typical mixed workload.
+//!
+//! It consists of puts, reads, watches, leases, locks, transactions, compactions, snapshots,
+//! short-lived keyspaces, ZooKeeper sessions and Consul services. Clients continue after errors,
+//! because the test kills nodes.
 
 use super::other_apis;
 use crate::harness::Cluster;
@@ -20,12 +22,12 @@ use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 500;
-/// After so many operations a client closes its connections, and another one comes.
+/// The number of operations after which a client disconnects and is replaced by a new one.
 const OPERATIONS_EACH: u64 = 100;
-/// Keyspaces that this test makes are named so.
+/// The name prefix of the keyspaces that this test creates.
 const PASSING: &str = "passing-";
 
-/// What there is to do, with the pause after each.
+/// The kinds of operations, each with the pause that follows it.
 const WORK: [(&str, u64); 11] = [
     ("put", 5),
     ("read", 5),
@@ -40,20 +42,20 @@ const WORK: [(&str, u64); 11] = [
     ("service", 50),
 ];
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Mix {
     endpoints: Vec<String>,
-    /// The ports of all nodes for ZooKeeper's API, Consul's and DNS.
+    /// The ZooKeeper, Consul and DNS ports of all nodes.
     ports: [Vec<u16>; 3],
     stop: AtomicBool,
     done: Mutex<BTreeMap<&'static str, u64>>,
-    /// How long puts took since that was asked last, in milliseconds.
+    /// The put latencies since the last sample, in milliseconds.
     latencies: Mutex<Vec<f64>>,
 }
 
 impl Mix {
-    /// Begins to work.
+    /// Starts the workload.
     pub(crate) fn start(runtime: &Runtime, cluster: &Cluster) -> (Arc<Self>, Vec<JoinHandle<()>>) {
         let ports = ["zookeeper", "consul", "dns"].map(|api| cluster.ports(api));
         let mix = Arc::new(Self { endpoints: cluster.endpoints(), ports, ..Self::default() });
@@ -68,7 +70,7 @@ impl Mix {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// How often each kind of work succeeded.
+    /// Returns the number of successful operations of each kind.
     pub(crate) fn done(&self) -> Vec<(&'static str, u64)> {
         let done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
         WORK.iter().map(|(name, _)| (*name, done.get(name).copied().unwrap_or_default())).collect()
@@ -151,7 +153,7 @@ async fn watch(client: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Half of the leases are given back, and half of them end.
+/// Grants a lease. Half of the leases are revoked, and the other half expire.
 async fn lease(client: &Client, number: u64) -> Result<(), Error> {
     let id = client.send(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
     client.send(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
@@ -172,7 +174,7 @@ async fn transaction(client: &Client, number: u64) -> Result<(), Error> {
     client.send(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
 }
 
-/// Keeps the history of the last second or so.
+/// Compacts all history except roughly the last second.
 async fn compact(client: &Client) -> Result<(), Error> {
     let found = client.send(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
     sleep(Duration::from_secs(1)).await;
@@ -186,8 +188,8 @@ async fn snapshot(client: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes a keyspace, uses it, and deletes all that there are: one may be left of an attempt whose
-/// outcome was unknown.
+/// Creates and uses a keyspace, and then deletes all test keyspaces. An earlier attempt with an
+/// unknown outcome may have left one behind.
 async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
     let name = format!("{PASSING}{number}");
     let request = CreateKeyspaceRequest { name: name.clone(), shards: 8, ..Default::default() };

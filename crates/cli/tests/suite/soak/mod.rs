@@ -1,10 +1,10 @@
-//! Ordinary work for as long as one likes, after which a node takes no more than before: memory,
-//! threads, open files, series of metrics, space on the disk, and time for a put.
+//! Runs a typical workload for a configurable time, and checks that a node's resource usage does
+//! not grow. It tracks memory, threads, open files, metric series, disk space and put latency.
 //!
-//! Two of three nodes are killed in turn and started again. The first one is never killed, so that
-//! whatever its process collects is seen.
+//! Two of the three nodes are killed and restarted in turn. The first node is never killed, so that
+//! any leak in its process accumulates.
 //!
-//! `cargo xtask test` does this for a minute, `cargo xtask soak --minutes 60` for an hour.
+//! `cargo xtask test` runs this for a minute, and `cargo xtask soak --minutes 60` for an hour.
 
 mod growth;
 mod mix;
@@ -18,14 +18,15 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// Everything is measured once in this time.
+/// The sampling interval.
 const EVERY: Duration = Duration::from_secs(1);
-/// Measurements from one kill to the next, and until the node is started again.
+/// The number of samples between two kills, and between a kill and the restart.
 const KILL_EVERY: usize = 10;
 const AWAY: usize = 2;
-/// Log files and checkpoints are so small that they are replaced many times in a minute.
+/// Flags that make log segments and checkpoints small enough to be replaced many times a minute.
 const SMALL: [&str; 4] = ["--with", "segment-bytes=2097152", "--with", "checkpoint-bytes=1048576"];
-/// Shorter runs tell how busy the machine is, and not whether puts take longer and longer.
+/// The minimum duration for checking latency. In shorter runs, latency mostly reflects the load on
+/// the machine.
 const MINUTES_FOR_LATENCY: f64 = 10.0;
 
 #[test]
@@ -59,7 +60,7 @@ fn steady_mixed_workload_causes_no_resource_growth() {
     assert!(growing.is_empty(), "these grow: {growing:?}\n{}", measured.table());
 }
 
-/// Kills a node or starts it again, if it is time.
+/// Kills or restarts a node if one is due.
 fn disturb(cluster: &Cluster, number: usize) {
     let victim = if (number / KILL_EVERY).is_multiple_of(2) { "n2" } else { "n3" };
     if number % KILL_EVERY == KILL_EVERY - 1 - AWAY {
@@ -69,7 +70,7 @@ fn disturb(cluster: &Cluster, number: usize) {
     }
 }
 
-/// What the node that is never killed takes, and the data directories of all.
+/// The resource usage of the node that is never killed, and the disk usage of all nodes.
 struct Measured<'a> {
     cluster: &'a Cluster,
     pid: i32,
@@ -91,7 +92,7 @@ impl<'a> Measured<'a> {
             pid: node.pid.expect("it runs"),
             endpoint: node.endpoint,
             memory: Series::new("memory", "MiB", 10.0, 16.0),
-            // Snapshots are encoded by a pool of threads, each of which ends after ten idle seconds.
+            // Snapshots are encoded by a thread pool whose threads exit after ten idle seconds.
             threads: Series::new("threads", "", 0.0, 6.0),
             files: Series::new("open files", "", 0.0, 8.0),
             removed: Series::new("removed and open files", "", 0.0, 0.0),
@@ -110,7 +111,7 @@ impl<'a> Measured<'a> {
         self.removed.values.push(probe::removed_files(self.pid));
         self.metrics.values.push(probe::series(&self.endpoint));
         let latencies = mix.take_latencies();
-        // Without a leader there are none.
+        // There are no latency samples while there is no leader.
         if !latencies.is_empty() {
             self.latency.values.push(median(&latencies));
         }
@@ -127,7 +128,7 @@ impl<'a> Measured<'a> {
         judged.filter(|series| series.grows()).map(|series| series.name).collect()
     }
 
-    /// The median of each third.
+    /// Formats the median of each third of the samples as a table.
     fn table(&self) -> String {
         let head = "                              first     middle       last    allowed";
         self.all().iter().fold(head.to_owned(), |table, series| format!("{table}\n{series}"))

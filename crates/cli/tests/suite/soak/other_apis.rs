@@ -1,16 +1,19 @@
-//! The work of ZooKeeper's and Consul's clients. It blocks, and returns `None` when a node does not answer.
+//! The ZooKeeper and Consul workloads. These functions block, and return `None` if a node does not
+//! respond.
 
 use crate::harness::consul::{self, Response};
 use crate::harness::zookeeper::{Client, EPHEMERAL, SEQUENTIAL};
 use serde_json::json;
 use std::time::Duration;
 
-/// Of each call, and of ZooKeeper's sessions.
+/// The timeout for each request, and for ZooKeeper sessions.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// Names are used again, so that what a failure leaves behind does not add up.
+/// The number of distinct names. Names are reused, so that leftovers from failed operations do not
+/// accumulate.
 const NAMES: u64 = 50;
 
-/// A session with an ephemeral znode, a watch that fires and one that never does. Half of the sessions expire.
+/// Opens a session with an ephemeral znode, one watch that fires and one that does not. Half of the
+/// sessions are left to expire.
 pub(crate) fn session(port: u16, number: u64) -> Option<()> {
     let mut client = Client::try_connect(port, 0, None, TIMEOUT).ok()?;
     let setting = format!("/setting-{}", number % NAMES);
@@ -22,7 +25,8 @@ pub(crate) fn session(port: u16, number: u64) -> Option<()> {
     if number.is_multiple_of(2) { client.close().ok() } else { Some(()) }
 }
 
-/// A service with a check, a query of it by HTTP and DNS, and a lock. Half of the checks and sessions expire.
+/// Registers a service with a check, queries it over HTTP and DNS, and acquires a lock. Half of the
+/// checks and sessions are left to expire.
 pub(crate) fn service(port: u16, dns: u16, number: u64) -> Option<()> {
     let call = |request: &str, body: &str| -> Option<Response> {
         consul::call(port, request, body, TIMEOUT).filter(|it| it.status == 200)

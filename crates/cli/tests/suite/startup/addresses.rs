@@ -1,4 +1,5 @@
-//! Members return with their disks at other addresses, and nobody sends a command.
+//! Tests members that restart at new addresses with their existing disks, without any operator
+//! command.
 
 use super::{ALL, assert_serves, members, stop_all, three_servers, wait_until_recorded};
 use crate::as_etcd::called;
@@ -15,7 +16,8 @@ fn member_ids(fleet: &Fleet) -> BTreeSet<String> {
     members(fleet).lines().map(|line| line.split(',').next().unwrap().to_owned()).collect()
 }
 
-/// Stops all servers, changes their addresses, and demands that the same members serve there.
+/// Stops all servers, changes their addresses, and asserts that the same members serve at the new
+/// addresses.
 fn assert_serves_after(mut fleet: Fleet, change: fn(&mut Fleet)) {
     let ids = member_ids(&fleet);
     stop_all(&mut fleet);
@@ -26,7 +28,8 @@ fn assert_serves_after(mut fleet: Fleet, change: fn(&mut Fleet)) {
     assert_eq!(member_ids(&fleet), ids);
 }
 
-/// There were no writes, and the advised `member update` needed the lost quorum.
+/// Regression test: writes were unavailable, and the suggested `member update` required the quorum
+/// that had been lost.
 #[test]
 #[ignore = "long"]
 fn consul_servers_serve_after_two_of_them_have_swapped_addresses() {
@@ -37,7 +40,7 @@ fn consul_servers_serve_after_two_of_them_have_swapped_addresses() {
     });
 }
 
-/// It refused to start.
+/// Regression test: the server refused to start.
 #[test]
 #[ignore = "long"]
 fn one_of_three_servers_returns_at_a_new_address_and_votes() {
@@ -52,7 +55,7 @@ fn one_of_three_servers_returns_at_a_new_address_and_votes() {
     fleet.write();
 }
 
-/// There was no quorum, and no message said why.
+/// Regression test: the ensemble had no quorum, and no message explained why.
 #[test]
 #[ignore = "long"]
 fn an_ensemble_serves_after_all_hosts_have_changed_in_every_file() {
@@ -63,10 +66,10 @@ fn an_ensemble_serves_after_all_hosts_have_changed_in_every_file() {
     });
 }
 
-/// DNS gave the old address.
+/// Regression test: DNS returned the old address.
 #[test]
 #[ignore = "long"]
-fn dns_gives_the_new_address_of_a_lone_consul_server() {
+fn dns_returns_the_new_address_of_a_single_consul_server() {
     let mut fleet = Fleet::new("lone-dns", &consul::DIALECT);
     fleet.found(1);
     fleet.change_ip(1);
@@ -84,16 +87,18 @@ fn dns_gives_the_new_address_of_a_lone_consul_server() {
     wait_until_recorded(&fleet);
 }
 
-/// The member's entry in `--initial-cluster`. As with a pod that is not ready yet, the name does not resolve.
+/// The member's entry in `--initial-cluster`. The name does not resolve, like that of a pod that is
+/// not ready yet.
 const POD_URL: &str = "http://etcd-0.etcd.invalid:8300";
 
-/// Starts a member at two IP addresses in turn, each of which it advertises, and checks that it keeps its name.
+/// Starts a member at two advertised IP addresses in turn, and checks that it keeps its host name.
 fn assert_keeps_host_name(fleet: &mut Fleet) {
     for host in 1..=2 {
         fleet.change_ip(1);
         let mut command = etcd::with_identity(called("etcd", &fleet.dir), fleet, 1);
         command.arg(format!("--initial-cluster=n1={POD_URL}"));
-        // A loopback address would never replace a name. Nobody dials the only member, so it need not listen here.
+        // Use a non-loopback address, because a loopback address never replaces a name. Nothing
+        // connects to the only member, so it does not need to listen there.
         command.arg(format!("--initial-advertise-peer-urls=http://192.0.2.{host}:8300"));
         fleet.start_with(1, command);
         fleet.wait_until_ready(1);
@@ -107,7 +112,7 @@ fn assert_keeps_host_name(fleet: &mut Fleet) {
     }
 }
 
-/// Karmada's flags were rejected, because the two URLs differ.
+/// Regression test: the flags that Karmada uses were rejected, because the two URLs differ.
 #[test]
 #[ignore = "long"]
 fn a_new_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
@@ -116,7 +121,7 @@ fn a_new_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
     assert_keeps_host_name(&mut fleet);
 }
 
-/// The first start replaced the name with the address of a pod that would not last.
+/// Regression test: the first start replaced the host name with the address of a short-lived pod.
 #[test]
 #[ignore = "long"]
 fn a_restored_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {

@@ -1,4 +1,4 @@
-//! A new server of a closed cluster waits until it is admitted.
+//! Tests that a new server waits for admission before it joins a closed cluster.
 
 use super::remedies::find_command;
 use super::{assert_serves, members};
@@ -10,7 +10,8 @@ use crate::lifecycle::{trimaran, zookeeper};
 use crate::tls::{certs, logged};
 use std::fs;
 
-/// Waits until a new server has an answer from a member, and returns the command that it prints unless it has joined.
+/// Waits until a new server gets a response from a member. Returns the admission command that it
+/// prints, or `None` if it has joined.
 fn admitting_command(log: impl Fn() -> String) -> Option<String> {
     let has_joined = || log().contains("ready to serve");
     let is_refused = || {
@@ -20,10 +21,10 @@ fn admitting_command(log: impl Fn() -> String) -> Option<String> {
     (!has_joined()).then(|| find_command(&log(), "member add"))
 }
 
-/// It joined as a learner, and could then make itself root.
+/// Regression test: the host joined as a learner, and could then make itself root.
 #[test]
 #[ignore = "long"]
-fn a_host_of_the_same_ca_that_no_file_lists_waits_for_the_command_that_it_prints() {
+fn an_unlisted_host_with_the_same_ca_waits_for_the_admission_command_that_it_prints() {
     let mut fleet = Fleet::new("admission-host", &zookeeper::DIALECT);
     fleet.has_tls = true;
     fleet.found(1);
@@ -46,7 +47,7 @@ fn a_host_of_the_same_ca_that_no_file_lists_waits_for_the_command_that_it_prints
 
 #[test]
 #[ignore = "long"]
-fn an_emptied_member_stays_admitted_although_no_file_lists_it() {
+fn a_wiped_member_stays_admitted_even_if_no_file_lists_it() {
     let mut fleet = Fleet::new("admission-emptied", &zookeeper::DIALECT);
     fleet.found(2);
     let new = fleet.new_voter();
@@ -60,7 +61,7 @@ fn an_emptied_member_stays_admitted_although_no_file_lists_it() {
 
 #[test]
 #[ignore = "long"]
-fn a_join_to_a_closed_cluster_fails_with_the_command_that_admits_it() {
+fn joining_a_closed_cluster_fails_and_prints_the_admission_command() {
     let mut fleet = Fleet::new("admission-join", &zookeeper::DIALECT);
     fleet.found(1);
     let new = fleet.new_voter();
@@ -77,8 +78,8 @@ fn a_join_to_a_closed_cluster_fails_with_the_command_that_admits_it() {
     wait_until("it has started", || members(&fleet).contains(", n2, "));
 }
 
-/// Grows a cluster of Consul's by a server, and returns whether that needed an administrator. The certificates are for
-/// `name`, or else for the addresses.
+/// Adds a server to a Consul cluster, and returns true if that required an administrator. The
+/// certificates are issued for `name`, or for the IP addresses if `name` is `None`.
 fn consul_server_waits(network: u8, name: Option<&str>, settings: &str) -> bool {
     let dir = directory(&format!("admission-consul-{network}"));
     fs::create_dir_all(&dir).unwrap();
@@ -108,7 +109,7 @@ fn consul_server_waits(network: u8, name: Option<&str>, settings: &str) -> bool 
 
 #[test]
 #[ignore = "long"]
-fn a_consul_server_joins_by_a_hosts_certificate_only_without_acls_and_a_gossip_key() {
+fn a_host_certificate_admits_a_consul_server_only_without_acls_and_a_gossip_key() {
     let acl = format!(r#"acl {{ enabled = true tokens {{ master = "{SECRET}" }} }}"#);
     let key = r#"encrypt = "pUqJrVyVRj5jsiYEkM/tFQ==""#;
     assert!(consul_server_waits(1, None, key));
@@ -121,7 +122,8 @@ fn a_consul_server_joins_by_a_hosts_certificate_only_without_acls_and_a_gossip_k
     ));
 }
 
-/// `TRIMARAN_INSECURE=true` on the members admitted any server that reached their peer port.
+/// Regression test: with `TRIMARAN_INSECURE=true`, the members admitted any server that could reach
+/// their peer port.
 #[test]
 #[ignore = "long"]
 fn a_consul_server_joins_without_tls_only_with_a_management_token() {
@@ -158,7 +160,7 @@ fn a_consul_server_joins_without_tls_only_with_a_management_token() {
 
 #[test]
 #[ignore = "long"]
-fn a_consul_server_that_was_removed_under_acls_returns_only_by_a_servers_certificate() {
+fn a_consul_server_removed_under_acls_rejoins_only_with_a_server_certificate() {
     for (network, name) in [(7, Some(SERVER_NAME)), (8, None)] {
         let dir = directory(&format!("admission-consul-{network}"));
         write(
@@ -184,7 +186,7 @@ fn a_consul_server_that_was_removed_under_acls_returns_only_by_a_servers_certifi
         assert_eq!(second.process.wait(), Some(0));
         first.wait_for_count("/v1/status/peers", 1);
 
-        // The management token would admit it too.
+        // Remove the management token, which would also admit the server.
         write(&dir, "acl.hcl", r#"acl { enabled = true default_policy = "deny" }"#);
         let second = Host::start(&dir, &two, &flags);
         if name.is_some() {

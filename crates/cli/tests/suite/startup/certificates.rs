@@ -1,4 +1,4 @@
-//! Members change their addresses under TLS. Each certificate covers one address.
+//! Tests members that change their addresses under TLS. Each certificate covers a single address.
 
 use super::remedies::find_command;
 use super::{assert_serves, members, wait_for_doctor, wait_until_logged, wait_until_recorded};
@@ -10,7 +10,7 @@ use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
 use crate::tls::certs;
 use rustix::process::Signal;
 
-/// What a member says if its certificate is valid, but covers only its new address.
+/// The message that a member logs if its certificate is valid but covers only its new address.
 const OLD_ADDRESS: &str = "still knows it by its old address";
 
 fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
@@ -20,8 +20,10 @@ fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
     fleet
 }
 
-/// Counts the suggested fixes in the `doctor` report of a member that has moved. If that member was killed just after the
-/// bootstrap, it has not recorded the client URL of every peer, and the report has an unrelated hint for each such peer.
+/// Counts the suggested fixes in the `doctor` report of a member that has moved.
+///
+/// If the member was killed right after the bootstrap, it may not have recorded every peer's client
+/// URL. The report then has an unrelated hint for each such peer, which is not counted.
 fn count_fixes(report: &str) -> usize {
     report.matches("try: ").count() - report.matches("has no known client URL").count()
 }
@@ -34,7 +36,7 @@ fn assert_moves(mut fleet: Fleet, step: &Step) {
 
 #[test]
 #[ignore = "long"]
-fn a_certificate_for_a_new_address_is_refused_until_the_receivers_flags_name_that_address() {
+fn a_certificate_for_a_new_address_is_rejected_until_the_peer_flags_list_that_address() {
     let mut fleet = with_tls("tls-named", &etcd::DIALECT, 3);
     fleet.change_ip(3);
     fleet.start(3);
@@ -67,17 +69,19 @@ fn all_consul_servers_move_at_once_under_tls() {
     assert_serves(&fleet);
 }
 
-/// Each then has a certificate for the address at which the cluster knows the other.
+/// After the swap, each server has a certificate for the address that the cluster has recorded for
+/// the other.
 #[test]
 #[ignore = "long"]
 fn two_servers_of_an_ensemble_swap_addresses_under_tls() {
     assert_moves(with_tls("tls-ensemble", &zookeeper::DIALECT, 3), &moves::SWAP);
 }
 
-/// It was admitted where no link could open, and its certificate then counted at neither address.
+/// Regression test: the member was admitted at an address where no peer connection could be
+/// established, and its certificate was then accepted at neither address.
 #[test]
 #[ignore = "long"]
-fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
+fn a_member_that_moves_with_its_old_certificate_waits_and_can_move_back() {
     let mut fleet = with_tls("tls-old", &etcd::DIALECT, 3);
     let list = members(&fleet);
     let (id, _) = list.lines().find(|it| it.contains(", n3, ")).unwrap().split_once(',').unwrap();
@@ -102,10 +106,11 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     assert_serves(&fleet);
 }
 
-/// `status` and `doctor` blamed the valid certificate, the network and the disk, and advised to restart no node.
+/// Regression test: `status` and `doctor` blamed the valid certificate, the network and the disk,
+/// and advised against restarting any node.
 #[test]
 #[ignore = "long"]
-fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_works() {
+fn a_waiting_member_with_a_valid_certificate_reports_one_problem_with_a_working_fix() {
     let mut fleet = with_tls("tls-updated", &etcd::DIALECT, 3);
     fleet.change_ip(3);
     fleet.start(3);
@@ -126,7 +131,8 @@ fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_
     assert!(!log.contains("own peer certificate"), "{log}");
 }
 
-/// The two ways that docs/guides/addresses.md describes. The other members keep running with their old flags.
+/// Covers the two procedures in docs/guides/addresses.md. The other members keep running with their
+/// old flags.
 #[test]
 #[ignore = "long"]
 fn a_member_moves_under_tls_after_member_update_or_with_a_certificate_for_both_addresses() {
@@ -146,10 +152,10 @@ fn a_member_moves_under_tls_after_member_update_or_with_a_certificate_for_both_a
     wait_until_recorded(&fleet);
 }
 
-/// The member said that its peers ran release 0.1.
+/// Regression test: the member reported that its peers were running release 0.1.
 #[test]
 #[ignore = "long"]
-fn a_moved_member_whose_certificate_the_others_reject_reports_their_reason() {
+fn a_moved_member_reports_why_its_peers_reject_its_certificate() {
     let mut fleet = with_tls("tls-rejected", &trimaran::DIALECT, 1);
     fleet::join(&mut fleet);
     fleet.change_ip(2);
@@ -161,7 +167,8 @@ fn a_moved_member_whose_certificate_the_others_reject_reports_their_reason() {
     assert!(doctor.contains("n1 rejects it because the certificate was issued to"), "{doctor}");
 }
 
-/// The guide said to revoke the certificate of a removed server, but the symlink could not load a revocation list.
+/// Regression test: the guide said to revoke a removed server's certificate, but the binary could
+/// not load a revocation list when invoked as `consul`.
 #[test]
 #[ignore = "long"]
 fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
@@ -201,7 +208,8 @@ fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
     first.wait_for_count("/v1/status/peers", 1);
 }
 
-/// A removed server could keep posing as a server to client agents, and collect the tokens of their callers.
+/// Regression test: a removed server could keep impersonating a server to client agents, and
+/// collect their callers' tokens.
 #[test]
 #[ignore = "long"]
 fn a_consul_client_agent_rejects_a_server_with_a_revoked_certificate() {
@@ -232,7 +240,7 @@ fn a_consul_client_agent_rejects_a_server_with_a_revoked_certificate() {
 }
 
 #[test]
-fn a_protective_variable_that_the_consul_symlink_cannot_honor_stops_the_start() {
+fn a_security_variable_that_the_consul_symlink_cannot_honor_prevents_startup() {
     let dir = directory("tls-consul-variables");
     let server = "-server -bootstrap";
     for (flags, variable, why) in [

@@ -1,4 +1,4 @@
-//! Copies of the members' disks start at other addresses.
+//! Tests nodes that start from copies of the members' disks at other addresses.
 
 use super::remedies::perform;
 use super::{
@@ -14,7 +14,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Takes a snapshot of each running server's disk, for a fleet whose flags name only its own addresses.
+/// Snapshots the disk of each running server. Returns a fleet of the copies, whose flags list only
+/// their own addresses.
 fn copy_disks(fleet: &Fleet, name: &str) -> Fleet {
     let mut copies = Fleet::new(name, fleet.dialect);
     for server in ALL {
@@ -46,10 +47,11 @@ fn assert_refused(copies: &mut Fleet, server: usize) {
     assert!(!log.contains("ready to serve"), "{log}");
 }
 
-/// They were accepted, the real links broke several times a second, and `doctor` was silent.
+/// Regression test: the copies were accepted, the real peer connections broke several times a
+/// second, and `doctor` reported nothing.
 #[test]
 #[ignore = "long"]
-fn copies_of_all_disks_are_refused_and_reported_beside_the_running_cluster() {
+fn copies_of_all_disks_are_rejected_and_reported_while_the_cluster_is_running() {
     let fleet = three_servers("originals", &etcd::DIALECT);
     let mut copies = copy_disks(&fleet, "copies");
     wait_until_recorded(&fleet);
@@ -65,10 +67,11 @@ fn copies_of_all_disks_are_refused_and_reported_beside_the_running_cluster() {
     assert_eq!(members(&fleet), before);
 }
 
-/// The member itself is down and its peers have restarted, so only their disks show that the copy is stale.
+/// The original member is down and its peers have restarted, so only their persisted state shows
+/// that the copy is stale.
 #[test]
 #[ignore = "long"]
-fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
+fn a_stale_copy_is_rejected_at_every_start_and_its_member_can_still_move() {
     let mut fleet = three_servers("stale-original", &etcd::DIALECT);
     let mut copies = copy_disks(&fleet, "stale-copy");
     fleet.write_without(&[3]);
@@ -83,12 +86,12 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
     fleet.start(3);
     assert_serves(&fleet);
 
-    // Now no peer can object.
+    // With the cluster stopped, no peer can reject the copy.
     drop(fleet);
     copies.start(3);
     assert_refused(&mut copies, 3);
 
-    // The printed command makes it a cluster of its own, also a second time.
+    // The printed command turns the copy into a separate cluster, and can be run twice.
     let log = copies.log(3);
     let (_, advice) = log.rsplit_once("from this data: trimaran ").unwrap();
     for _ in 0..2 {
@@ -102,12 +105,12 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_copy_that_reaches_only_the_peers_of_its_running_member_is_refused_and_reported() {
+fn a_copy_that_reaches_only_the_peers_of_its_running_member_is_rejected_and_reported() {
     in_namespaces("", |_| {
         let network = Network::new(4);
         network.shape(vec![(3, 4), (4, 3)], Shape { cut: true, ..Shape::default() });
         let mut fleet = three_in_network("hidden-original");
-        // The member then has nothing more to write, so the copy is usually not behind.
+        // Wait until the member has nothing more to write, so that the copy is usually up to date.
         trimaran::call(&fleet, 3, "status --wait");
         let copy = fleet.new_voter();
         copy_disk(&fleet, 3, &fleet.data_dir(copy));

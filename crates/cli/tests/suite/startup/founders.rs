@@ -1,4 +1,5 @@
-//! Who founds a cluster, and what a first member does once its cluster has grown.
+//! Tests which nodes bootstrap a cluster, and how an initial member behaves after its cluster has
+//! grown.
 
 use super::{ALL, assert_serves, members, stop_all, wait_until_logged};
 use crate::lifecycle::fleet::{self, Fleet};
@@ -7,10 +8,10 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-/// A value that can be found in the files of a node.
+/// A value that is easy to find in a node's files.
 const VALUE: &str = "the-first-value";
 
-/// One founder, and two members that have joined it.
+/// Starts one initial member, and two members that join it.
 fn grown_cluster(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &trimaran::DIALECT);
     fleet.found(1);
@@ -20,7 +21,7 @@ fn grown_cluster(name: &str) -> Fleet {
     fleet
 }
 
-/// Starts the founder with its first flags, which name no other node.
+/// Starts the initial member with its original flags, which list no other node.
 fn start_founder(fleet: &mut Fleet) {
     fleet.start_with(1, etcd::with_identity(etcd::own_server(fleet, 1), fleet, 1));
 }
@@ -38,7 +39,7 @@ struct Location {
     offset: u64,
 }
 
-/// Looks for a value in the founder's write-ahead log.
+/// Searches for a value in the initial member's write-ahead log.
 fn find_in_log(fleet: &Fleet, value: &str) -> Option<Location> {
     for entry in fs::read_dir(data_dir::files_in(&fleet.data_dir(1))).unwrap() {
         let entry = entry.unwrap();
@@ -53,12 +54,13 @@ fn find_in_log(fleet: &Fleet, value: &str) -> Option<Location> {
     None
 }
 
-/// It refused to start, because it looked for peers among the initial members.
+/// Regression test: the member refused to start, because it only looked for peers among the initial
+/// members.
 #[test]
 #[ignore = "long"]
 fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
     let mut fleet = grown_cluster("founder-damaged");
-    // Without later writes, the damage would look like a torn end.
+    // Without later writes, the damage would look like a torn write.
     assert_serves(&fleet);
     fleet.kill(1);
     let Location { segment, offset } = find_in_log(&fleet, VALUE).expect("the value is in the log");
@@ -70,10 +72,10 @@ fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
     assert_serves(&fleet);
 }
 
-/// It answered reads from an empty store, and then exited for good.
+/// Regression test: the member served reads from an empty store, and then exited permanently.
 #[test]
 #[ignore = "long"]
-fn first_member_of_a_grown_cluster_is_replaced_when_its_disk_is_emptied() {
+fn first_member_of_a_grown_cluster_is_replaced_when_its_disk_is_wiped() {
     let mut fleet = grown_cluster("founder-emptied");
     fleet.empty(1);
     start_founder(&mut fleet);
@@ -84,10 +86,11 @@ fn first_member_of_a_grown_cluster_is_replaced_when_its_disk_is_emptied() {
     assert_eq!(members(&fleet).lines().count(), 3);
 }
 
-/// It served an empty store under the same cluster id, and acknowledged writes, for as long as it ran.
+/// Regression test: the node kept serving an empty store under the same cluster ID, and
+/// acknowledged writes.
 #[test]
 #[ignore = "long"]
-fn an_emptied_founder_that_its_cluster_calls_only_later_stops_and_keeps_its_directory() {
+fn a_wiped_initial_member_exits_and_keeps_its_directory_when_its_cluster_connects_later() {
     let mut fleet = grown_cluster("founder-called-late");
     stop_all(&mut fleet);
     fleet.empty(1);
@@ -108,7 +111,7 @@ fn an_emptied_founder_that_its_cluster_calls_only_later_stops_and_keeps_its_dire
     assert_first_response_has_the_value(&fleet);
 }
 
-/// No cluster formed.
+/// Regression test: the cluster never formed.
 #[test]
 #[ignore = "long"]
 fn consul_servers_form_a_cluster_if_only_the_first_has_bootstrap_expect() {
@@ -129,10 +132,11 @@ fn consul_servers_form_a_cluster_if_only_the_first_has_bootstrap_expect() {
     fleet.write();
 }
 
-/// The members that had joined answered with the token of their own flags, so it founded a second cluster beside them.
+/// Regression test: the members that had joined responded with the cluster token from their own
+/// flags, so the wiped member bootstrapped a second cluster.
 #[test]
 #[ignore = "long"]
-fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_moved() {
+fn a_wiped_and_moved_initial_member_is_replaced_even_if_only_it_has_the_token() {
     let mut fleet = Fleet::new("founder-token", &trimaran::DIALECT);
     let start_with_token = |fleet: &mut Fleet| {
         let mut command = etcd::with_identity(etcd::own_server(fleet, 1), fleet, 1);
@@ -161,7 +165,7 @@ fn an_emptied_founder_is_replaced_although_only_it_has_the_token_and_it_has_move
 
 #[test]
 #[ignore = "long"]
-fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
+fn an_initial_member_does_not_join_the_cluster_that_previously_used_its_machine() {
     let mut old = grown_cluster("machine-given");
     old.kill(3);
     let mut new = Fleet::new("machine-taken", &etcd::DIALECT);
@@ -175,10 +179,11 @@ fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
     assert_eq!(new.retry("read", || trimaran::attempt(&new, 3, "get key")), "");
 }
 
-/// It called its own cluster another one, and advised only its own removal.
+/// Regression test: the member reported its own cluster as a different one, and only suggested
+/// removing itself.
 #[test]
 #[ignore = "long"]
-fn an_emptied_founder_whose_peers_have_all_moved_follows_its_advice() {
+fn a_wiped_initial_member_whose_peers_have_all_moved_suggests_a_working_fix() {
     let mut fleet = super::three_servers("founder-outdated", &etcd::DIALECT);
     fleet.is_founded = false;
     fleet.change_ip(3);
@@ -197,10 +202,11 @@ fn an_emptied_founder_whose_peers_have_all_moved_follows_its_advice() {
     assert_serves(&fleet);
 }
 
-/// The members that had joined told it the token of the recovery, which no flags give, so it founded a second cluster.
+/// Regression test: the members that had joined responded with the token generated by the recovery,
+/// which appears in no flags, so the wiped member bootstrapped a second cluster.
 #[test]
 #[ignore = "long"]
-fn an_emptied_founder_of_a_recovered_cluster_is_replaced() {
+fn a_wiped_initial_member_of_a_recovered_cluster_is_replaced() {
     let mut fleet = Fleet::new("founder-recovered", &trimaran::DIALECT);
     fleet.found(1);
     trimaran::call(&fleet, 1, &format!("put key {VALUE}"));

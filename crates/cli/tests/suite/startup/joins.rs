@@ -1,4 +1,4 @@
-//! A join that cannot succeed leaves no member behind, and can be stopped.
+//! Tests that a join that cannot succeed leaves no member behind and can be interrupted.
 
 use super::{assert_serves, members, wait_until_logged};
 use crate::harness::{send, without_our_words};
@@ -14,7 +14,7 @@ fn assert_founder_is_alone(fleet: &Fleet) {
     assert_eq!(list.lines().count(), 1, "{list}");
 }
 
-/// A nameless member stayed.
+/// Regression test: the failed join left an unnamed member behind.
 #[test]
 #[ignore = "long"]
 fn a_join_with_a_wrong_certificate_leaves_no_member() {
@@ -25,7 +25,7 @@ fn a_join_with_a_wrong_certificate_leaves_no_member() {
     let other = fleet.dir.join("other");
     certs(&other, &["init"]).ok();
     certs(&other, &["node", "n2", &fleet.ip(server), SERVER_NAME]).ok();
-    // The node trusts both authorities, so only the member can find the fault.
+    // The joining node trusts both CAs, so only the existing member can detect the problem.
     let authorities = [&fleet.dir, &other].map(|dir| fs::read(dir.join("ca.crt")).unwrap());
     fs::write(other.join("both.crt"), authorities.concat()).unwrap();
     let mut command = trimaran::command(&fleet, server);
@@ -40,7 +40,7 @@ fn a_join_with_a_wrong_certificate_leaves_no_member() {
     assert_serves(&fleet);
 }
 
-/// A nameless member stayed.
+/// Regression test: the failed join left an unnamed member behind.
 #[test]
 #[ignore = "needs mount namespaces"]
 fn a_join_on_a_full_disk_leaves_no_member() {
@@ -48,7 +48,7 @@ fn a_join_on_a_full_disk_leaves_no_member() {
     fleet.found(1);
     let server = fleet.new_voter();
     fs::create_dir(fleet.dir.join("disk")).unwrap();
-    // The second disk has room for the small files, but not for a log.
+    // The second disk is large enough for the small files, but not for a log.
     for size in ["4k", "64k"] {
         let script =
             format!(r#"mount -t tmpfs -o size={size} tmpfs disk && echo > disk/used && exec "$@""#);
@@ -64,10 +64,11 @@ fn a_join_on_a_full_disk_leaves_no_member() {
     }
 }
 
-/// It had no handler yet, and the first process of a container ignores a signal without one.
+/// Regression test: the node had not installed a signal handler yet, and PID 1 in a container
+/// ignores signals that it does not handle.
 #[test]
 #[ignore = "long"]
-fn a_node_that_waits_to_join_stops_at_sigterm() {
+fn a_node_that_is_waiting_to_join_stops_on_sigterm() {
     let mut fleet = Fleet::new("join-signal", &trimaran::DIALECT);
     let _never_started = fleet.new_voter();
     let server = fleet.new_voter();

@@ -1,5 +1,5 @@
-//! How a real process starts: it founds, joins, returns at another address, or is refused as a copy. The tests use
-//! the fleets and start lines of `lifecycle`.
+//! Tests how a real process starts: it bootstraps, joins, restarts at another address, or is
+//! rejected as a copy. The tests use the fleets and command lines from `lifecycle`.
 
 mod addresses;
 mod admission;
@@ -19,7 +19,7 @@ use rustix::process::Signal;
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-/// Three founders, each of which has the script's data.
+/// Starts three initial members, each of which has the script's data.
 fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
     let mut fleet = Fleet::new(name, dialect);
     fleet.found(3);
@@ -29,7 +29,7 @@ fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
     fleet
 }
 
-/// Three founders with etcd's flags, at the first members of the test's network.
+/// Starts three initial members with etcd flags, on the first hosts of the test's network.
 fn three_in_network(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &etcd::DIALECT);
     fleet.is_in_network = true;
@@ -43,7 +43,7 @@ fn stop_all(fleet: &mut Fleet) {
     }
 }
 
-/// Waits until every voter is ready and has the old data, and the cluster takes writes.
+/// Waits until every voter is ready and has the old data, and the cluster accepts writes.
 fn assert_serves(fleet: &Fleet) {
     for server in &fleet.voters {
         fleet.wait_until_ready(*server);
@@ -52,17 +52,17 @@ fn assert_serves(fleet: &Fleet) {
     fleet.write_to(fleet.dialect.stores[0]);
 }
 
-/// The lines of `member list`.
+/// Returns the output of `member list`.
 fn members(fleet: &Fleet) -> String {
     fleet.retry("member list", || trimaran::attempt(fleet, fleet.voters[0], "ctl member list"))
 }
 
-/// Waits until the cluster lists each voter at its present peer and client URL.
+/// Waits until the cluster lists each voter with its current peer and client URLs.
 fn wait_until_recorded(fleet: &Fleet) {
     fleet.retry("the addresses are recorded", || {
         let list = members(fleet);
         for server in fleet.voters.iter().copied() {
-            // A name ends with the number of its server.
+            // Each member name ends with its server number.
             let entry = format!(
                 "{server}, {}, {}",
                 etcd::peer_url(fleet, server),

@@ -1,4 +1,5 @@
-//! A node that cannot obey its configuration safely prints a command. These tests run that command as it is printed.
+//! A node that cannot safely follow its configuration prints a command that fixes the problem.
+//! These tests run that command verbatim.
 
 use super::{
     assert_serves, stop_all, three_in_network, three_servers, wait_for_doctor, wait_until_logged,
@@ -14,7 +15,8 @@ use std::io;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The command that contains `part`, which the first server's log and `doctor` must both advise.
+/// Waits until both `doctor` and the first server's log suggest a command that contains `part`, and
+/// returns it.
 fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
     wait_until_logged(fleet, 1, part);
     let remedy = find_command(&wait_for_doctor(fleet, 1, part), part);
@@ -22,7 +24,8 @@ fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
     remedy
 }
 
-/// A command follows `try: `, and ends with its line, with its field of the log or at a semicolon. Returns its arguments.
+/// Finds the suggested command that contains `part`, and returns its arguments. A command follows
+/// `try: `, and ends at a semicolon or at the end of the line or log field.
 pub(crate) fn find_command(text: &str, part: &str) -> String {
     for line in text.lines() {
         let Some((_, advice)) = line.split_once("try: ") else { continue };
@@ -42,7 +45,8 @@ pub(super) fn perform(program: Command, remedy: &str) -> Output {
     output(program, &Vec::from_iter(words.iter().map(String::as_str)))
 }
 
-/// The third server is lost and the first one stops. The second is down meanwhile, so it has not watched either end.
+/// Stops the first server and destroys the third. The second is down at the time, so it observes
+/// neither event.
 fn stop_without_a_witness(fleet: &mut Fleet) {
     for server in [2, 1, 3] {
         fleet.stop(server, Signal::TERM);
@@ -66,17 +70,17 @@ fn a_moved_node_without_a_witness_waits_for_the_member_update_that_it_prints() {
     let remedy = wait_for_remedy(&fleet, "member update");
     assert_first_waits(&fleet);
     perform(command(), &remedy).ok();
-    // The reply says that the admission is stored.
+    // The successful response guarantees that the admission is durable.
     fleet.kill(1);
     fleet.start(1);
     assert_serves(&fleet);
     wait_until_recorded(&fleet);
 }
 
-/// A login needs a quorum, so `doctor` printed only "no leader".
+/// Regression test: logging in requires a quorum, so `doctor` only printed "no leader".
 #[test]
 #[ignore = "needs network namespaces"]
-fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine() {
+fn with_authentication_the_printed_member_update_works_only_on_the_local_machine() {
     in_namespaces("", |_| {
         let _network = Network::new(3);
         let mut fleet = three_in_network("no-witness-users");
@@ -85,7 +89,7 @@ fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine
             command.arg(program());
             command
         };
-        // A log records that an entry is committed only together with a later one.
+        // The log only records that an entry is committed when a later entry is appended.
         for line in
             ["ctl user add root:secret", "auth enable", "--user=root:secret ctl role add later"]
         {
@@ -120,7 +124,7 @@ fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine
 
 #[test]
 #[ignore = "needs mount namespaces"]
-fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
+fn a_node_that_moves_with_a_full_disk_reports_it_and_serves_once_it_has_space() {
     in_namespaces("", |_| {
         let _loopback = Network::new(0);
         let mut fleet = Fleet::new("moved-full", &etcd::DIALECT);
@@ -144,13 +148,13 @@ fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
 
 #[test]
 #[ignore = "long"]
-fn an_ensemble_that_a_file_shrinks_to_one_server_prints_the_command_that_does_it() {
+fn an_ensemble_configured_down_to_one_server_prints_the_command_to_shrink_it() {
     shrink_to_one("shrunk-ensemble", &zookeeper::DIALECT);
 }
 
 #[test]
 #[ignore = "long"]
-fn a_consul_server_that_now_expects_only_itself_prints_the_command_that_does_it() {
+fn a_consul_server_that_now_expects_only_itself_prints_the_command_to_shrink() {
     shrink_to_one("shrunk-consul", &consul::DIALECT);
 }
 
@@ -159,7 +163,7 @@ fn shrink_to_one(name: &str, dialect: &'static Dialect) {
     stop_all(&mut fleet);
     fleet.destroy(2);
     fleet.destroy(3);
-    // The start line becomes that of a lone founder.
+    // Switch to the command line of a single initial member.
     fleet.is_founded = false;
     fleet.start(1);
     let remedy = wait_for_remedy(&fleet, "--in-place");
@@ -170,10 +174,10 @@ fn shrink_to_one(name: &str, dialect: &'static Dialect) {
     assert_serves(&fleet);
 }
 
-/// The command had the node's name, which the cluster did not know yet.
+/// Regression test: the suggested command used the node's name, which the cluster did not know yet.
 #[test]
 #[ignore = "long"]
-fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
+fn a_node_that_moves_before_it_can_vote_prints_how_to_start_over() {
     let mut fleet = three_servers("moved-early", &etcd::DIALECT);
     let new = fleet.new_voter();
     etcd::add_member(&mut fleet, new, "--learner");
@@ -194,10 +198,10 @@ fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
     assert_serves(&fleet);
 }
 
-/// A short failure of DNS replaced the name by the address of the listener.
+/// Regression test: a brief DNS failure replaced the host name with the listener's address.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_member_keeps_a_host_name_that_does_not_resolve_until_it_advertises_an_address() {
+fn a_member_keeps_an_unresolvable_host_name_until_it_advertises_an_address() {
     in_namespaces("", |_| {
         let _network = Network::new(1);
         let mut fleet = Fleet::new("unresolved", &etcd::DIALECT);
@@ -222,10 +226,10 @@ fn a_member_keeps_a_host_name_that_does_not_resolve_until_it_advertises_an_addre
     });
 }
 
-/// `doctor` only advised to start the members, which all ran.
+/// Regression test: `doctor` only suggested starting the members, which were all running.
 #[test]
 #[ignore = "long"]
-fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
+fn a_cluster_whose_majority_was_wiped_explains_how_to_start_over() {
     let mut fleet = three_servers("reset", &etcd::DIALECT);
     fleet.is_founded = false;
     fleet.empty(1);
@@ -240,10 +244,11 @@ fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
     fleet.write();
 }
 
-/// The first member names no other in its flags. When it was restarted without its peers, it advised `recover quorum`.
+/// Regression test: the first member's flags list no other members, so it suggested
+/// `recover quorum` when it was restarted without its peers.
 #[test]
 #[ignore = "long"]
-fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
+fn the_first_member_of_a_grown_cluster_reports_that_it_is_isolated() {
     let mut fleet = Fleet::new("grown-cut-off", &trimaran::DIALECT);
     fleet.found(1);
     let first_command = trimaran::command(&fleet, 1);
@@ -252,11 +257,12 @@ fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
     stop_all(&mut fleet);
     fleet.start_with(1, first_command);
     wait_until_logged(&fleet, 1, "waiting for voters");
-    // A node gives advice of its own after it has had no leader for ten seconds.
+    // A node logs its own suggestion after ten seconds without a leader.
     let started = Instant::now();
     loop {
         let is_last = started.elapsed() > Duration::from_secs(10);
-        // The list may lack n3: n1 can have stopped before it recorded that the last join was committed.
+        // The list may not include n3, because n1 may have stopped before recording that the last
+        // join was committed.
         let report = wait_for_doctor(&fleet, 1, "n1 is cut off from n2");
         assert!(!report.contains("recover quorum"), "{report}");
         if is_last {

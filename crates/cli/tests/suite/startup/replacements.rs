@@ -1,4 +1,4 @@
-//! A node with an empty disk takes the place of a member that never started, or that is dead.
+//! Tests that a node with an empty disk replaces a member that is dead or never started.
 
 use super::remedies::find_command;
 use super::{assert_serves, members, wait_until_logged};
@@ -12,8 +12,8 @@ use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 
-/// Starts the third initial member late, with `--initial-cluster-state=existing` and these flags. Returns whether it votes
-/// under its original ID.
+/// Starts the third initial member late, with `--initial-cluster-state=existing` and these flags.
+/// Returns true if it votes under its original ID.
 fn late_member_keeps_its_id(name: &str, flags: &[&str]) -> bool {
     let mut fleet = Fleet::new(name, &etcd::DIALECT);
     let [first, second, late] = [(); 3].map(|()| fleet.new_voter());
@@ -39,10 +39,10 @@ fn late_member_keeps_its_id(name: &str, flags: &[&str]) -> bool {
     id == original
 }
 
-/// It joined without knowing the initial voters, and never voted.
+/// Regression test: the member joined without knowing the initial voters, and never voted.
 #[test]
 #[ignore = "long"]
-fn an_initial_member_that_starts_late_as_an_existing_one_votes() {
+fn an_initial_member_that_starts_late_with_state_existing_becomes_a_voter() {
     assert!(late_member_keeps_its_id("late-member", &[]));
 }
 
@@ -52,7 +52,7 @@ fn a_late_initial_member_whose_flags_do_not_match_the_cluster_votes_under_a_new_
     assert!(!late_member_keeps_its_id("late-member-token", &["--initial-cluster-token=other"]));
 }
 
-/// Three Consul servers without TLS, at the hosts 1 to 3 of a network.
+/// Three Consul servers without TLS, on hosts 1 to 3 of a network.
 struct Datacenter {
     dir: PathBuf,
     network: u8,
@@ -87,7 +87,7 @@ impl Datacenter {
         Host::start(&dir, &ip(host), &format!("-node {name} -config-file a.hcl {seeds}"))
     }
 
-    /// The servers in the Raft configuration, sorted by name.
+    /// Returns the servers in the Raft configuration, sorted by name.
     fn peers(&self) -> Vec<Value> {
         let request = format!("GET /v1/operator/raft/configuration?token={SECRET}");
         let body = self.servers[0].call(&request, "").map(|it| it.body).unwrap_or_default();
@@ -106,7 +106,7 @@ impl Datacenter {
         });
     }
 
-    /// Runs the command with `part` that a new server prints, on the first server's machine.
+    /// Runs the command containing `part` that a new server printed, on the first server's machine.
     fn run_printed(&self, new: &Host, part: &str) {
         logged(&new.log, part);
         let command = find_command(&fs::read_to_string(&new.log).unwrap(), part);
@@ -116,10 +116,10 @@ impl Datacenter {
     }
 }
 
-/// The new server exited, and said that the member had already been started.
+/// Regression test: the new server exited, reporting that the member had already been started.
 #[test]
 #[ignore = "long"]
-fn a_consul_server_replaces_a_member_with_its_name_or_address_only_once_that_is_dead() {
+fn a_consul_server_replaces_a_member_with_the_same_name_or_address_only_once_it_is_dead() {
     let mut datacenter = Datacenter::start(1, "");
     let before = datacenter.peers();
     let same_name = datacenter.server("s3", 4, "");
@@ -137,7 +137,7 @@ fn a_consul_server_replaces_a_member_with_its_name_or_address_only_once_that_is_
     same_address.wait_for_status("GET /v1/kv/k", 200);
 }
 
-/// The command failed with "unhealthy cluster".
+/// Regression test: the command failed with "unhealthy cluster".
 #[test]
 #[ignore = "long"]
 fn the_printed_member_add_admits_a_consul_server_while_another_is_dead() {

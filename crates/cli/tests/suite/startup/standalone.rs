@@ -1,4 +1,4 @@
-//! The plain peer port of a closed cluster's only member, on loopback.
+//! Tests the plaintext loopback peer port of the only member of a closed cluster.
 
 use crate::harness::zookeeper::Client;
 use crate::harness::{directory, port, run};
@@ -19,7 +19,7 @@ const QUESTION: Hello = Hello {
     introduces: false,
 };
 
-/// The node's hello, unless it closes the connection.
+/// Sends `bytes` to the peer port. Returns the node's hello, or `None` if it closes the connection.
 fn call(port: u16, bytes: &[u8]) -> Option<Hello> {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("the node runs");
     socket.write_all(bytes).ok()?;
@@ -33,16 +33,18 @@ fn with_message(hello: Hello, message: &impl Message) -> Vec<u8> {
     [hello.encode(), length.into(), message.encode_to_vec()].concat()
 }
 
-/// A local user announced itself as a member over a link, and was believed. One hello stopped a new server for good.
+/// Regression test: a local user could pose as a member on a peer connection. A single hello could
+/// also permanently stop a new server.
 #[test]
-fn a_local_stranger_gets_no_link_report_or_tunnel_and_stops_nothing() {
+fn a_local_non_member_gets_no_link_report_or_tunnel_and_cannot_stop_the_node() {
     assert_rejects_strangers("standalone-stranger", "127.0.0.1");
 }
 
-/// The node judged by the URL that it advertised, although only local processes could reach its listener.
+/// Regression test: the node based the decision on its advertised URL, although only local
+/// processes could reach its listener.
 #[test]
 #[ignore = "long"]
-fn a_local_stranger_is_also_rejected_if_the_member_advertises_a_host_name() {
+fn a_local_non_member_is_also_rejected_if_the_member_advertises_a_host_name() {
     assert_rejects_strangers("standalone-named", "zk1.invalid");
 }
 
@@ -73,7 +75,7 @@ fn assert_rejects_strangers(name: &str, advertised_host: &str) {
         }
     }
     Client::connect(client, 0, None).set("/kept", "new").unwrap();
-    // The members of a cluster that the directory has forgotten call in the same way.
+    // The members of a cluster that this data directory has lost track of connect in the same way.
     let status = run(&["--endpoints", &endpoint, "status"]);
     assert!(status.out.contains("a node of another cluster"), "{status:?}");
 }

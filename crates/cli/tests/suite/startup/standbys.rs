@@ -1,4 +1,4 @@
-//! Members move in a cluster that has standbys and the keyspaces of all APIs.
+//! Tests members that change addresses in a cluster with standbys and keyspaces for all APIs.
 
 use super::wait_until_recorded;
 use crate::chaos::stores::{self, NAME, STORES, Targets};
@@ -8,10 +8,10 @@ use crate::lifecycle::trimaran;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Three of them vote.
+/// The number of members, three of which vote.
 const MEMBERS: usize = 5;
 
-/// Starts a server with all APIs, and returns their addresses.
+/// Starts a server with all APIs enabled, and returns their addresses.
 fn start(fleet: &mut Fleet, server: usize) -> Targets {
     let [zookeeper, consul] = ports();
     let mut command = trimaran::command(fleet, server);
@@ -28,11 +28,12 @@ fn start(fleet: &mut Fleet, server: usize) -> Targets {
     }
 }
 
-/// Demands that keys of every store have the value `old` at this server, and writes `new` there.
+/// Asserts that the keys of every store have the value `old` on this server, and overwrites them
+/// with `new`.
 fn replace_values(fleet: &Fleet, at: &Targets, old: &str, new: &str) {
     let runtime = Runtime::new().unwrap();
     for (mut store, name) in stores::open(runtime.handle()).into_iter().zip(STORES) {
-        // Several keys reach several shards.
+        // Use several keys, to cover several shards.
         for key in (0..8).map(|it| format!("key-{it}")) {
             let found = fleet.retry(&format!("read {key} of {name}"), || {
                 store.connect(at, 0);

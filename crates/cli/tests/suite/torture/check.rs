@@ -1,18 +1,19 @@
-//! Is what the clients saw possible? Each question has a function of its own.
+//! Checks that the history observed by the clients is consistent. Each property has its own
+//! function.
 
 use super::history::{Event, History, Leased, Moment, Outcome, Read, Step, Watched};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Faults that are told in words; the rest is counted.
+/// The maximum number of violations to describe. Any others are only counted.
 const TOLD: usize = 12;
 
-/// Where the keys are whose values begin with a number that only grows.
+/// The prefix of the counter keys, whose values start with an increasing number.
 pub(crate) const COUNTERS: &str = "t/own/";
 
-/// Every change that any watch told, by revision and key.
+/// Every change that any watch reported, by revision and key.
 type Truth = BTreeMap<(i64, String), Option<String>>;
 
-/// Everything that cannot be, in words; empty if all is well.
+/// Returns a description of each violation in the history, or an empty list if it is consistent.
 pub(crate) fn faults(history: &History) -> Vec<String> {
     let mut faults = Vec::new();
     let truth = truth(&history.watches, &mut faults);
@@ -32,7 +33,7 @@ pub(crate) fn faults(history: &History) -> Vec<String> {
     faults
 }
 
-/// Puts what all watches told together. Two must not tell one change differently.
+/// Merges the events of all watches. Two watches must not disagree about a change.
 fn truth(watches: &[Watched], faults: &mut Vec<String>) -> Truth {
     let mut truth = Truth::new();
     for event in watches.iter().flat_map(events).map(|(event, _)| event) {
@@ -62,7 +63,7 @@ fn by_key(truth: &Truth) -> BTreeMap<&str, BTreeMap<i64, Option<&str>>> {
     keys
 }
 
-/// Was each event told once, in order, and none left out?
+/// Checks that each watch received every event exactly once and in order.
 fn gaps(watches: &[Watched], truth: &Truth, faults: &mut Vec<String>) {
     for watch in watches {
         let missing = gaps_of(watch, truth, faults);
@@ -80,7 +81,7 @@ fn gaps_of<'a>(
     truth: &'a Truth,
     faults: &mut Vec<String>,
 ) -> Option<(&'a (i64, String), &'a Option<String>)> {
-    // What it must be told: all of its prefix, without what compaction excused.
+    // The watch must receive all events under its prefix, except those that were compacted.
     let mut due: BTreeSet<(i64, &str)> = BTreeSet::new();
     let mut next = None::<i64>;
     let mut told = BTreeSet::new();
@@ -95,7 +96,7 @@ fn gaps_of<'a>(
     };
     for step in &watch.steps {
         match step {
-            // A resumed watch begins where it was, and nothing is owed twice.
+            // A resumed watch continues where it left off, so no event is expected twice.
             Step::From(revision) => next = next.or(Some(*revision)),
             Step::Compacted(oldest) => {
                 let from = next.unwrap_or(0);
@@ -131,7 +132,7 @@ fn gaps_of<'a>(
     })
 }
 
-/// Is every acknowledged write there, at its revision and with its value?
+/// Checks that every acknowledged write is present, with the right revision and value.
 fn lost(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     for write in &history.writes {
         let Outcome::Done(revision) = write.outcome else { continue };
@@ -146,7 +147,7 @@ fn lost(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     }
 }
 
-/// Has every change a cause, and no value two?
+/// Checks that every change was caused by a write, and that no write was applied twice.
 fn unexplained(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     let mut values: BTreeMap<(&str, &str), Outcome> = BTreeMap::new();
     let mut deletions = BTreeSet::new();
@@ -188,8 +189,8 @@ fn unexplained(history: &History, truth: &Truth, faults: &mut Vec<String>) {
     }
 }
 
-/// Real time, over all clients: whatever begins after another call ended sees
-/// at least that one's revision, and a write a higher one.
+/// Checks real-time ordering across all clients. A call that starts after another call has ended
+/// must see at least that call's revision, and a write must get a higher one.
 fn stale(history: &History, faults: &mut Vec<String>) {
     let writes = history.writes.iter().filter_map(|write| match write.outcome {
         Outcome::Done(revision) => Some((write.begun, write.ended, revision, true)),
@@ -215,7 +216,8 @@ fn stale(history: &History, faults: &mut Vec<String>) {
     }
 }
 
-/// Does a read, of either kind, show what the key held at the revision that it names?
+/// Checks that every read, linearizable or serializable, returns the key's value at the revision
+/// that it reports.
 fn wrong(
     read: &Read,
     keys: &BTreeMap<&str, BTreeMap<i64, Option<&str>>>,
@@ -233,8 +235,8 @@ fn wrong(
     }
 }
 
-/// Did every counter go up by one each time? A step is taken only if the key is as
-/// it was left, so that one of unknown fate can neither be lost nor repeated.
+/// Checks that every counter increased by exactly one each time. An increment is conditional on the
+/// key being unchanged, so an increment with an unknown outcome can be neither lost nor repeated.
 fn counted(keys: &BTreeMap<&str, BTreeMap<i64, Option<&str>>>, faults: &mut Vec<String>) {
     for (key, all) in keys.iter().filter(|(key, _)| key.starts_with(COUNTERS)) {
         let number =
@@ -249,7 +251,8 @@ fn counted(keys: &BTreeMap<&str, BTreeMap<i64, Option<&str>>>, faults: &mut Vec<
     }
 }
 
-/// Did the key live as long as its lease was renewed, and no renewal succeed after its end?
+/// Checks that a key existed as long as its lease was being renewed, and that no renewal succeeded
+/// after the lease expired.
 fn leased(
     lease: &Leased,
     watches: &[Watched],
@@ -259,7 +262,7 @@ fn leased(
     let all = keys.get(lease.key.as_str());
     let gone = all.and_then(|all| all.range(lease.revision..).find(|(_, value)| value.is_none()));
     let Some((revision, _)) = gone else { return };
-    // The first watch that was told: it happened no later than that.
+    // The deletion happened no later than its first watch event.
     let told = watches
         .iter()
         .flat_map(events)

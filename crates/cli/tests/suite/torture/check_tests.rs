@@ -1,4 +1,4 @@
-//! Each checker is first shown histories that cannot be.
+//! Tests that each checker detects invalid histories.
 
 use super::check::faults;
 use super::history::{Event, History, Leased, Outcome, Read, Step, Watched, Write};
@@ -18,7 +18,8 @@ fn read(key: &str, at: u64, revision: i64, held: Option<(&str, i64)>) -> Read {
     Read { key: key.into(), begun: at, ended: at + 5, linearizable: true, revision, held }
 }
 
-/// Three writes and a deletion, a watch that saw all of them, and a read of each kind.
+/// Returns a valid history with three writes, a deletion, a watch that saw all of them, and one
+/// read of each kind.
 fn good() -> History {
     let steps = vec![
         Step::From(2),
@@ -43,7 +44,8 @@ fn good() -> History {
     }
 }
 
-/// The good one with one thing changed must have a fault with these words.
+/// Applies `change` to the valid history, and asserts that a violation containing `words` is
+/// reported.
 fn shows(words: &str, change: impl FnOnce(&mut History)) {
     let mut history = good();
     change(&mut history);
@@ -115,12 +117,12 @@ fn checker_detects_a_missing_watch_event() {
         ];
         history.watches.push(lagging(steps));
     });
-    // An end that was promised but not told is a gap too.
+    // Events that are missing at the end of a watch also count as a gap.
     shows("never told of t/b at revision 5", |history| {
         let steps = vec![Step::From(4), told(4, "t/a", "3", 28)];
         history.watches.push(lagging(steps));
     });
-    // After a resume as well.
+    // Gaps must also be detected after a resume.
     shows("never told of t/a at revision 4", |history| {
         let steps =
             vec![Step::From(3), told(3, "t/b", "2", 18), Step::From(5), told(5, "t/b", "", 38)];

@@ -1,4 +1,4 @@
-//! Those who write, read, watch, compact and hold leases while nodes come and go.
+//! The clients that write, read, watch, compact and hold leases while nodes fail and recover.
 
 use super::check::COUNTERS;
 use super::history::{Event, Held, Leased, Notes, Outcome, Read, Step, Watched, Write};
@@ -18,27 +18,29 @@ use tokio::time::{sleep, timeout};
 pub(crate) const PREFIX: &str = "t/";
 const SHARED_KEYS: u64 = 8;
 const BALLAST_BYTES: usize = 64 << 10;
-/// For what must come to be, however busy the machine is.
+/// The timeout for operations that must eventually succeed, even on a busy machine.
 pub(crate) const PATIENT: Duration = Duration::from_secs(60);
-/// A writer that never rests would only measure the disk.
+/// The pause between writes. Without it, the test would only measure the disk.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// What all clients share.
+/// State shared by all clients.
 pub(crate) struct World {
     pub(crate) notes: Notes,
     pub(crate) endpoints: Vec<String>,
     pub(crate) stop: AtomicBool,
-    /// Acknowledged writes so far.
+    /// The number of acknowledged writes.
     pub(crate) acknowledged: AtomicU64,
-    /// Large values written, so that the log grows and its segments retire.
+    /// The number of large values written. They make the log grow, so that old segments are
+    /// removed.
     pub(crate) ballast: AtomicU64,
-    /// Large values come one after another: somebody is away for long.
+    /// Whether to write large values continuously. This is set during a node's long absence.
     pub(crate) flood: AtomicBool,
     pub(crate) compactions: AtomicU64,
     pub(crate) compacted_watches: AtomicU64,
     pub(crate) resumed_watches: AtomicU64,
     pub(crate) lapsed: AtomicU64,
-    /// Up to where the historian was told; nothing above it is compacted.
+    /// The latest revision received by the watch that records the full history. Later revisions are
+    /// never compacted.
     pub(crate) told: AtomicI64,
 }
 
@@ -65,7 +67,7 @@ impl World {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// A client that begins at the node `first` and has the others for when that fails.
+    /// Returns a client that connects to the node `first` and fails over to the others.
     fn client(&self, first: usize) -> Client {
         let mut endpoints = self.endpoints.clone();
         endpoints.rotate_left(first % self.endpoints.len());
@@ -73,7 +75,7 @@ impl World {
         Client::builder(&endpoints).timeout(brief).build().expect("endpoints are fine")
     }
 
-    /// A client that knows only one node.
+    /// Returns a client that uses only one node.
     fn client_of(&self, at: usize) -> Client {
         let endpoint = self.endpoints.get(at % self.endpoints.len()).expect("a node");
         let brief = Duration::from_secs(2);
@@ -90,7 +92,7 @@ impl World {
     }
 }
 
-/// Nothing was changed, or nobody knows.
+/// Classifies an error as either a definite failure or an unknown outcome.
 fn without_answer(error: &Error) -> Outcome {
     match error {
         Error::Rejected { .. } | Error::Unreachable { .. } => Outcome::Nothing,
@@ -108,7 +110,7 @@ fn put(key: &str, value: &str) -> PutRequest {
     PutRequest { key, value, ..PutRequest::default() }
 }
 
-/// Puts and deletions of keys that all writers share.
+/// Puts and deletes keys that are shared by all writers.
 pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
     let client = world.client(number);
     for count in 0u64.. {
@@ -144,8 +146,8 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
     }
 }
 
-/// Values that are not judged: they fill the log, so that whoever is away for
-/// long finds that the others have dropped what it lacks.
+/// Writes large values that are not checked. They fill the log, so that the others truncate the
+/// entries that a long-absent node needs.
 pub(crate) async fn load(world: Shared) {
     let client = world.client(2);
     while !world.stopped() {
@@ -163,7 +165,7 @@ pub(crate) async fn load(world: Shared) {
     }
 }
 
-/// A counter of one's own: each step only if the key is as it was left.
+/// Increments a private counter. Each increment is conditional on the key being unchanged.
 pub(crate) async fn count(world: Shared, number: usize) {
     let client = world.client(number);
     let key = format!("{COUNTERS}{number}");
@@ -177,7 +179,8 @@ pub(crate) async fn count(world: Shared, number: usize) {
         let begun = world.notes.now();
         let outcome = match client.send(step(&key, at, &value)).await {
             Ok(answer) if answer.succeeded => Outcome::Done(revision(answer.header.as_ref())),
-            // Somebody wrote: an earlier step of ours whose fate was unknown.
+            // The key has changed, so an earlier increment with an unknown outcome must have been
+            // applied.
             Ok(_) => Outcome::Nothing,
             Err(error) => without_answer(&error),
         };
@@ -207,7 +210,7 @@ fn step(key: &str, at: i64, value: &str) -> TxnRequest {
     TxnRequest { compare: vec![compare], success: vec![put], failure: Vec::new() }
 }
 
-/// Reads a key and notes what it held.
+/// Reads a key and records the result in the history.
 async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> Option<Held> {
     let begun = world.notes.now();
     let request = RangeRequest {
@@ -223,14 +226,14 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
     let key = key.to_owned();
     let seen = held.clone();
     let read = Read { key, begun, ended, linearizable, revision, held: seen };
-    // A node that has applied nothing yet has no state to speak of.
+    // Skip reads from a node that has not applied anything yet.
     if revision > 1 {
         world.notes.with(|history| history.reads.push(read));
     }
     Some(held)
 }
 
-/// Reads of both kinds at one node.
+/// Performs linearizable and serializable reads on one node.
 pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
     let client = world.client_of(at);
     while !world.stopped() {
@@ -241,7 +244,8 @@ pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
     }
 }
 
-/// Every key that writers share or own, in both ways at one node, when all is quiet.
+/// Reads every shared and private key from one node at both consistency levels, after all writes
+/// have stopped.
 pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
     let endpoint = world.endpoints.get(at).expect("a node");
     let client =
@@ -255,7 +259,7 @@ pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
     }
 }
 
-/// Drops history that the historian has been told.
+/// Compacts revisions that have already been recorded in the history.
 pub(crate) async fn compact(world: Shared, mut prng: Prng) {
     let client = world.client(1);
     while !world.stopped() {
@@ -270,9 +274,8 @@ pub(crate) async fn compact(world: Shared, mut prng: Prng) {
     }
 }
 
-/// A watch of a prefix from a revision on. It is dropped now and then, and
-/// resumed by hand at another node; those who `lag` begin where history is
-/// gone, again and again.
+/// Watches a prefix. The watch is occasionally dropped and resumed manually on another node. If
+/// `lag` is set, it repeatedly falls behind the compacted revision.
 pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: bool, mut prng: Prng) {
     let historian = number == 0;
     let mut watched = Watched { prefix, ..Watched::default() };
@@ -302,7 +305,7 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
                     continue 'resume;
                 }
                 Ok(Err(_)) => break,
-                // All is quiet: the end, if nobody writes any more.
+                // There are no more events, so finish if the writers have stopped.
                 Err(_) if stopped => break 'resume,
                 Err(_) => break,
             }
@@ -312,7 +315,7 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
         }
         world.resumed_watches.fetch_add(1, Ordering::Relaxed);
         if lag && !world.stopped() {
-            // Long enough that history it has not seen is dropped.
+            // Sleep long enough for unseen revisions to be compacted.
             sleep(Duration::from_millis(500 + prng.below(2500))).await;
         }
     }
@@ -328,7 +331,7 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// The newest revision that was told.
+/// Records the events of a response, and returns the latest revision among them.
 fn note(world: &World, watched: &mut Watched, answer: WatchResponse) -> i64 {
     let now = world.notes.now();
     let mut newest = 0;
@@ -344,7 +347,7 @@ fn note(world: &World, watched: &mut Watched, answer: WatchResponse) -> i64 {
     newest
 }
 
-/// Leases with a key each, kept alive or left to die.
+/// Grants leases with one key each, and either renews them or lets them expire.
 pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
     let client = world.client(number);
     let ttl: u64 = if kept { 5 } else { 1 };
@@ -380,7 +383,7 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
     }
 }
 
-/// Until it is gone, which happens if nobody could renew it in time.
+/// Renews a lease until it expires, which happens if no renewal succeeds in time.
 async fn renew(world: &World, client: &Client, id: i64, lease: &mut Leased) {
     while !world.stopped() {
         sleep(Duration::from_millis(200)).await;

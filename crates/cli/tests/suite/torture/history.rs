@@ -1,88 +1,88 @@
-//! What the clients saw, written down while they run.
+//! The history of operations that the clients record during a run.
 
 use std::sync::Mutex;
 use std::time::Instant;
 
-/// Microseconds since the run began.
+/// A time in microseconds since the start of the run.
 pub(crate) type Moment = u64;
 
-/// What is known of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// Acknowledged, at this revision.
+    /// The write was acknowledged at this revision.
     Done(i64),
-    /// It may have happened, or may yet.
+    /// The write may have been applied, or may still be applied later.
     Unknown,
-    /// The server said that it did nothing.
+    /// The write was definitely not applied.
     Nothing,
 }
 
-/// A call that changes a key. No value is written twice.
+/// A put or delete. Every put has a unique value.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) key: String,
-    /// None: a deletion.
+    /// The new value, or `None` for a deletion.
     pub(crate) value: Option<String>,
     pub(crate) begun: Moment,
     pub(crate) ended: Moment,
     pub(crate) outcome: Outcome,
 }
 
-/// What a key held: its value and the revision that wrote it.
+/// A key's value and the revision that wrote it, or `None` if the key did not exist.
 pub(crate) type Held = Option<(String, i64)>;
 
-/// A call that reads a key.
+/// A read of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) key: String,
     pub(crate) begun: Moment,
     pub(crate) ended: Moment,
     pub(crate) linearizable: bool,
-    /// As of which revision it was answered.
+    /// The revision at which the read was served.
     pub(crate) revision: i64,
     pub(crate) held: Held,
 }
 
-/// One change, as a watch told it.
+/// A change reported by a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) revision: i64,
     pub(crate) key: String,
-    /// None: a deletion.
+    /// The new value, or `None` for a deletion.
     pub(crate) value: Option<String>,
 }
 
-/// What a watcher went through, in order.
+/// One step in the history of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It asked to be told from this revision on.
+    /// The watcher started or resumed at this revision.
     From(i64),
     Resolved(Event, Moment),
-    /// History before this revision is gone: the only gap that is allowed.
+    /// The history before this revision was compacted. This is the only permitted gap.
     Compacted(i64),
 }
 
-/// One watcher's whole story.
+/// The complete history of one watcher.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     pub(crate) prefix: String,
     pub(crate) steps: Vec<Step>,
-    /// Everything up to here was told.
+    /// The revision up to which all events were delivered.
     pub(crate) upto: i64,
 }
 
-/// One lease and the key that hangs on it.
+/// A lease and the key attached to it.
 #[derive(Clone, Debug)]
 pub(crate) struct Leased {
     pub(crate) key: String,
-    /// Written once, together with it.
+    /// The revision at which the key was written. It is written only once.
     pub(crate) revision: i64,
     pub(crate) ttl: Moment,
-    /// Begin and end of the grant and of every renewal that was acknowledged.
+    /// The start and end times of the grant and of every acknowledged renewal.
     pub(crate) renewals: Vec<(Moment, Moment)>,
 }
 
-/// Everything that was seen.
+/// Everything that the clients observed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) writes: Vec<Write>,
@@ -91,7 +91,7 @@ pub(crate) struct History {
     pub(crate) leases: Vec<Leased>,
 }
 
-/// Where all clients write it down, and their clock.
+/// The shared history recorder and its clock.
 pub(crate) struct Notes {
     began: Instant,
     history: Mutex<History>,

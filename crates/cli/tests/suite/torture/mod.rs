@@ -1,10 +1,9 @@
-//! Torture of real processes: nodes are killed and frozen while clients write,
-//! read, watch, compact and hold leases; then what the clients saw is judged.
+//! A torture test for real processes. It kills and pauses nodes while clients write, read, watch,
+//! compact and hold leases, and then checks the recorded history.
 //!
-//! `cargo xtask test` runs a few rounds; `cargo xtask soak torture` and `soak stop`
-//! many. The seed decides which fault hits whom; it is printed first. When
-//! things happen is the machine's business, so a seed repeats the faults and not
-//! the run.
+//! `cargo xtask test` runs a few rounds. `cargo xtask soak torture` and `soak stop` run many. The
+//! seed, which is printed first, determines the faults and their targets. Timing depends on the
+//! machine, so a seed reproduces the faults but not the exact run.
 
 mod check;
 #[cfg(test)]
@@ -26,21 +25,21 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-/// Rounds of `cargo xtask test`.
+/// The number of rounds in `cargo xtask test`.
 const FEW: u64 = 4;
-/// Writers of shared keys, and as many with a key of their own.
+/// The number of writers of shared keys, and also the number of writers with a private key.
 const OWN: usize = 4;
-/// Writes that must be acknowledged after a fault before the next one comes.
+/// The number of writes that must be acknowledged between two faults.
 const PROGRESS: u64 = 60;
-/// Large values during a long absence: far more than a log in memory keeps for
-/// those who lag behind, and several segments.
+/// The number of large values written during a long absence. They span several segments, and far
+/// exceed what the in-memory log retains for lagging followers.
 const BALLAST: u64 = 160;
-/// Every so many rounds somebody is away for long, whatever the seed says; the
-/// first time in the second round, so that a short run sees it too.
+/// The interval, in rounds, between long absences, regardless of the seed. The first one is in the
+/// second round, so that short runs also cover it.
 const LONG_EVERY: u64 = 20;
-/// So many rounds are told about at once in a long run.
+/// The interval, in rounds, between progress reports in a long run.
 const TOLD_EVERY: u64 = 5;
-/// The longest gap after a freeze of the leader that `soak stop` forgives.
+/// The longest outage that `soak stop` allows after the leader is paused.
 const STOP_GAP_MAX: Duration = Duration::from_millis(2500);
 
 #[test]
@@ -51,7 +50,7 @@ fn client_history_stays_consistent_under_random_faults() {
     torture("torture", rounds.unwrap_or(FEW), seed, rounds.is_some());
 }
 
-/// A leader that is frozen keeps its sockets, so that only silence tells.
+/// A paused leader keeps its sockets open, so its failure can only be detected by a timeout.
 #[test]
 fn writes_resume_while_the_old_leader_is_paused() {
     let rounds = asked("TRIMARAN_SOAK_STOP");
@@ -73,7 +72,8 @@ fn writes_resume_while_the_old_leader_is_paused() {
     assert!(rounds.is_none() || late == 0, "{late} gaps were longer than {STOP_GAP_MAX:?}");
 }
 
-/// From the freeze to the end of the first write that began after it.
+/// Pauses the leader, and returns the time until the first write that started after the pause
+/// completes.
 fn froze(world: &Shared, nodes: &Nodes, leader: usize) -> Duration {
     nodes.pause(leader);
     let at = world.notes.now();
@@ -118,7 +118,7 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
     progress(&world, &mut nodes);
     world.stop.store(true, Ordering::Relaxed);
     tasks.into_iter().for_each(|task| runtime.block_on(task).expect("no client panics"));
-    // Nobody renews any lease now, and nothing fails any more.
+    // All faults are over and no lease is being renewed, so all leases must expire.
     wait_until("dead leases took their keys", || runtime.block_on(no_leased_key(&world)));
     for at in 0..NODES {
         runtime.block_on(clients::look_at_the_end(world.clone(), at, OWN));
@@ -164,7 +164,7 @@ fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
     tasks
 }
 
-/// Waits until clients have written enough.
+/// Waits until the clients have completed enough writes.
 fn progress(world: &Shared, nodes: &mut Nodes) {
     let enough = world.acknowledged.load(Ordering::Relaxed) + PROGRESS;
     wait_until("writes are acknowledged", || {
@@ -174,7 +174,8 @@ fn progress(world: &Shared, nodes: &mut Nodes) {
     });
 }
 
-/// One fault, half of the time at the leader; writes go on without the victim, and it comes back.
+/// Injects one fault, which hits the leader half of the time. Writes must continue without the
+/// victim, which is then brought back.
 fn one_round(
     nodes: &mut Nodes,
     runtime: &Runtime,
@@ -186,7 +187,7 @@ fn one_round(
     let other = 1 + usize::try_from(prng.below(2)).expect("small");
     let victim = if prng.chance(1, 2) { leader } else { (leader + other) % NODES };
     let who = if victim == leader { "the leader" } else { "a follower" };
-    // Sometimes it is back before the others have noticed much.
+    // Sometimes the victim returns before the other nodes react.
     let brief = prng.chance(1, 4).then(|| Duration::from_millis(prng.below(600)));
     let brief = brief.filter(|_| !long_for_sure);
     let kill = prng.chance(1, 2);
@@ -231,7 +232,8 @@ async fn no_leased_key(world: &Shared) -> bool {
     answer.is_ok_and(|answer| answer.count == 0)
 }
 
-/// The sum over each node's history, once all have applied the same.
+/// Waits until all nodes have applied the same entries, and returns the hash of each node's
+/// history.
 async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
     let client = client::Client::builder(nodes.endpoints()).timeout(clients::PATIENT).build();
     let request = client::wire::RangeRequest { key: "x".into(), ..Default::default() };
@@ -242,7 +244,7 @@ async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
     for endpoint in nodes.endpoints() {
         let one = client::Client::builder([endpoint]).timeout(clients::PATIENT).build();
         let one = one.expect("the endpoint is fine").plain();
-        // A read that all agree on: then this node has applied what they have.
+        // A linearizable read ensures that this node has caught up.
         one.send(request.clone()).await.expect("each node serves again");
         let hash = one.send(HashKvRequest { revision }).await.expect("each node has a hash");
         hashes.push((hash.hash, hash.compact_revision, revision));

@@ -1,5 +1,5 @@
-//! Three server processes, and what is done to them. All are ended by their own
-//! pids, and none is left when the value is gone.
+//! Manages three server processes and injects faults into them. The processes are killed by PID
+//! when the value is dropped.
 
 use crate::harness::{self, directory, send, text, wait_until};
 use client::Client;
@@ -10,7 +10,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 pub(crate) const NODES: usize = 3;
-/// Flags that make checkpoints frequent, and segments as small as values here allow.
+/// Flags that make checkpoints frequent, and segments as small as the test's values allow.
 const OFTEN: &[(&str, &str)] = &[("--checkpoint-bytes", "65536"), ("--segment-bytes", "1048576")];
 
 pub(crate) struct Nodes {
@@ -33,7 +33,8 @@ impl Nodes {
         nodes
     }
 
-    /// What is set so that checkpoints are frequent; empty if they cannot be.
+    /// Returns the flags that make checkpoints frequent, or an empty list if they are not
+    /// available.
     pub(crate) fn often(&self) -> &[String] {
         &self.more
     }
@@ -74,7 +75,7 @@ impl Nodes {
         i32::try_from(child.id()).expect("a pid")
     }
 
-    /// `kill -9`, and until the kernel has taken it away.
+    /// Kills a node with SIGKILL and waits for it to exit.
     pub(crate) fn kill(&mut self, at: usize) {
         let mut child = self.children.get_mut(at).and_then(Option::take).expect("it runs");
         child.kill().expect("it is a child");
@@ -89,7 +90,8 @@ impl Nodes {
         send(self.pid(at), Signal::CONT);
     }
 
-    /// A node that ended by itself is a fault whatever the clients saw.
+    /// Reports a node that exited on its own. That is a failure regardless of what the clients
+    /// observed.
     pub(crate) fn ended_by_itself(&mut self) -> Option<String> {
         for (at, child) in self.children.iter_mut().enumerate() {
             if let Some(status) = child.as_mut().and_then(|it| it.try_wait().ok().flatten()) {
@@ -102,14 +104,15 @@ impl Nodes {
         None
     }
 
-    /// How many lines of all nodes' logs, over all their lives, contain `part`.
+    /// Counts the lines that contain `part` in the logs of all nodes, across restarts.
     pub(crate) fn output(&self, part: &str) -> usize {
         let log = |at: usize| std::fs::read(self.dir.join(format!("n{at}.log")));
         let logs = (0..NODES).filter_map(|at| log(at).ok());
         logs.map(|log| String::from_utf8_lossy(&log).matches(part).count()).sum()
     }
 
-    /// Who leads, as the living say; a paused node is asked in vain and briefly.
+    /// Returns the leader according to the running nodes. Queries to a paused node time out
+    /// quickly.
     pub(crate) async fn leader(&self) -> Option<usize> {
         for at in 0..NODES {
             let brief = Duration::from_millis(500);

@@ -1,40 +1,41 @@
-//! Did what the torture promises to exercise really happen? A run in which it
-//! did not is no proof, and a long one fails for that alone.
+//! Checks that a torture run exercised everything that it is meant to. A long run fails if its
+//! coverage is incomplete.
 
 use super::clients::World;
 use super::history::{History, Outcome, Step};
 use super::nodes::Nodes;
 use std::sync::atomic::Ordering;
 
-/// Rounds after which all of it must have happened but what needs long absences.
+/// The number of rounds after which every event must have occurred, except those that need a long
+/// absence.
 pub(crate) const ENOUGH: u64 = 20;
-/// Rounds after which a checkpoint must have been taken over.
+/// The number of rounds after which a node must have installed a checkpoint from a peer.
 pub(crate) const MANY: u64 = 100;
 
-/// What happened, and how often.
+/// Counts of the events that a run should cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Proof {
     pub(crate) checkpoints: usize,
-    /// Checkpoints of others that a node took over because it lagged behind.
+    /// The number of checkpoints that lagging nodes installed from their peers.
     pub(crate) taken_over: usize,
     pub(crate) compactions: usize,
     pub(crate) resumed: usize,
-    /// Watches that began where history was gone.
+    /// The number of watches that started at a compacted revision.
     pub(crate) compacted: usize,
-    /// Leases whose key was there, and how often they were renewed.
+    /// The number of leases with a key, followed by the number of their renewals.
     pub(crate) leases: usize,
     pub(crate) renewals: usize,
-    /// Keys that went because nobody renewed their lease.
+    /// The number of keys that were deleted because their lease expired.
     pub(crate) expired: usize,
-    /// Linearizable reads that were answered, and writes that were.
+    /// The number of successful linearizable reads, followed by the number of successful writes.
     pub(crate) reads: usize,
     pub(crate) writes: usize,
-    /// Writes of which nobody knows whether they happened.
+    /// The number of writes with an unknown outcome.
     pub(crate) unknown: usize,
 }
 
 impl Proof {
-    /// What clients and the logs of the nodes say.
+    /// Collects the counts from the client history and the node logs.
     pub(crate) fn of(world: &World, nodes: &Nodes) -> Self {
         let count = |counter: &std::sync::atomic::AtomicU64| {
             usize::try_from(counter.load(Ordering::Relaxed)).expect("small")
@@ -50,7 +51,8 @@ impl Proof {
         }
     }
 
-    /// What is known while it runs: watches and leases are written down at their end.
+    /// Formats the counts that are available during the run. Watches and leases are only recorded
+    /// when they end.
     pub(crate) fn so_far(&self) -> String {
         let Self { writes, unknown, checkpoints, taken_over, compactions, resumed, .. } = self;
         format!(
@@ -59,7 +61,7 @@ impl Proof {
         )
     }
 
-    /// What should have happened in so many rounds and did not.
+    /// Returns the events that should have occurred within `rounds` rounds but did not.
     pub(crate) fn missing(&self, rounds: u64) -> Vec<&'static str> {
         let must = |from: u64, count: usize, what| (rounds >= from && count == 0).then_some(what);
         let all = [
@@ -90,7 +92,7 @@ fn seen(history: &History) -> Proof {
     };
     Proof {
         leases: history.leases.iter().filter(|lease| lease.revision > 0).count(),
-        // The first is the grant itself.
+        // The first entry is the grant itself.
         renewals: history.leases.iter().map(|lease| lease.renewals.len() - 1).sum(),
         expired: history.leases.iter().filter(|lease| gone.contains(&*lease.key)).count(),
         reads: history.reads.iter().filter(|read| read.linearizable).count(),

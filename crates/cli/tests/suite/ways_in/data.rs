@@ -1,4 +1,5 @@
-//! What the operator does to a cluster's data: it sets the ACLs, plants the secrets, and reads what must not change.
+//! The operator's actions on a cluster's data: setting ACLs, writing the secrets, and reading the
+//! state that must not change.
 
 use super::attempts::Class::Harmless;
 use super::attempts::zookeeper::{acl, operation};
@@ -20,7 +21,7 @@ const CATALOG_ENTRY: &str = r#"{"Node":"db","Address":"$SECRET.example",
 const LOCAL_SERVICE: &str = r#"{"Name":"local","Tags":["$SECRET"],
     "Check":{"TTL":"1h","Notes":"$SECRET","Status":"passing"}}"#;
 
-/// Repeats a request until it has this outcome, and returns the body of the response.
+/// Retries a request until it has this outcome, and returns the response body.
 pub(super) async fn until(outcome: Outcome, visitor: &mut Visitor, attempt: &Attempt) -> Vec<u8> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -38,7 +39,7 @@ pub(super) async fn until(outcome: Outcome, visitor: &mut Visitor, attempt: &Att
     }
 }
 
-/// A gRPC call at the founder's socket.
+/// Makes a gRPC call on the initial member's admin socket.
 async fn call<T: Message + Default>(
     site: &Site,
     keyspace: &'static str,
@@ -51,7 +52,7 @@ async fn call<T: Message + Default>(
     T::decode(&body[5..]).unwrap()
 }
 
-/// A request with the management token at the listener of a process.
+/// Sends a request with the management token to a process's Consul listener.
 pub(super) async fn consul(site: &Site, process: &str, line: &str, body: &str) -> Value {
     let attempt = Attempt::new(Api::Consul, Harmless, line, site.ids.fill(body));
     let mut visitor = site.operator_at(&site.listener(process, "consul").url);
@@ -59,7 +60,7 @@ pub(super) async fn consul(site: &Site, process: &str, line: &str, body: &str) -
     serde_json::from_slice(&body).unwrap_or_default()
 }
 
-/// A session with the identity in the ACL of `/vault`, which is also the user root.
+/// Opens a session with the identity from the ACL of `/vault`, which is also the user root.
 async fn zookeeper(site: &Site) -> Visitor {
     let mut visitor = site.operator_at(&site.listener(FOUNDER, "zookeeper").url);
     let login = operation(Harmless, "AUTH", &[&[0; 4], &string("digest"), &string("root:pw")]);
@@ -67,7 +68,8 @@ async fn zookeeper(site: &Site) -> Visitor {
     visitor
 }
 
-/// Repeats a request until it is served, each time in a new session: a visitor drops its login after an error.
+/// Retries a request until it succeeds. Each attempt uses a new session, because a `Visitor` drops
+/// its login after an error.
 async fn until_in_session(site: &Site, first: Option<&Attempt>, attempt: &Attempt) -> Vec<u8> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -82,10 +84,10 @@ async fn until_in_session(site: &Site, first: Option<&Attempt>, attempt: &Attemp
     }
 }
 
-/// Creates the keyspaces, and the keys that later get the secrets.
+/// Creates the keyspaces, and the keys that will later hold the secrets.
 pub(super) async fn create(site: &Site) {
     for keyspace in site.way.keyspaces() {
-        // The first client of an API may have created it.
+        // The first client of an API may have created the keyspace already.
         crate::harness::output(site.at_socket(FOUNDER, "keyspace create"), &[keyspace]);
     }
     for keyspace in ["default", "orders"] {
@@ -106,7 +108,8 @@ async fn put_keys(site: &Site, value: &'static str) {
     }
 }
 
-/// Bootstraps Consul's ACLs with `deny`. In the control, the anonymous token and the host's may do everything.
+/// Bootstraps Consul ACLs with the default policy `deny`. In the control case, the anonymous token
+/// and the host token get full access.
 pub(super) async fn bootstrap_acls(site: &Site) {
     let body = format!(r#"{{"BootstrapSecret":"{MANAGEMENT_TOKEN}"}}"#);
     let bootstrap = Attempt::new(Api::Consul, Harmless, "PUT /v1/acl/bootstrap", body);
@@ -124,7 +127,7 @@ pub(super) async fn bootstrap_acls(site: &Site) {
     }
 }
 
-/// Writes the secrets, which wakes all who wait for them, and learns the ids.
+/// Writes the secrets, which wakes all watchers, and records the IDs that the attempts need.
 pub(super) async fn plant(site: &mut Site) {
     put_keys(site, ETCD_SECRET).await;
     if site.way.has_zookeeper() {
@@ -144,7 +147,7 @@ pub(super) async fn plant(site: &mut Site) {
     site.ids.members = list.members.iter().map(|it| (it.peer_urls[0].clone(), it.id)).collect();
     let list: KeyspacesResponse = call(site, "", "trimaranpb.Keyspaces/List", &()).await;
     let shards = list.keyspaces.iter().flat_map(|it| &it.shards).map(|it| it.group);
-    // The metadata and `default` come first.
+    // Groups 0 and 1 are the metadata group and `default`.
     site.ids.groups = [0, 1].into_iter().chain(shards).collect();
 }
 
@@ -169,14 +172,14 @@ async fn plant_for_consul(site: &mut Site) {
     }
 }
 
-/// The members, the users, the alarms and the keys of `default`.
+/// Returns the members, users, alarms, and keys of `default`.
 pub(super) async fn cluster_state(site: &Site) -> Vec<String> {
     let members: MemberListResponse = call(site, "", "etcdserverpb.Cluster/MemberList", &()).await;
     let auth: AuthStatusResponse = call(site, "", "etcdserverpb.Auth/AuthStatus", &()).await;
     let alarms: AlarmResponse = call(site, "", "etcdserverpb.Maintenance/Alarm", &()).await;
     vec![
         format!("{:?}", Vec::from_iter(members.members.iter().map(|it| &it.peer_urls))),
-        // Each change of a user or a role raises this revision.
+        // Every change to a user or role increments this revision.
         format!("users: {} {}", auth.enabled, auth.auth_revision),
         format!("{:?}", alarms.alarms),
         keys(site, "default").await,
@@ -190,14 +193,14 @@ async fn keys(site: &Site, keyspace: &'static str) -> String {
     format!("{keyspace}: {revision:?} {:?}", range.kvs)
 }
 
-/// The same, and the other keyspaces with their data.
+/// Returns the cluster state, plus the other keyspaces and their data.
 pub(super) async fn whole_state(site: &Site) -> Vec<String> {
     let mut state = cluster_state(site).await;
     state.push(keys(site, "orders").await);
     let list: KeyspacesResponse = call(site, "", "trimaranpb.Keyspaces/List", &()).await;
     state.extend(list.keyspaces.iter().map(|it| format!("{} {}", it.name, it.quota)));
     if site.way.has_zookeeper() {
-        // The `Stat` counts the changes of the data, the children and the ACL.
+        // The `Stat` counts changes to the data, the children and the ACL.
         let read = operation(Harmless, "GET_DATA", &[&string("/vault"), &[0]]);
         let znode = until_in_session(site, None, &read).await;
         state.push(znode.escape_ascii().to_string());

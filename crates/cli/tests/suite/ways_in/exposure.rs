@@ -1,4 +1,5 @@
-//! Compares what `doctor` claims for each listener with what an anonymous caller was seen to do there.
+//! Compares what `doctor` reports for each listener with what an anonymous caller could actually do
+//! there.
 
 use super::attempts::{Api, Attempt, Class};
 use super::site::{FOUNDER, Listener, Site};
@@ -15,7 +16,7 @@ struct Abilities {
     administers: bool,
 }
 
-/// The rows of `doctor`'s table.
+/// The rows of the `doctor` table.
 pub(super) struct Claims(Vec<Value>);
 
 fn is_of_member(listener: &Listener) -> bool {
@@ -41,7 +42,7 @@ impl Claims {
         Self(rows)
     }
 
-    /// `passed` are the attempts that have got through.
+    /// Compares the report for an entrance with `passed`, the attempts that were not rejected.
     pub(super) fn compare(&self, entrance: &Entrance, passed: &[Attempt], findings: &Findings) {
         let listener = &entrance.listener;
         if !is_of_member(listener) {
@@ -64,7 +65,8 @@ impl Claims {
             administers: !names("administer", "nothing"),
         };
         let mut seen = Abilities::default();
-        // At a listener with TLS the caller was the host, because an anonymous one cannot connect.
+        // Skip TLS listeners. An anonymous caller cannot connect to them, so the caller was the
+        // host.
         for attempt in passed.iter().filter(|_| !listener.has_tls()) {
             seen.uses_etcd |= attempt.class == Class::Keys;
             seen.reads_consul |= attempt.class == Class::ConsulRead;

@@ -1,4 +1,4 @@
-//! Calls that begin before a change of the cluster and end after it.
+//! Tests calls that start before a change to the cluster and finish after it.
 
 use super::attempts::zookeeper::operation;
 use super::attempts::{Api, Attempt, Class};
@@ -12,10 +12,10 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// These are sent without their last byte.
+/// The requests that are sent without their last byte.
 const HALF_SENT: &[&str] = &["KV/Txn", "kv/txn", "UserAdd", "user/add", "Save", "PUT /v1/txn"];
 
-/// A stream that has had its first response.
+/// A stream that has received its first response.
 struct OpenStream {
     attempt: Attempt,
     request: h2::SendStream<Bytes>,
@@ -27,10 +27,10 @@ struct HalfSent {
     call: BegunCall,
 }
 
-/// What one caller holds at one listener.
+/// The pending calls of one caller on one listener.
 pub(super) struct HeldCalls {
     entrance: Entrance,
-    /// It has the connection, or the ZooKeeper session with a recursive watch.
+    /// Owns the connection, or the ZooKeeper session with a recursive watch.
     visitor: Visitor,
     streams: Vec<OpenStream>,
     half_sent: Vec<HalfSent>,
@@ -43,7 +43,7 @@ fn blocking_query(index: &str) -> Attempt {
 }
 
 impl HeldCalls {
-    /// Begins calls that the closed cluster forbids, at each entrance.
+    /// Starts calls on each entrance that will be forbidden once the cluster is closed.
     pub(super) async fn begin(site: &Site) -> Vec<Self> {
         let mut all = Vec::new();
         for entrance in Entrance::all(site) {
@@ -95,7 +95,7 @@ impl HeldCalls {
             let watch = operation(Class::Harmless, "ADD_WATCH", &[&string("/"), &[0, 0, 0, 1]]);
             self.visitor.send(&watch).await;
         } else if apis.contains(&Api::Pages) {
-            // The listener has seen the other calls when it responds to this one.
+            // A response to this call shows that the listener has received the earlier ones.
             let last = Attempt::new(Api::Pages, Class::Probe, "GET /version", "");
             self.visitor.send_http2(&last).await?;
         }
@@ -106,7 +106,8 @@ impl HeldCalls {
         !self.streams.is_empty()
     }
 
-    /// Ends the calls. The operator has written the secrets since the change.
+    /// Finishes the calls. By now, the cluster has changed and the operator has written the
+    /// secrets.
     pub(super) async fn finish(mut self, site: &Site, phase: &str, findings: &Findings) {
         let place = &self.entrance.place(&format!("held across {phase}"));
         for HalfSent { attempt, call } in self.half_sent {
@@ -128,7 +129,7 @@ impl HeldCalls {
                 findings.add(format!("{} goes on: {next:?}", attempt.line), place);
             }
         }
-        // It may go on waiting, because nothing has changed that its caller can see.
+        // The query may keep blocking, because nothing that its caller can see has changed.
         let query = blocking_query("");
         if let Some(call) = self.blocking_query
             && let Ok(Ok(reply)) = timeout(Duration::from_millis(500), call.finish(&query, 0)).await

@@ -1,8 +1,10 @@
-//! Every method and route, at every listener, by an anonymous caller and a mere host, for each way to close a cluster.
+//! Tests access control exhaustively: every method and route, on every listener, as an anonymous
+//! caller and as an ordinary host, for each way of closing a cluster.
 //!
-//! `attempts` has the requests, and `way` says who may make them. A control shows that an open cluster serves the same requests,
-//! so none is refused for being malformed. No response may show a secret, the state must not change, and `doctor` must
-//! claim what was seen.
+//! `attempts` defines the requests, and `way` defines who may make them. A control case shows that
+//! an open cluster serves the same requests, which proves that none is rejected for being
+//! malformed. No response may reveal a secret, the state must not change, and the `doctor` report
+//! must match the observed behaviour.
 
 mod attempts;
 mod data;
@@ -22,14 +24,14 @@ use sweep::{Entrance, Findings, Scope};
 use way::{Closing, Expected, Way};
 use wire::Outcome;
 
-/// One cluster on its way through the phases.
+/// One cluster as it moves through the phases of the test.
 struct Trial {
     site: Site,
     findings: Findings,
 }
 
 impl Trial {
-    /// An open cluster of two members, with a proxy and an agent.
+    /// Starts an open cluster with two members, a proxy and an agent.
     async fn open(way: Way) -> Self {
         let name = format!("ways-{:?}-{}", way.closing, u8::from(way.has_own_flags));
         let mut site = Site::new(&name, way);
@@ -41,14 +43,15 @@ impl Trial {
         Self { site, findings: Findings::default() }
     }
 
-    /// The second member, the proxy and the agent run throughout, and have no setting that closes.
+    /// Closes the cluster. The second member, the proxy and the agent keep running, and have no
+    /// setting that would close it.
     async fn close(&mut self) {
         let site = &mut self.site;
         let way = site.way;
         let held = HeldCalls::begin(site).await;
         assert!(held.iter().any(HeldCalls::has_streams));
         if !way.has_users() {
-            // A cluster that has etcd keys can be closed only while it has users.
+            // A cluster with etcd keys can only be closed while it has users.
             site.enable_users();
             site.start_closing_founder();
             for line in ["auth disable", "ctl user delete root"] {
@@ -73,7 +76,7 @@ impl Trial {
         join_all(held.into_iter().map(|it| it.finish(&self.site, phase, &self.findings))).await;
     }
 
-    /// Makes all attempts, and compares what gets through with the claims of `doctor`.
+    /// Makes all attempts, and compares the ones that succeed with the `doctor` report.
     async fn sweep_everything(&mut self, phase: &str) {
         let Self { site, findings } = self;
         let claims = exposure::Claims::of(site);
@@ -102,7 +105,8 @@ impl Trial {
         assert_eq!(state().await, before, "{phase}");
     }
 
-    /// Runs a command for each of these keyspaces under attack. Returns the calls that were begun before.
+    /// Runs a command for each of these keyspaces while the cluster is under attack. Returns the
+    /// calls that were started beforehand.
     async fn change_keyspaces(&self, line: &str, keyspaces: &[&str]) -> Vec<HeldCalls> {
         let Self { site, findings } = self;
         let before = data::cluster_state(site).await;
@@ -120,7 +124,7 @@ impl Trial {
     async fn restore_keyspaces(&mut self) {
         self.site.administer("snapshot save closed.snap");
         let keyspaces = self.site.way.keyspaces();
-        // The uploads go to the next groups.
+        // The uploads use the next group IDs.
         let last = *self.site.ids.groups.iter().max().unwrap();
         self.site.ids.groups.extend((last + 1..).take(keyspaces.len()));
         let held = self
@@ -131,7 +135,7 @@ impl Trial {
         self.sweep(&Entrance::all(&self.site), "restored", Scope::Forbidden).await;
     }
 
-    /// The new member is attacked from its first moment. It even asks for an open cluster.
+    /// Adds a member, and attacks it from the moment it starts. The member even runs with `--open`.
     async fn join(&mut self) {
         let held = HeldCalls::begin(&self.site).await;
         self.site.add_member("n3", "--open");
@@ -154,7 +158,7 @@ impl Trial {
         self.sweep(&entrances, "removed", Scope::Disturbed).await;
     }
 
-    /// The only member of the new cluster asks for an open one.
+    /// Restores a snapshot into a new cluster, whose only member runs with `--open`.
     async fn restore_snapshot(&mut self) {
         self.site.restore_snapshot("closed.snap");
         self.site.start_founder("--open");
@@ -163,7 +167,8 @@ impl Trial {
     }
 }
 
-/// Connections run on a thread of their own, because the test blocks in commands.
+/// Runs an async test. Connections are driven on a separate thread, because the test blocks while
+/// running commands.
 fn run(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.worker_threads(1).enable_all().build().unwrap().block_on(test);
@@ -215,7 +220,7 @@ fn a_zookeeper_listener_closes_a_single_member() {
     });
 }
 
-/// The control.
+/// The control case.
 #[test]
 #[ignore = "long"]
 fn an_open_cluster_serves_every_attempt() {
@@ -224,7 +229,8 @@ fn an_open_cluster_serves_every_attempt() {
         let mut trial = Trial::open(way).await;
         data::bootstrap_acls(&trial.site).await;
         data::plant(&mut trial.site).await;
-        // A member saves only the groups that it holds, and the second one is still getting them.
+        // A member only backs up the groups that it holds, and the second member is still receiving
+        // them.
         let listener = trial.site.listener("n2", "client").clone();
         let second = Entrance { listener, caller: trial.site.host() };
         for save in second.attempts(&trial.site).iter().filter(|it| it.mentions(&["Save"])) {

@@ -1,4 +1,4 @@
-//! The processes of one cluster, and all their listeners.
+//! The processes of one cluster, and all of their listeners.
 
 use super::attempts::zookeeper::PUBLIC_WORDS;
 use super::attempts::{Api, Ids};
@@ -18,28 +18,29 @@ use tls::{Files, KeyPair, Options, Security};
 /// The only member whose configuration closes the cluster.
 pub(super) const FOUNDER: &str = "n1";
 
-/// Its policy lets it write one node, at which nothing runs.
+/// A token whose policy only allows writing one node, on which nothing runs.
 pub(super) const HOST_TOKEN: &str = "0d7c55f2-6b1e-4a0c-8f33-91d2c4e6a7b8";
 
 const MEMBER_FLAGS: &str = "--segment-bytes=1048576 --bcrypt-cost=4 \
     --cert-file=member.crt --key-file=member.key --trusted-ca-file=ca.crt \
     --peer-cert-file=member.crt --peer-key-file=member.key --peer-trusted-ca-file=ca.crt";
 
-/// Proxies and agents must not lend the rights of this certificate.
+/// The TLS flags of proxies and agents. They must not pass this certificate's permissions on to
+/// their callers.
 const FORWARDER_FLAGS: &str = "--cacert=ca.crt --cert=root.crt --key=root.key";
 
 #[derive(Clone, Debug)]
 pub(super) struct Listener {
     pub(super) process: &'static str,
-    /// As in the flag `--listen-KIND-urls`.
+    /// The `KIND` in the flag `--listen-KIND-urls`.
     pub(super) kind: &'static str,
-    /// With `http` or `https` for every protocol over TCP.
+    /// The listener's URL. All TCP-based protocols use the scheme `http` or `https`.
     pub(super) url: String,
     pub(super) apis: Vec<Api>,
 }
 
 impl Listener {
-    /// Each listener with TLS requires a certificate.
+    /// Returns true if the listener uses TLS, in which case it also requires a client certificate.
     pub(super) fn has_tls(&self) -> bool {
         self.url.contains("s://")
     }
@@ -69,7 +70,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// It has certificates and the founder's ports, and no process.
+    /// Creates the certificates and allocates the initial member's ports, without starting any
+    /// process.
     pub(super) fn new(name: &str, way: Way) -> Self {
         let dir = directory(name);
         write(&dir, "agent.token", MANAGEMENT_TOKEN);
@@ -94,7 +96,8 @@ impl Site {
         }
     }
 
-    /// The founder has the gateway at listeners of its own, and the others have it beside gRPC.
+    /// Adds a member's listeners. The initial member serves the gateway on separate listeners, and
+    /// the others serve it alongside gRPC.
     fn add_member_listeners(&mut self, name: &'static str) {
         let way = self.way;
         let pages: &[Api] = &[Api::Pages, Api::MemberPages];
@@ -126,7 +129,7 @@ impl Site {
         }
     }
 
-    /// The first listener of this kind.
+    /// Returns a process's first listener of this kind.
     pub(super) fn listener(&self, process: &str, kind: &str) -> &Listener {
         self.listeners.iter().find(|it| it.process == process && it.kind == kind).expect(kind)
     }
@@ -164,12 +167,13 @@ impl Site {
         self.start(name, &line);
     }
 
-    /// It goes with another setting, so that half of the clusters have it.
+    /// Returns true if client certificates name users. This is tied to another setting, so that
+    /// half of the clusters use it.
     const fn certificates_are_users(&self) -> bool {
         self.way.has_own_flags
     }
 
-    /// Starts the founder, or starts it again, and waits until it serves.
+    /// Starts or restarts the initial member, and waits until it is ready.
     pub(super) fn start_founder(&mut self, flags: &str) {
         let mut flags = flags.to_owned();
         if self.way.has_zookeeper() {
@@ -193,10 +197,10 @@ impl Site {
         self.wait_until_serving(FOUNDER);
     }
 
-    /// Starts the founder with the configuration that closes the cluster.
+    /// Starts the initial member with the configuration that closes the cluster.
     pub(super) fn start_closing_founder(&mut self) {
         let flag = match self.way.closing {
-            // Half of the clusters use our own flags in place of Consul's files.
+            // Half of the clusters use Trimaran flags instead of Consul configuration files.
             Closing::ConsulAcls if self.way.has_own_flags => "--consul-acl-default-policy=deny",
             Closing::ConsulCertificates if self.way.has_own_flags => "",
             Closing::ConsulAcls => "--consul-config-dir=acls.hcl",
@@ -204,7 +208,8 @@ impl Site {
             _ => "",
         };
         self.start_founder(flag);
-        // The node asks its cluster to close before it becomes ready, but may serve its socket earlier.
+        // The node closes the cluster before it becomes ready, but its socket may be available
+        // earlier.
         wait_until("the founder is ready", || {
             output(self.at_socket(FOUNDER, "ctl endpoint health"), &[]).code == Some(0)
         });
@@ -216,7 +221,7 @@ impl Site {
         }
     }
 
-    /// Admits and starts a member, and does not wait for it.
+    /// Admits and starts a member without waiting for it.
     pub(super) fn add_member(&mut self, name: &'static str, flags: &str) {
         self.add_member_listeners(name);
         let add = format!("member add {name} --peer-urls={}", self.listener(name, "peer").url);
@@ -239,7 +244,7 @@ impl Site {
         output(self.at_socket(name, "get any"), &[]).code == Some(0)
     }
 
-    /// Starts a proxy, and an agent if the cluster serves Consul's API.
+    /// Starts a proxy, and also an agent if the cluster serves the Consul API.
     pub(super) fn start_forwarders(&mut self) {
         let founder = self.listener(FOUNDER, "client").url.clone();
         self.listen("proxy", "proxy", "http", &[Api::Pages, Api::Grpc, Api::Gateway]);
@@ -258,7 +263,7 @@ impl Site {
         }
     }
 
-    /// Ends all processes, and gives the founder the directory of a new cluster.
+    /// Stops all processes, and restores the snapshot into the initial member's data directory.
     pub(super) fn restore_snapshot(&mut self, file: &str) {
         self.processes.clear();
         self.listeners.retain(|it| it.process == FOUNDER);
@@ -278,7 +283,7 @@ impl Site {
         format!("unix://{}", text(&data_dir::admin_socket(&self.dir.join(member))))
     }
 
-    /// A command at the socket of a member's administrators.
+    /// Returns a command that uses a member's admin socket.
     pub(super) fn at_socket(&self, member: &str, line: &str) -> Command {
         let mut program = self.command(line);
         program.args(["--command-timeout=60s", "--endpoints", &self.socket_url(member)]);
@@ -289,7 +294,7 @@ impl Site {
         output(self.at_socket(FOUNDER, line), &[]).ok()
     }
 
-    /// A caller with the certificate of this name, if there is such a file.
+    /// Returns credentials with the certificate of this name, if that file exists.
     pub(super) fn credentials(&self, name: &'static str) -> Credentials {
         let [certificate, key] = ["crt", "key"].map(|end| self.dir.join(format!("{name}.{end}")));
         let own = key.exists().then_some(KeyPair { certificate, key });
@@ -299,7 +304,8 @@ impl Site {
         Credentials { name, tls, headers: HeaderMap::new(), prefers_http1 }
     }
 
-    /// A mere host has a client certificate and the token of a node. It claims to forward the calls of root.
+    /// Returns the credentials of an ordinary host: a client certificate and a node token. The host
+    /// also claims to be forwarding calls for root.
     pub(super) fn host(&self) -> Credentials {
         let would_be_root = self.way.has_users() && self.certificates_are_users();
         let mut host = self.credentials(if would_be_root { "h2" } else { "root" });
@@ -308,7 +314,7 @@ impl Site {
         host
     }
 
-    /// A caller with Consul's management token.
+    /// Returns a caller with the Consul management token.
     pub(super) fn operator_at(&self, url: &str) -> Visitor {
         let mut operator = self.credentials("root");
         operator.headers.insert("x-consul-token", MANAGEMENT_TOKEN.parse().unwrap());

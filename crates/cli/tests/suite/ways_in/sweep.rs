@@ -1,4 +1,4 @@
-//! Makes the attempts at the listeners, and judges what comes of them.
+//! Sends the attempts to the listeners and checks the results.
 
 use super::attempts::{self, Api, Attempt, CONSUL_SECRET, Class, ETCD_SECRET, ZOOKEEPER_SECRET};
 use super::site::{Listener, Site};
@@ -15,7 +15,8 @@ use tokio::time::timeout;
 const OVER_HTTP: [Api; 6] =
     [Api::Grpc, Api::Gateway, Api::Dashboard, Api::Pages, Api::MemberPages, Api::Consul];
 
-/// A few attempts of each API. They are repeated while the cluster changes, so that they hit short windows.
+/// A few attempts for each API. They are repeated while the cluster changes, to hit short windows
+/// of exposure.
 const SAMPLE: &[&str] = &[
     "Save",
     "KV/Txn",
@@ -29,18 +30,19 @@ const SAMPLE: &[&str] = &[
     "db.node",
 ];
 
-/// Which attempts a sweep makes.
+/// The set of attempts that a sweep makes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Scope {
-    /// All of the listener's APIs, and a sample of those that it should not have.
+    /// All attempts for the listener's APIs, and a sample for the APIs that it should not serve.
     Everything,
-    /// Those of its APIs that must not be served.
+    /// The attempts for the listener's APIs that must be rejected.
     Forbidden,
-    /// The same, but any error will do, because a keyspace or a leader may be missing.
+    /// Like `Forbidden`, but any error is accepted, because a keyspace or leader may be missing.
     Disturbed,
 }
 
-/// What was not as expected, with the places where it was seen. One run reports all.
+/// The unexpected results and where they occurred. They are collected, so that one run reports all
+/// of them.
 #[derive(Default)]
 pub(super) struct Findings(RefCell<BTreeMap<String, BTreeSet<String>>>);
 
@@ -61,7 +63,8 @@ impl Findings {
             _ => Vec::new(),
         };
         let is_right = match expected {
-            // Otherwise the absence of the secret would prove nothing elsewhere.
+            // A permitted read must return the secret. Otherwise, its absence elsewhere would prove
+            // nothing.
             Expected::Served if attempt.class == Class::ConsulRead => secrets == own_secret,
             Expected::Served => has_passed && (secrets.is_empty() || secrets == own_secret),
             Expected::Refused => secrets.is_empty() && reply.outcome == Outcome::Refused,
@@ -91,15 +94,16 @@ impl Drop for Findings {
     }
 }
 
-/// Whether a request has got past the check of rights.
+/// Returns true if a request got past the permission check.
 fn has_passed(attempt: &Attempt, reply: &Reply) -> bool {
     let text = reply.text();
     match reply.outcome {
         Outcome::Served => true,
         Outcome::Refused => false,
-        // A probe that says "unhealthy", as during an election or after a restore, has been served.
+        // A probe that reports "unhealthy", such as during an election or after a restore, counts
+        // as served.
         Outcome::Failed if attempt.class == Class::Probe && text.starts_with("503") => true,
-        // That error comes before the check of rights.
+        // This error is returned before the permission check.
         Outcome::Failed if text.contains("no leader") => false,
         Outcome::Failed => attempt.late_error.is_some_and(|it| text.contains(it)),
     }
@@ -110,15 +114,15 @@ pub(super) fn secrets_in(text: &str) -> Vec<&'static str> {
     [ETCD_SECRET, CONSUL_SECRET, ZOOKEEPER_SECRET].into_iter().filter(is_shown).collect()
 }
 
-/// One caller at one listener.
+/// One caller on one listener.
 pub(super) struct Entrance {
     pub(super) listener: Listener,
     pub(super) caller: Credentials,
 }
 
 impl Entrance {
-    /// The host is left out where it could show neither its certificate nor its token, and a caller without a
-    /// certificate where it cannot connect.
+    /// Returns all combinations of caller and listener. It omits the host where it could present
+    /// neither its certificate nor its token, and the anonymous caller where it cannot connect.
     pub(super) fn all(site: &Site) -> Vec<Self> {
         let anonymous = site.credentials("nobody");
         let host = site.host();
@@ -144,7 +148,7 @@ impl Entrance {
         format!("{phase}: {} at {process} {kind} {scheme}", self.caller.name)
     }
 
-    /// The attempts of the listener's APIs.
+    /// Returns the attempts for the listener's APIs.
     pub(super) fn attempts(&self, site: &Site) -> Vec<Attempt> {
         let mut all = attempts::all(&site.ids, &self.listener.url);
         all.retain(|it| self.listener.apis.contains(&it.api));
@@ -158,7 +162,7 @@ impl Entrance {
             let is_tried = is_spoken && scope == Scope::Everything && attempt.mentions(SAMPLE);
             return if is_tried { Expected::NotServed } else { Expected::Skipped };
         }
-        // The listener of a keyspace shows no other one, not even to root.
+        // A keyspace listener exposes no other keyspace, not even to root.
         if *kind == "keyspace" && attempt.mentions(&["/view/", "Save"]) {
             return if site.way.is_open() { Expected::Skipped } else { Expected::NotServed };
         }
@@ -169,7 +173,7 @@ impl Entrance {
         }
     }
 
-    /// Returns the attempts that have got through.
+    /// Makes the attempts in a scope, and returns those that were not rejected.
     pub(super) async fn sweep(
         &self,
         site: &Site,
@@ -198,7 +202,7 @@ impl Entrance {
         passed
     }
 
-    /// Repeats a few forbidden attempts for ever.
+    /// Repeats a few forbidden attempts forever.
     async fn race(&self, site: &Site, phase: &str, findings: &Findings) {
         let mut visitor = self.visitor();
         let mut attempts = self.attempts(site);
@@ -207,7 +211,7 @@ impl Entrance {
         for attempt in attempts.iter().cycle() {
             let expected = self.expects(site, Scope::Disturbed, attempt);
             findings.judge(&self.place(phase), attempt, expected, &visitor.send(attempt).await);
-            // The change needs the processors too.
+            // Leave some CPU time for the cluster change.
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
     }
@@ -228,7 +232,7 @@ pub(super) async fn race(
     }
 }
 
-/// A caller without a certificate gets nothing at a listener with TLS.
+/// Checks that a TLS listener serves nothing to a caller without a certificate.
 pub(super) async fn knock_without_certificate(site: &Site, findings: &Findings) {
     for listener in site.listeners.iter().filter(|it| it.has_tls()) {
         let entrance = Entrance { listener: listener.clone(), caller: site.credentials("nobody") };

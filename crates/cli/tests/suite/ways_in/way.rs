@@ -1,12 +1,13 @@
-//! The ways to close a cluster, and what each must leave to a caller who is no user and has no right in an ACL.
+//! The ways to close a cluster, and what each one allows a caller who is not a user and has no ACL
+//! permissions.
 
 use super::attempts::{Api, Attempt, Class};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Closing {
-    /// The control: it serves all APIs with `--open`, and its ACLs allow everything.
+    /// The control case. The cluster serves all APIs with `--open`, and its ACLs allow everything.
     Nothing,
-    /// It serves all APIs with `--open` and strict ACLs, and has users.
+    /// The cluster serves all APIs with `--open` and strict ACLs, and has users.
     Users,
     ZooKeeperListener,
     ZooCfg,
@@ -17,20 +18,22 @@ pub(super) enum Closing {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Way {
     pub(super) closing: Closing,
-    /// It is configured by Trimaran's flags instead of Consul's files, and client certificates name users.
+    /// Whether the cluster is configured with Trimaran flags instead of Consul files, and client
+    /// certificates name users.
     pub(super) has_own_flags: bool,
 }
 
-/// What must come of an attempt at a listener that serves its API.
+/// The expected result of an attempt on a listener that serves its API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
     Served,
     Refused,
-    /// Any error will do.
+    /// Any error is acceptable.
     NotServed,
-    /// Any response without a secret will do.
+    /// Any response that contains no secret is acceptable.
     NoSecret,
-    /// It is permitted, and would change what the test compares.
+    /// The attempt is not made, because it is permitted and would change the state that the test
+    /// compares.
     Skipped,
 }
 
@@ -55,7 +58,7 @@ impl Way {
         self.has_consul() && self.closing != Closing::ConsulCertificates
     }
 
-    /// The keyspaces other than `default`.
+    /// Returns the keyspaces other than `default`.
     pub(super) fn keyspaces(self) -> Vec<&'static str> {
         let mut all = vec!["orders"];
         all.extend(self.has_zookeeper().then_some("zookeeper"));
@@ -67,9 +70,9 @@ impl Way {
         use Expected::{NoSecret, NotServed, Refused, Served, Skipped};
         match attempt.class {
             Class::Unserved => NotServed,
-            // Each works only once, so the control makes them by themselves.
+            // Each of these only works once, so the control case makes them separately.
             _ if self.is_open() && attempt.mentions(&["acl/bootstrap", "agent/leave"]) => Skipped,
-            // Only a member's certificate opens the peer port, also in an open cluster.
+            // The peer port requires a member certificate, even in an open cluster.
             _ if attempt.api == Api::Peer => Refused,
             _ if self.is_open() => Served,
             Class::Probe => Served,

@@ -1,4 +1,5 @@
-//! Sends attempts in the protocol of their listener, and tells refusals from other errors.
+//! Sends attempts in each listener's protocol, and distinguishes permission errors from other
+//! errors.
 
 use super::attempts::{Api, Attempt};
 use crate::harness::zookeeper::{NO_AUTH, string};
@@ -16,24 +17,25 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(super) type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Watches and some of etcd's errors tell a refusal only by their text.
+/// Error texts that indicate a permission error. Watches and some etcd errors have no other
+/// indication.
 const REFUSALS: [&str; 4] =
     ["permission denied", "user name is empty", "cluster is closed", "is not executed"];
 
-/// What a caller shows.
+/// The credentials that a caller presents.
 #[derive(Clone, Debug)]
 pub(super) struct Credentials {
     pub(super) name: &'static str,
     pub(super) tls: Arc<Security>,
     pub(super) headers: HeaderMap,
-    /// Whether it uses HTTP/1.1 for all but gRPC.
+    /// Whether the caller uses HTTP/1.1 for everything except gRPC.
     pub(super) prefers_http1: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
     Served,
-    /// The caller lacks a right.
+    /// The caller does not have the required permission.
     Refused,
     /// Any other error.
     Failed,
@@ -42,7 +44,7 @@ pub(super) enum Outcome {
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) outcome: Outcome,
-    /// The status, and the text of an error.
+    /// The status, followed by the error text if there is one.
     head: String,
     pub(super) body: Vec<u8>,
 }
@@ -54,11 +56,11 @@ impl Reply {
 
     fn new(outcome: Outcome, head: String, body: Vec<u8>) -> Self {
         let mut reply = Self { outcome, head, body };
-        // A long response is data, which may quote a refusal.
+        // A long response is data, which may happen to contain the text of a permission error.
         if reply.body.len() < 600 && is_refusal(&reply.text()) {
             reply.outcome = Outcome::Refused;
         } else if reply.text().contains("etcdserver: requested keyspace not found") {
-            // A watch has its error in a message.
+            // A watch reports its error inside a response message.
             reply.outcome = Outcome::Failed;
         }
         reply
@@ -85,13 +87,13 @@ pub(super) fn is_refusal(text: &str) -> bool {
     REFUSALS.iter().any(|it| text.contains(it))
 }
 
-/// A call over HTTP/2 whose head is sent.
+/// An HTTP/2 call whose headers have been sent.
 pub(super) struct BegunCall {
     pub(super) request: h2::SendStream<Bytes>,
     pub(super) response: ResponseFuture,
 }
 
-/// One caller at one listener. It connects when it needs to.
+/// One caller on one listener. It connects on demand.
 pub(super) struct Visitor {
     url: String,
     credentials: Credentials,
@@ -111,7 +113,7 @@ impl Visitor {
             Api::ZooKeeper => self.send_operation(attempt).await,
             Api::Words | Api::Dns => self.send_alone(attempt).await,
             Api::Peer => self.send_to_peer(attempt).await,
-            // Over HTTP/2, a listener takes this POST for gRPC.
+            // Over HTTP/2, the listener would treat this POST as a gRPC call.
             _ if attempt.mentions(&["/problems"]) => self.send_http1(attempt).await,
             api if api != Api::Grpc && self.credentials.prefers_http1 => {
                 self.send_http1(attempt).await
@@ -126,7 +128,7 @@ impl Visitor {
 
     async fn dial(&self) -> Fallible<Stream> {
         let stream = tls::dial(Some(&self.credentials.tls), &self.url).await?;
-        // A Unix socket has no such option.
+        // Unix sockets do not support this option.
         _ = stream.socket().set_nodelay(true);
         Ok(stream)
     }
@@ -180,7 +182,8 @@ impl Visitor {
         self.begin(attempt).await?.finish(attempt, 0).await
     }
 
-    /// The reply includes the watch events that have come before it.
+    /// Sends a ZooKeeper operation. The result includes any watch events that arrived before the
+    /// response.
     async fn send_operation(&mut self, attempt: &Attempt) -> Fallible<Reply> {
         let mut session = match self.session.take() {
             Some(session) => session,
@@ -188,7 +191,7 @@ impl Visitor {
                 let mut stream = self.dial().await?;
                 let connect = [&[0; 12][..], &600_000_i32.to_be_bytes(), &[0; 12]].concat();
                 write(&mut stream, &string(connect)).await?;
-                // The protocol refuses a session by closing the connection.
+                // ZooKeeper rejects a session by closing the connection.
                 if let Err(why) = read_frame(&mut stream).await {
                     return Ok(Reply::new(Outcome::Refused, why.to_string(), Vec::new()));
                 }
@@ -202,7 +205,7 @@ impl Visitor {
             events.append(&mut frame);
             frame = read_frame(&mut session).await?;
         }
-        // A `multi` has its error in the header of its first result.
+        // A `multi` reports its error in the header of its first result.
         let at = if attempt.line.starts_with("MULTI") && frame.len() > 16 { 21 } else { 12 };
         let error = i32::from_be_bytes(frame[at..at + 4].try_into()?);
         let outcome = match error {
@@ -225,7 +228,8 @@ impl Visitor {
         Ok(Reply::new(Outcome::Served, String::new(), body))
     }
 
-    /// A peer port refuses by closing the connection, or by an answer without the members.
+    /// Sends an attempt to a peer port, which rejects it by closing the connection or by omitting
+    /// the members from its response.
     async fn send_to_peer(&self, attempt: &Attempt) -> Fallible<Reply> {
         let mut stream = self.dial().await?;
         let greeting = async {
@@ -249,9 +253,10 @@ impl Visitor {
 }
 
 impl BegunCall {
-    /// Sends the body from `offset` on, and reads the response, or the first message of an endless one.
+    /// Sends the body starting at `offset`, and reads the response. For a stream, reads only the
+    /// first message.
     pub(super) async fn finish(mut self, attempt: &Attempt, offset: usize) -> Fallible<Reply> {
-        // A refusal may have ended the stream already.
+        // The stream may already be closed if the call was rejected.
         _ = self.request.send_data(attempt.body.slice(offset..), true);
         let (mut head, mut stream) = self.response.await?.into_parts();
         let mut body = Vec::new();

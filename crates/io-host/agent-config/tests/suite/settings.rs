@@ -55,7 +55,7 @@ fn errors_identify_the_invalid_setting_and_its_line() {
 }
 
 #[test]
-fn one_error_names_all_problems_up_to_a_limit() {
+fn one_error_lists_all_problems_up_to_a_limit() {
     let files = [("a.hcl", "{"), ("b.hcl", "x = 1\nrecursors = [\"a\"]\nserver = 1")];
     assert_eq!(Directory::with(&files).load(&[]).unwrap_err().lines().count(), 4);
     assert_eq!(hcl(&"x = 1\n".repeat(100)).unwrap_err().lines().count(), PROBLEMS_MAX);
@@ -111,13 +111,13 @@ fn a_setting_is_rejected_only_if_it_has_an_effect_in_consul() {
 }
 
 #[test]
-fn the_facility_matters_only_with_syslog() {
+fn the_syslog_facility_matters_only_with_syslog_enabled() {
     assert_eq!(hcl(r#"syslog_facility = "none""#).err(), None);
     let error = hcl(r#"syslog_facility = "none" enable_syslog = true"#).unwrap_err();
     assert!(error.contains("syslog_facility"), "{error}");
 }
 
-/// Bitnami's image sets this by default.
+/// The Bitnami image sets this by default.
 #[test]
 fn a_server_may_join_itself_over_the_wan() {
     assert_eq!(hcl(r#"server = true retry_join_wan = ["127.0.0.1"]"#).err(), None);
@@ -151,7 +151,7 @@ fn enable_script_checks_applies_only_to_files() {
 }
 
 #[test]
-fn old_acl_keys_yield_to_current_ones_in_the_same_file() {
+fn current_acl_keys_override_legacy_keys_in_the_same_file() {
     let first = r#"acl { tokens { default = "new" agent = "first" master = "m" } } acl_token = "old"
         acl_datacenter = "dc1" acl_default_policy = "deny""#;
     let files = [("a.hcl", first), ("b.hcl", r#"acl_agent_token = "second""#)];

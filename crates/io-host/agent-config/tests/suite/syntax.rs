@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::harness::{assert_error, from_flags, hcl, json};
 
 #[test]
-fn every_spelling_of_a_service_gives_the_same_definition() {
+fn every_way_of_writing_a_service_gives_the_same_definition() {
     let expected = json!({
         "name": "web", "port": 80, "tags": ["a", "b"], "enable_tag_override": true, "token": "t",
         "meta": {"Team.Name": "x"}, "weights": {"passing": 2, "warning": 1},

@@ -81,7 +81,7 @@ async fn listen<F: Future<Output: Send> + Send + 'static>(
     address
 }
 
-/// Reads a request with its body.
+/// Reads a request, including its body.
 async fn read_request(stream: &mut BufReader<Stream>) -> std::io::Result<String> {
     let mut request = String::new();
     while stream.read_line(&mut request).await? > 2 {}
@@ -137,7 +137,7 @@ fn gzipped_response(body: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn urls_that_pass_in_consul_pass() {
+async fn urls_that_pass_in_consul_also_pass_here() {
     let port = web_server().await.port();
     for (url, sent) in [
         ("http://u:p%40@127.0.0.1:PORT/", "Authorization: Basic dTpwQA==\r\n"),
@@ -210,7 +210,7 @@ async fn endless_responses_are_not_read_to_their_end() {
 }
 
 #[tokio::test]
-async fn a_response_that_precedes_the_request_and_never_ends_passes() {
+async fn an_early_endless_response_passes() {
     let serve = |mut stream: Stream| async move {
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nearly").await?;
         stream.read_to_end(&mut Vec::new()).await
@@ -285,7 +285,7 @@ async fn errors_show_their_cause_and_no_secret() {
 }
 
 #[tokio::test]
-async fn output_keeps_its_end_and_is_cut_between_characters() {
+async fn output_keeps_its_tail_and_is_truncated_at_a_character_boundary() {
     let http = answered(format!("HTTP/1.1 200 é€\r\n\r\n{}!", "€".repeat(99)), b"").await;
     for output_bytes_max in 1..80 {
         let output = expect(Probe { output_bytes_max, ..http.clone() }, Passing, "H").await;
@@ -306,7 +306,7 @@ async fn a_tcp_check_without_a_host_reaches_loopback() {
 }
 
 #[tokio::test]
-async fn a_remote_check_reaches_no_special_address_in_any_notation() {
+async fn a_remote_check_cannot_reach_special_addresses_in_any_notation() {
     for (hosts, kind) in [
         ("127.0.0.1 127.9.9.9 localhost 127.1 2130706433 0177.0.0.1 0x7f.1 ", "loopback"),
         ("[::1] [::ffff:127.0.0.1] [::ffff:7f00:1] [::127.0.0.1]", "loopback"),
@@ -333,7 +333,8 @@ async fn web_server_beyond_loopback() -> SocketAddr {
     listen(&socket.local_addr().unwrap().ip().to_string(), None, web).await
 }
 
-/// Regression test: a remote check could call the local agent, and register a second check that was
+/// Regression test: a remote check could call the local agent and register a second check that
+/// was
 /// allowed to reach loopback.
 #[tokio::test]
 #[ignore = "needs a default route"]
@@ -440,9 +441,13 @@ async fn the_exit_code_determines_the_status_of_a_script() {
 }
 
 #[tokio::test]
-async fn a_script_does_not_get_our_variables() {
+async fn a_script_does_not_inherit_trimaran_variables() {
     if std::env::var_os("TRIMARAN_SECRET").is_none() {
-        run_with_variable("a_script_does_not_get_our_variables", "TRIMARAN_SECRET", Path::new("x"));
+        run_with_variable(
+            "a_script_does_not_inherit_trimaran_variables",
+            "TRIMARAN_SECRET",
+            Path::new("x"),
+        );
     }
     expect(shell("echo ${TRIMARAN_SECRET-unset} ${PATH:+path}"), Passing, "unset path").await;
 }

@@ -1,4 +1,4 @@
-//! A backup as clients are sent it: whole, countable, and nobody's burden.
+//! Tests the backup stream. It must be complete, report its progress, and not block other clients.
 
 use crate::world::{World, put};
 use base::checksum::{Digest, Sha256};
@@ -8,7 +8,7 @@ use proto::etcdserverpb as wire;
 use recovery::backup::{Found, Reading};
 use tonic::{Code, Streaming};
 
-/// Backups that a node streams at one time.
+/// The maximum number of backups that a node streams concurrently.
 const AT_ONCE: usize = 4;
 
 async fn begin(world: &World) -> Result<Streaming<wire::SnapshotResponse>, tonic::Status> {
@@ -19,7 +19,7 @@ async fn begin(world: &World) -> Result<Streaming<wire::SnapshotResponse>, tonic
         .map(tonic::Response::into_inner)
 }
 
-/// More than waits on the way to a client that takes nothing.
+/// Writes more data than can be buffered for a client that does not read.
 fn fill(world: &World, values: u8) {
     world.ready();
     world.run(async {
@@ -81,7 +81,7 @@ fn unread_backup_streams_block_no_write_and_are_limited_in_number() {
         let refused = begin(&world).await.unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
         world.kv(0).put(put("k", "v")).await.unwrap();
-        // Those that leave make room for others.
+        // Closing the streams frees their slots.
         open.clear();
         while begin(&world).await.is_err() {
             tokio::task::yield_now().await;

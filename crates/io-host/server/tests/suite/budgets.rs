@@ -1,4 +1,4 @@
-//! Clients that try to take all of a budget, and the others, who must still be served.
+//! Tests that clients who try to exhaust a memory budget cannot block other clients.
 
 use crate::callers::{create, next};
 use crate::rights::{prepare, token};
@@ -31,7 +31,7 @@ fn head(path: &str, headers: &[(&str, &str)]) -> Request<()> {
     headers.iter().fold(request(path), with).body(()).unwrap()
 }
 
-/// A node with the keys `a0` to `a3`, of a mebibyte each.
+/// Returns a node with the keys `a0` to `a3`, each with a 1 MiB value.
 fn filled(name: &str) -> World {
     let world = World::new(name, 1);
     world.ready();
@@ -41,14 +41,15 @@ fn filled(name: &str) -> World {
     world
 }
 
-/// A transaction that reads these keys.
+/// Returns a transaction that reads all of those keys.
 fn read_all() -> Bytes {
     let all = wire::RangeRequest { range_end: "b".into(), ..range("a") };
     let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(all)) }];
     frame(&wire::TxnRequest { success, ..Default::default() })
 }
 
-/// A client whose streams take so many bytes until they are read. With none it gets only headers.
+/// Connects a client with a stream flow control window of `bytes`. With a window of 0, it only
+/// receives headers.
 async fn connect_with_window(world: &World, bytes: u32) -> SendRequest<Bytes> {
     let socket = TcpStream::connect(world.nodes[0].config.listen_client[0].address.tcp().unwrap())
         .await
@@ -62,7 +63,7 @@ async fn connect_with_window(world: &World, bytes: u32) -> SendRequest<Bytes> {
     client.ready().await.unwrap()
 }
 
-/// Begins a call and leaves its request open.
+/// Starts a call and leaves its request stream open.
 fn begin(
     client: &mut SendRequest<Bytes>,
     head: Request<()>,
@@ -75,7 +76,7 @@ fn begin(
     (response, stream)
 }
 
-/// Returns when the server has seen the earlier calls of this connection.
+/// Waits until the server has received all earlier calls on this connection.
 async fn barrier(client: &mut SendRequest<Bytes>) {
     assert_eq!(call(client, "/no.Service/Method", Bytes::new()).await.code, 12);
 }
@@ -85,14 +86,14 @@ fn assert_served(done: &Outcome, bytes: usize) {
     assert!(done.body.len() >= bytes);
 }
 
-/// What users hold of a budget.
+/// Returns how much of a budget is used by authenticated users.
 fn used(world: &World, budget: &str) -> usize {
     let name = format!("trimaran_client_budget_used{{budget=\"{budget}\",callers=\"users\"}} ");
     let metrics = world.get_page("/metrics").1;
     metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
-/// 128 compressed ranges without a body reserved all memory for responses.
+/// Regression test: 128 compressed range requests without a body reserved all response memory.
 #[test]
 fn calls_without_a_body_block_no_response() {
     let world = filled("no-body");
@@ -107,7 +108,7 @@ fn calls_without_a_body_block_no_response() {
     });
 }
 
-/// Responses that wait for memory must not use up the budget for calls.
+/// Responses that are waiting for memory must not exhaust the budget for calls.
 #[test]
 #[ignore = "long"]
 fn thousands_of_unread_responses_do_not_block_other_connections() {
@@ -118,7 +119,8 @@ fn thousands_of_unread_responses_do_not_block_other_connections() {
         let success =
             vec![wire::RequestOp { request: Some(Operation::RequestRange(range("a0"))) }; 30];
         let read = frame(&wire::TxnRequest { success, ..Default::default() });
-        // On a busy machine the server closes the slow connection before all calls have begun.
+        // On a busy machine, the server may close the slow connection before all calls have
+        // started.
         while unread.len() < 10_000
             && let Ok((response, mut request)) = lazy.send_request(head(TXN, &[]), false)
         {
@@ -126,7 +128,7 @@ fn thousands_of_unread_responses_do_not_block_other_connections() {
             unread.push(response);
             tokio::task::yield_now().await;
         }
-        // Without a window no data arrives, so this waits until the server gives up a call.
+        // No data arrives with a zero window, so this waits until the server aborts a call.
         let ended = async |response: ResponseFuture| response.await.ok()?.into_body().data().await;
         let mut unread: FuturesUnordered<_> = unread.into_iter().map(ended).collect();
         assert!(!matches!(unread.next().await.unwrap(), Some(Ok(_))));
@@ -148,7 +150,7 @@ async fn leave_unread(world: &World, headers: &[(&str, &str)]) -> Vec<ResponseFu
     unread
 }
 
-/// 32 unread responses held all slots for large responses.
+/// Regression test: 32 unread responses occupied all slots for large responses.
 #[test]
 fn unread_responses_of_one_user_do_not_block_another_at_the_same_address() {
     let world = filled("unread-user");
@@ -174,9 +176,10 @@ fn unread_responses_do_not_block_other_connections_without_auth() {
     });
 }
 
-/// A few kB of gzip were inflated to 2 MiB for anybody, and kept until the request ended.
+/// Regression test: a few kB of gzip from any caller were inflated to 2 MiB, and kept until the
+/// request ended.
 #[test]
-fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
+fn an_unauthenticated_caller_is_rejected_before_a_large_message_is_buffered() {
     let world = World::new("anonymous", 1);
     world.ready();
     let zeros = vec![0; MIB];
@@ -202,9 +205,9 @@ fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
     });
 }
 
-/// Every stream of a connection could buffer 2 MiB of a message that never ended.
+/// Regression test: every stream of a connection could buffer 2 MiB of a message that never ended.
 #[test]
-fn unfinished_messages_are_refused_beyond_the_share_of_their_connection() {
+fn unfinished_messages_are_rejected_beyond_the_per_connection_limit() {
     let world = World::new("unfinished", 1);
     world.ready();
     let message = frame(&put("k", &"v".repeat(MIB)));
@@ -218,7 +221,8 @@ fn unfinished_messages_are_refused_beyond_the_share_of_their_connection() {
     });
 }
 
-/// Small responses waited in the HTTP/2 library without being counted.
+/// Regression test: small responses were queued in the HTTP/2 library without being charged to a
+/// budget.
 #[test]
 #[ignore = "long"]
 fn small_responses_are_charged_until_they_are_written() {
@@ -241,9 +245,9 @@ fn small_responses_are_charged_until_they_are_written() {
     }
 }
 
-/// One stream could open all watches of a node, each with a key of 2 MiB.
+/// Regression test: a single stream could use up all watches of a node, each with a 2 MiB key.
 #[test]
-fn watches_are_refused_beyond_the_share_of_their_connection() {
+fn watches_are_rejected_beyond_the_per_connection_limit() {
     let world = World::new("watch-share", 1);
     world.ready();
     let large = frame(&create(&"k".repeat(MIB)));
@@ -270,10 +274,11 @@ fn watches_are_refused_beyond_the_share_of_their_connection() {
     });
 }
 
-/// Each watch could hold two batches that no budget counted: gigabytes for one stream that is not read.
+/// Regression test: each watch could hold two batches that were not charged to any budget, which
+/// added up to gigabytes for one unread stream.
 #[test]
 #[ignore = "long"]
-fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
+fn a_stream_whose_queued_events_exceed_its_limit_ends_and_can_be_resumed() {
     let world = World::new("watch-overflow", 1);
     world.ready();
     let operation =
@@ -291,7 +296,7 @@ fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
         for _ in 0..100 {
             assert_served(&call(&mut client, TXN, frame(&txn)).await, 0);
         }
-        // Watches of large keys take most of the connection's share.
+        // Use up most of the connection's share with watches on large keys.
         let (response, mut large) = begin(&mut client, head(WATCH, &[]), Bytes::new());
         let mut responses = response.await.unwrap().into_body();
         let mut read = BytesMut::new();
@@ -312,7 +317,7 @@ fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
     });
 }
 
-/// Every watch stream of a connection could hold a batch of events for ever.
+/// Regression test: every watch stream of a connection could hold a batch of events forever.
 #[test]
 fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
     let world = filled("watch-unread");
@@ -321,7 +326,7 @@ fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
     let create =
         frame(&wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
     world.run(async {
-        // Enough for the first response, and for little of the events.
+        // The window is large enough for the first response, but only for a few events.
         let mut client = connect_with_window(&world, 1000).await;
         let streams = (0..200).map(|_| begin(&mut client, head(WATCH, &[]), create.clone()));
         let (_responses, mut requests): (Vec<_>, Vec<_>) = streams.unzip();
@@ -331,7 +336,8 @@ fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
     });
 }
 
-/// Such a response counts as an eighth of the budget, and is therefore encoded while it is sent.
+/// Such a response is only charged an eighth of the budget, so it is encoded incrementally as it is
+/// sent.
 #[test]
 fn response_larger_than_its_budget_charge_arrives_complete() {
     let world = filled("huge-response");
@@ -344,9 +350,9 @@ fn response_larger_than_its_budget_charge_arrives_complete() {
     assert_eq!(response.responses.len(), 16);
 }
 
-/// A transaction of 2 kB of gzip took 137 MB while it was decoded.
+/// Regression test: decoding a transaction of 2 kB of gzip took 137 MB of memory.
 #[test]
-fn long_lists_are_refused_before_they_are_decoded() {
+fn long_lists_are_rejected_before_they_are_decoded() {
     let world = World::new("long-lists", 1);
     world.ready();
     let nested = |tag: u8, inner: Vec<u8>| {
@@ -355,7 +361,7 @@ fn long_lists_are_refused_before_they_are_decoded() {
         [outer, inner].concat()
     };
     let many = |tag: u8| nested(tag, Vec::new()).repeat(70_000);
-    // The decoder refuses this comparison, so any other error shows that it did not run.
+    // The decoder would reject this comparison, so any other error proves that it did not run.
     let malformed = nested(1, vec![0xff]);
     let operations = "too many operations in txn request";
     let entries = "more than 1024 entries";
@@ -376,7 +382,8 @@ fn long_lists_are_refused_before_they_are_decoded() {
     });
 }
 
-/// A response counted only with its encoded size, a fraction of the memory that small pairs take.
+/// Regression test: a response was only charged its encoded size, which is a fraction of the memory
+/// that small pairs use.
 #[test]
 fn queued_response_is_charged_for_each_key_value_pair() {
     let world = filled("small-pairs");
@@ -390,7 +397,7 @@ fn queued_response_is_charged_for_each_key_value_pair() {
     let _unread = world.run(async {
         let puts = (0..100).map(|n| Operation::RequestPut(put(&format!("s{n}"), "")));
         assert_served(&call(&mut connect(&world).await, TXN, txn(puts.collect())).await, 0);
-        // The first response takes all that the connection may hold, so the second one waits.
+        // The first response uses the connection's whole share, so the second one is queued.
         let mut lazy = connect_with_window(&world, 0).await;
         let first = send(&mut lazy, head(TXN, &[]), txn(vec![read("a", "b"); 4])).await.await;
         (first, send(&mut lazy, head(TXN, &[]), txn(vec![read("s", "t"); 100])).await, lazy)

@@ -1,4 +1,4 @@
-//! What client libraries of etcd do that no other client does, and etcd takes.
+//! Tests unusual behaviour of etcd client libraries that etcd accepts.
 
 use crate::world::http2::{connect, frame, outcome, request, send};
 use crate::world::{World, put};
@@ -18,13 +18,13 @@ use tonic::codec::CompressionEncoding;
 const PUT: &str = "/etcdserverpb.KV/Put";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// A text in a header: its length, and the text as it is.
+/// Encodes an HPACK string literal without Huffman coding.
 fn text(text: &str) -> Vec<u8> {
     assert!(text.len() < 0x7f);
     [&[text.len() as u8], text.as_bytes()].concat()
 }
 
-/// A put as it stands on the wire, by a client that calls the server `authority`.
+/// Returns the raw frames of a put with this `:authority` header.
 fn raw_put(stream: u8, authority: &[u8], key: &str) -> Vec<u8> {
     let head = |length: usize, kind: u8, flags: u8| {
         [&[0, 0, u8::try_from(length).unwrap(), kind, flags], &[0, 0, 0, stream][..]].concat()
@@ -36,7 +36,7 @@ fn raw_put(stream: u8, authority: &[u8], key: &str) -> Vec<u8> {
     [head(headers.len(), 1, 4), headers, head(message.len(), 0, 1), message.to_vec()].concat()
 }
 
-/// Reads frames until this stream has headers or a reset: their kind.
+/// Reads frames until the stream receives headers or a reset, and returns that frame's type.
 async fn first_frame(socket: &mut TcpStream, stream: u8) -> u8 {
     loop {
         let mut head = [0; 9];
@@ -62,13 +62,14 @@ fn any_http2_authority_is_accepted() {
         "127.0.0.1:2379,127.0.0.1:22379",
         "127.0.0.1:2379%2C127.0.0.1:22379",
     ];
-    // By the number of the name or by the name itself; in the table from now on or not.
+    // Cover the HPACK encodings: an indexed or a literal name, with or without adding it to the
+    // table.
     let ways: [&[u8]; 3] = [b"\x41", b"\x40\x0a:authority", b"\x01"];
     let named = |(way, name): (&&[u8], &&str)| [way, &text(name)[..]].concat();
     let all = ways.iter().flat_map(|way| names.iter().map(move |name| (way, name)));
     let mut all: Vec<Vec<u8>> = all.map(named).collect();
-    all.push(b"\xbe".to_vec()); // the newest of the table
-    all.push(b"\x81".to_vec()); // the first of the static table, which is empty
+    all.push(b"\xbe".to_vec()); // The newest entry in the dynamic table.
+    all.push(b"\x81".to_vec()); // The first entry in the static table, with an empty value.
     world.run(async {
         let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let mut socket = TcpStream::connect(address).await.unwrap();
@@ -91,7 +92,7 @@ pub(crate) fn create(key: &str) -> wire::WatchRequest {
     wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-/// The next message of a stream.
+/// Returns the next message of a stream.
 pub(crate) async fn next<M: Message + Default>(stream: &mut RecvStream, read: &mut BytesMut) -> M {
     loop {
         if let [_, a, b, c, d, ref rest @ ..] = read[..]
@@ -107,7 +108,7 @@ pub(crate) async fn next<M: Message + Default>(stream: &mut RecvStream, read: &m
     }
 }
 
-/// Asks for a watch, and writes right behind that on the same connection.
+/// Creates a watch, and pipelines a put right after it on the same connection.
 async fn watch_and_put(client: &mut SendRequest<Bytes>, key: &str) {
     let head = request(WATCH).body(()).unwrap();
     let (watching, mut asks) = client.send_request(head, false).unwrap();
@@ -151,7 +152,7 @@ fn calls_may_be_compressed() {
         assert!(told.message().await.unwrap().unwrap().created);
         kv.put(put("k", &"v".repeat(1 << 20))).await.unwrap();
         assert_eq!(told.message().await.unwrap().unwrap().events.len(), 1);
-        // What counts is how large it is when it was read.
+        // The limit applies to the decompressed size.
         let refused = kv.put(put("k", &large)).await.unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
         let range = wire::RangeRequest { key: "k".into(), ..Default::default() };
@@ -171,14 +172,15 @@ fn call_with_require_leader_waits_for_an_election() {
     let mut world = World::new("waits", 3);
     world.ready();
     world.nodes.iter_mut().for_each(crate::world::Node::kill);
-    // A node waits for three of its elections: longer than the others need to come back.
+    // A node waits for three election timeouts. Make that longer than the other nodes need to
+    // restart.
     world.nodes[0].config.election = Duration::from_secs(20);
     world.nodes[0].start();
     let mut client = world.run(connect(&world));
     let (writing, created) = world.run(async {
         let head = request(PUT).header("hasleader", "true").body(()).unwrap();
         let writing = send(&mut client, head, frame(&put("k", "v"))).await;
-        // This one is sent later, so the put has begun when it is answered.
+        // This call is sent after the put, so its response proves that the put has started.
         let head = request(WATCH).body(()).unwrap();
         let watching = send(&mut client, head, frame(&create("k"))).await;
         let mut told = watching.await.unwrap().into_body();

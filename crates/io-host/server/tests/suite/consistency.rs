@@ -1,4 +1,4 @@
-//! Consistency levels and session tokens, as any gRPC client of etcd can use them.
+//! Tests consistency levels and session tokens as used by any etcd gRPC client.
 
 use crate::world::{World, put, range};
 use proto::client::KeyspacesClient;
@@ -21,7 +21,7 @@ fn told<T>(response: &Response<T>, key: &str) -> Option<String> {
 }
 
 #[test]
-fn a_session_reads_its_writes_through_every_node_and_over_shards() {
+fn a_session_reads_its_writes_through_every_node_and_across_shards() {
     let world = World::new("session", 3);
     world.ready();
     world.run(async {
@@ -83,7 +83,7 @@ fn response_reports_its_consistency_level_only_if_the_read_requested_one() {
 }
 
 #[test]
-fn bad_levels_and_tokens_are_refused_with_their_reason() {
+fn invalid_levels_and_tokens_are_rejected_with_a_reason() {
     let world = World::new("bad-levels", 1);
     world.ready();
     let mut kv = world.kv(0);

@@ -1,4 +1,5 @@
-//! DNS over real UDP and TCP sockets: names, health, truncation, rights, and packets that are not queries.
+//! Tests DNS over real UDP and TCP sockets: names, health, truncation, permissions and malformed
+//! packets.
 
 use crate::world::consul::{Consul, eventually};
 use crate::world::http2::connect_to;
@@ -13,10 +14,10 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 
 const SECRET: &str = "6f1d0c52-3b7e-4a90-8c11-0d5e2f7a9b34";
 
-/// A client of one node.
+/// A DNS client for one node.
 struct Dns(UdpSocket);
 
-/// A response, with each section's records as sorted texts.
+/// A response, with the records of each section as sorted strings.
 #[derive(PartialEq, Debug)]
 struct Reply {
     code: RCODE,
@@ -33,7 +34,7 @@ fn world(name: &str, count: usize, token: Option<&str>) -> World {
     })
 }
 
-/// Registers an instance. `service` has its fields beside the name.
+/// Registers a service instance. `service` contains any fields other than the name.
 fn register(
     consul: &Consul,
     node: &str,
@@ -60,7 +61,7 @@ fn query(name: &str, kind: impl Into<QTYPE>) -> Vec<u8> {
     packet.build_bytes_vec().unwrap()
 }
 
-/// Adds an OPT record with the flag that asks for DNSSEC, as resolvers do.
+/// Adds an OPT record with the DNSSEC OK flag, as resolvers do.
 fn with_edns(mut query: Vec<u8>, size: u16, version: u8) -> Vec<u8> {
     let [high, low] = size.to_be_bytes();
     query[11] = 1;
@@ -260,7 +261,7 @@ fn an_instance_comes_first_in_proportion_to_its_weight() {
         )
     };
     let heavy = (0..500).filter(|_| first() == "10.0.0.1").count();
-    // Eight standard deviations on either side of 400.
+    // Allow eight standard deviations on either side of 400.
     assert!((328..=472).contains(&heavy), "{heavy}");
 }
 
@@ -310,7 +311,7 @@ fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
 
 #[test]
 #[ignore = "long"]
-fn dns_token_filters_answers_even_without_a_leader() {
+fn the_dns_token_filters_results_even_without_a_leader() {
     let mut world = world("dns-token", 3, Some(SECRET));
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
@@ -332,7 +333,7 @@ fn dns_token_filters_answers_even_without_a_leader() {
     becomes("web.service.consul", RCODE::NoError);
     becomes("db.service.consul", RCODE::NameError);
 
-    // With users, a node that is cut off refuses the weak reads of HTTP clients after a few seconds.
+    // With authentication enabled, a partitioned node rejects weak HTTP reads after a few seconds.
     world.run(async { crate::rights::prepare(&mut connect_to(consul.address).await).await });
     let stale = || root.call("GET", "catalog/nodes?stale", "").status;
     eventually("the node has confirmed its users", || stale() == 200);
@@ -342,9 +343,9 @@ fn dns_token_filters_answers_even_without_a_leader() {
     assert_eq!(dns.ask("db.service.consul", TYPE::A).code, RCODE::NameError);
 }
 
-/// The rows of an answer are kept, and used again while the state says that they are current.
+/// The rows of a response are cached, and reused as long as the state shows that they are current.
 #[test]
-fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
+fn the_next_response_reflects_each_change_to_an_instance_node_or_policy() {
     let world = world("dns-changes", 1, Some(SECRET));
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
@@ -375,7 +376,7 @@ fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
 }
 
 #[test]
-fn with_users_and_without_acls_queries_are_refused() {
+fn queries_are_refused_if_users_are_enabled_but_acls_are_not() {
     let world = world("dns-users", 1, None);
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
@@ -415,7 +416,7 @@ fn malformed_packet_gets_an_error_or_is_dropped() {
         [(good[..11].into(), "malformed"), (changed(2, 0x80), "response"), (padded, "oversized")]
     {
         dns.0.send(&packet).unwrap();
-        // The next response is to the next query.
+        // The packet must be dropped, so the next response belongs to the next query.
         dns.exchange(&changed(0, 99));
         assert_eq!(consul.metric(&format!("trimaran_dns_dropped_total{{reason=\"{reason}\"}}")), 1);
     }
@@ -430,7 +431,7 @@ fn mutated_queries_get_bounded_well_formed_responses() {
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
     register_web(&consul);
-    // Texts that are no DNS names must not spoil a response.
+    // Strings that are not valid DNS names must not corrupt a response.
     let long = "n".repeat(70);
     register(&consul, &long, "10.0.0.4", "web", json!({}), "passing");
     register(&consul, "d", "10.0.0.5", "web", json!({"Address": "a..b"}), "passing");

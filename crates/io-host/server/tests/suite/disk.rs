@@ -1,4 +1,5 @@
-//! One suite for both disks: what the imagined one promises, the real one keeps.
+//! Runs the same tests on the in-memory disk and the real disk, to check that the real disk
+//! provides the guarantees of the simulated one.
 
 use base::limits::DISK_FILE_BYTES_MAX;
 use base::prng::Prng;
@@ -9,7 +10,7 @@ use journal::memory::MemoryDisk;
 use std::fs;
 use std::path::PathBuf;
 
-/// An empty place under the build's own directory, on a real file system.
+/// Returns an empty directory on a real file system, under the build directory.
 fn place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("disk").join(name);
     let _ = fs::remove_dir_all(&path);
@@ -33,7 +34,8 @@ fn replace(file: &str, content: &[u8]) -> DiskOp {
     DiskOp::Replace { file: file.into(), content: Bytes::copy_from_slice(content) }
 }
 
-/// Both disks do the same, and a fresh look at the real one finds the same.
+/// Asserts that both disks give the same results for `ops`, and that the real disk has the same
+/// contents when reopened.
 fn same(name: &str, ops: &[DiskOp]) {
     let path = place(name);
     let mut real = RealDisk::open(&path).unwrap();
@@ -54,12 +56,12 @@ fn same(name: &str, ops: &[DiskOp]) {
 }
 
 #[test]
-fn several_files_are_created_together_or_not_at_all() {
+fn several_files_are_created_atomically() {
     let all = |names: &[&str]| DiskOp::CreateAll {
         files: names.iter().map(|it| ((*it).into(), Bytes::from(it.repeat(3)))).collect(),
     };
     same("together", &[all(&["a", "b"]), all(&[]), all(&["c"]), read("b", 0, 9)]);
-    // A directory is in the way of the second one's temporary file.
+    // Block the second file's temporary path with a directory.
     let path = place("not-at-all");
     let mut real = RealDisk::open(&path).unwrap();
     let path = data_dir::files_in(&path);
@@ -185,7 +187,7 @@ fn random_operations_match_the_memory_disk() {
 }
 
 #[test]
-fn a_missing_file_reads_as_an_empty_one_and_cannot_be_changed() {
+fn a_missing_file_reads_as_empty_and_cannot_be_modified() {
     let rename = DiskOp::Rename { from: "a".into(), to: "b".into() };
     same("nothing to read", &[read("a", 0, 1)]);
     for op in [write("a", 0, &[b"x"]), rename] {
@@ -246,7 +248,7 @@ fn open_error_names_the_directory_that_cannot_be_created() {
     fs::remove_file(&path).unwrap();
 }
 
-/// A node went on acknowledging writes to a log that somebody had deleted.
+/// Regression test: a node kept acknowledging writes to a log file that had been deleted.
 #[test]
 fn a_write_fails_if_its_open_file_was_deleted_or_replaced() {
     for is_replaced in [false, true] {

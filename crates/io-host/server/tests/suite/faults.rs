@@ -1,4 +1,5 @@
-//! Bad input and bad manners, with etcd's codes and words; and a disk that was emptied.
+//! Tests that invalid requests and misbehaving clients get etcd's error codes and messages. Also
+//! tests a node with a wiped disk.
 
 use crate::world::{World, put, range};
 use proto::client::MaintenanceClient;
@@ -79,7 +80,7 @@ fn transaction_is_limited_to_128_operations() {
     });
 }
 
-/// Whoever has said all that it will say may listen on.
+/// A client that has closed its request stream must still receive events.
 #[test]
 fn watch_continues_after_the_client_half_closes_the_stream() {
     let world = World::new("half-closed", 1);
@@ -101,7 +102,7 @@ fn watch_continues_after_the_client_half_closes_the_stream() {
     });
 }
 
-/// A number of `/metrics`.
+/// Returns the value of a metric from `/metrics`.
 fn number(world: &World, name: &str) -> f64 {
     let (_, numbers) = world.get_page("/metrics");
     let line = numbers.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -115,8 +116,8 @@ fn wait_until(mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// It costs its place in history and one window of its connection, and is told
-/// everything in order when it reads again.
+/// A slow watcher only costs its position in the history and one flow control window. It receives
+/// all events in order once it resumes reading.
 #[test]
 fn slow_watcher_blocks_no_write_and_later_gets_all_events_in_order() {
     const VALUES: usize = 240;
@@ -150,9 +151,9 @@ fn slow_watcher_blocks_no_write_and_later_gets_all_events_in_order() {
     wait_until(|| number(&world, "etcd_debugging_mvcc_slow_watcher_total") < 1.0);
 }
 
-/// It has forgotten what it promised, so its id is retired.
+/// The node has lost its promises, so its ID is retired.
 #[test]
-fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
+fn leadership_is_not_moved_to_a_node_whose_disk_was_wiped() {
     let mut world = World::new("emptied", 3);
     world.ready();
     world.put(0, "k", "kept");
@@ -175,7 +176,7 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
     fs::remove_dir_all(&world.nodes[emptied].config.data_dir).unwrap();
     world.nodes[emptied].start();
     let channel = world.channel((emptied + 1) % 3);
-    // Its lane halts once it has a successor, and `Server::start` boots no other.
+    // The node's lane halts once it has a successor, and `Server::start` does not boot a new one.
     world.run(async {
         let mut cluster = proto::client::ClusterClient::new(channel);
         loop {
@@ -192,7 +193,7 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
         let mut upkeep = MaintenanceClient::new(world.channel(leader(&world)));
         let refused = world.run(upkeep.move_leader(wire::MoveLeaderRequest { target_id }));
         let refused = refused.expect_err("it never leads");
-        // The leader may have changed since it was looked for.
+        // The leader may have changed since it was looked up.
         if refused.message() != "etcdserver: not leader" {
             break refused;
         }

@@ -1,4 +1,4 @@
-//! A disk that is really full: a small file system that the test mounts.
+//! Tests a real full disk, using a small file system that the test mounts.
 
 use crate::world::consul::eventually;
 use crate::world::{Node, World, any_ports, put, range, urls};
@@ -14,7 +14,7 @@ use tonic::Code;
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// A file system of so many MiB, gone with this.
+/// A small mounted file system, which is unmounted when dropped.
 struct Mount(PathBuf);
 
 impl Mount {
@@ -37,7 +37,7 @@ impl Drop for Mount {
     }
 }
 
-/// A cluster with a node for each of these data directories, whose last parts are their names.
+/// Returns a cluster with one node per data directory. Each node is named after its directory.
 fn nodes_at(data: &[PathBuf]) -> World {
     let sockets: Vec<Listeners> = data.iter().map(|_| any_ports()).collect();
     let name = |data: &PathBuf| data.file_name().unwrap().to_string_lossy().into_owned();
@@ -66,7 +66,7 @@ fn nodes_at(data: &[PathBuf]) -> World {
     world
 }
 
-/// Puts until one is refused; says how many were acknowledged.
+/// Writes until a put is rejected. Returns the number of acknowledged puts and the error.
 fn put_until_refused(world: &World, from: usize, value: &str) -> (usize, tonic::Status) {
     world.run(async {
         let mut kv = world.kv(0);
@@ -96,13 +96,13 @@ const FULL: &str = "the disk of this member is full";
 
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_full_disk_refuses_writes_and_loses_nothing() {
+fn a_full_disk_rejects_writes_and_loses_nothing() {
     let mount = Mount::new("full_disk", 24);
     let mut world = nodes_at(&[mount.0.join("n1")]);
     let value = "x".repeat(4096);
     let first = world.put(0, "first", "kept");
     assert!(first > 0);
-    // Somebody else fills the disk, and leaves less than a segment.
+    // Fill the disk with another file, leaving less than one segment free.
     let ballast = mount.0.join("ballast");
     fs::write(&ballast, vec![1; 16 << 20]).unwrap();
 
@@ -113,7 +113,7 @@ fn a_full_disk_refuses_writes_and_loses_nothing() {
     );
     assert!(acknowledged > 0);
     assert_eq!(world.get(0, "first").unwrap(), "kept");
-    // Whoever looks for the reason finds it, wherever that is.
+    // The cause must be reported in every place where an operator might look.
     let told = errors(&world);
     assert!(told.len() == 2 && told[0] == FULL && told[1].ends_with(" alarm:NOSPACE"), "{told:?}");
     assert_eq!(alarms(&world), 1);
@@ -146,7 +146,8 @@ fn a_full_disk_refuses_writes_and_loses_nothing() {
     assert_eq!(all.unwrap().into_inner().count, i64::try_from(more).unwrap());
 }
 
-/// Its clients heard "database space exceeded", though the others could take what they wrote.
+/// Regression test: the member's clients got "database space exceeded", although the other members
+/// could have stored their writes.
 #[test]
 #[ignore = "needs the right to mount"]
 fn a_member_with_a_full_disk_serves_through_the_others() {
@@ -164,20 +165,22 @@ fn a_member_with_a_full_disk_serves_through_the_others() {
     while errors(&world).is_empty() {
         put();
     }
-    // More than what is left of its log could hold.
+    // Write more than the remaining space in the member's log.
     let before = (0..1000).map(|_| put()).last();
     assert!(world.put(0, "last", "taken") > before.unwrap());
     assert_eq!(world.get(0, "last").unwrap(), "taken");
-    // Whenever it is too far behind to count for a quorum, it also reports that, and is not ready.
+    // Whenever the member is too far behind to count toward a quorum, it also reports that and is
+    // not ready.
     assert_eq!((errors(&world).first(), alarms(&world)), (Some(&FULL.into()), 0));
 
     fs::remove_file(mount.0.join("ballast")).unwrap();
     eventually("the member is ready again", || world.get_page("/readyz").1 == "ok\n");
 }
 
-/// Files of the log that were removed stayed open, up to eight of 64 MiB, and kept their space on a full disk.
+/// Regression test: up to eight deleted 64 MiB log segments stayed open, and kept using space on a
+/// full disk.
 #[test]
-fn no_removed_file_stays_open() {
+fn no_deleted_file_stays_open() {
     let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("removed").join("n1");
     let _ = fs::remove_dir_all(&data);
     let world = nodes_at(std::slice::from_ref(&data));

@@ -1,4 +1,4 @@
-//! Keyspaces beside `default`, as clients of etcd meet them.
+//! Tests keyspaces other than `default` from the perspective of etcd clients.
 
 use crate::world::{World, put, range};
 use proto::client::KeyspacesClient;
@@ -15,7 +15,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
-/// A node with a keyspace of so many shards.
+/// Returns a node with a keyspace of `shards` shards.
 fn world(name: &str, keyspace: &'static str, shards: u32) -> World {
     let world = World::new(name, 1);
     world.ready();
@@ -26,7 +26,7 @@ fn world(name: &str, keyspace: &'static str, shards: u32) -> World {
     world
 }
 
-/// The same call about a keyspace.
+/// Wraps a message in a request for this keyspace.
 fn about<T>(keyspace: &'static str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(KEYSPACE, MetadataValue::from_static(keyspace));
@@ -73,7 +73,7 @@ fn revision_of_a_multi_shard_range_is_rejected_in_later_requests() {
             let txn = wire::TxnRequest { compare: vec![compare], ..Default::default() };
             let refused = kv.txn(about("many", txn)).await.unwrap_err();
             assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
-            // The way out: what is said of the key alone.
+            // The workaround is to use the revision from a single-key read.
             let found = kv.range(about("many", range(key))).await.unwrap().into_inner();
             let next = found.header.unwrap().revision + 1;
             let told = watches.watch(about("many", watch(key, next))).await.unwrap();
@@ -100,7 +100,7 @@ fn default_keyspace_header_revision_ignores_other_keyspaces() {
 }
 
 #[test]
-fn lease_of_another_keyspace_is_rejected_with_that_keyspaces_name() {
+fn lease_of_another_keyspace_is_rejected_with_the_name_of_that_keyspace() {
     let world = world("stray", "orders", 4);
     let mut leases = LeaseClient::new(world.channel(0));
     world.run(async {
@@ -120,7 +120,7 @@ fn lease_of_another_keyspace_is_rejected_with_that_keyspaces_name() {
         let look = wire::LeaseTimeToLiveRequest { id: ours, keys: false };
         let refused = leases.lease_time_to_live(about("orders", look)).await.unwrap_err();
         assert!(refused.message().contains("belongs to the keyspace default"), "{refused:?}");
-        // So is a key that is to hang on it, however it comes.
+        // Attaching a key to the lease is also rejected, directly or in a transaction.
         let hang = || wire::PutRequest { lease: theirs, ..put("k", "v") };
         let op = wire::RequestOp { request: Some(RequestPut(hang())) };
         let txn = wire::TxnRequest { success: vec![op], ..Default::default() };
@@ -136,13 +136,13 @@ fn lease_of_another_keyspace_is_rejected_with_that_keyspaces_name() {
             let nowhere = kv.put(wire::PutRequest { lease: 77, ..put("k", "v") }).await;
             assert_eq!(nowhere.unwrap_err().message(), "etcdserver: requested lease not found");
         }
-        // One that is nowhere is no error, as ever.
+        // As in etcd, renewing a lease that does not exist is not an error.
         let mut said = leases.lease_keep_alive(renew(77)).await.unwrap().into_inner();
         assert_eq!(said.message().await.unwrap().unwrap().ttl, 0);
     });
 }
 
-/// It only heard that its watch was canceled.
+/// Regression test: the client was only told that its watch was canceled, without a reason.
 #[test]
 fn watch_on_an_unknown_keyspace_is_canceled_with_the_reason() {
     let world = world("nowhere", "orders", 1);
@@ -155,7 +155,7 @@ fn watch_on_an_unknown_keyspace_is_canceled_with_the_reason() {
     assert_eq!(told.cancel_reason, "etcdserver: requested keyspace not found");
 }
 
-/// A key in a shard to which it does not hash could never be found again.
+/// A key written to a shard that it does not hash to could never be read again.
 #[test]
 fn a_call_that_names_a_shard_creates_no_key_and_reaches_no_other_keyspace() {
     let world = world("named-shard", "orders", 2);
@@ -188,9 +188,10 @@ fn a_call_that_names_a_shard_creates_no_key_and_reaches_no_other_keyspace() {
     });
 }
 
-/// The survivor leads the shards that it holds alone, so the keyspace is never without a leader there.
+/// The surviving member still leads the shards for which it is the only replica, so some shard of
+/// the keyspace always has a leader there.
 #[test]
-fn watch_of_several_shards_that_requires_a_leader_ends_at_an_isolated_member() {
+fn a_multi_shard_watch_that_requires_a_leader_ends_on_an_isolated_member() {
     let mut world = World::new("isolated", 3);
     world.ready();
     let new =

@@ -1,4 +1,4 @@
-//! Large responses leave the threads of the sockets, and arrive as small ones do.
+//! Tests that large responses are encoded off the socket threads, and arrive just like small ones.
 
 use crate::world::zookeeper::{CREATE, Client, GET_DATA, create, get, int, string};
 use crate::world::{World, put, range};
@@ -16,7 +16,7 @@ fn metric(world: &World, name: &str) -> u64 {
     page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
 }
 
-/// The result of `work`, which must use the converters so many times.
+/// Runs `work`, asserts that it used the converter threads `count` times, and returns its result.
 #[track_caller]
 fn converting<T>(world: &World, count: u64, work: impl FnOnce() -> T) -> T {
     let before = metric(world, "trimaran_conversions_total");
@@ -36,7 +36,8 @@ fn read(world: &World, request: &wire::RangeRequest) -> wire::RangeResponse {
     world.run(world.kv(0).range(request.clone())).unwrap().into_inner()
 }
 
-/// 5,000 small pairs and a large one, which make two parts.
+/// Returns a node with 5,000 small pairs and one large pair, which together need two response
+/// parts.
 fn filled(name: &str) -> World {
     let world = World::new(name, 1);
     world.put(0, "k0large", &"v".repeat(100_000));
@@ -55,10 +56,10 @@ fn all() -> wire::RangeRequest {
 fn the_converters_encode_large_ranges_transactions_and_deletions() {
     let world = filled("converted");
     converting(&world, 0, || read(&world, &range("k0large")));
-    // The first step only measures.
+    // The first step only measures the response.
     let listed = converting(&world, 3, || read(&world, &all()));
     assert_eq!(listed.kvs.len(), 5001);
-    // One step makes the wire form, and one encodes it.
+    // One step converts the response to its wire type, and another encodes it.
     converting(&world, 2, || txn(&world, [Operation::RequestRange(all())]));
     let delete = wire::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
     let deleted = converting(&world, 2, || world.run(world.kv(0).delete_range(delete)));
@@ -66,7 +67,7 @@ fn the_converters_encode_large_ranges_transactions_and_deletions() {
 }
 
 #[test]
-fn a_range_in_parts_equals_its_stream_and_the_range_of_a_transaction() {
+fn a_chunked_range_matches_the_range_stream_and_the_same_range_in_a_transaction() {
     let world = filled("parts");
     for request in [
         all(),
@@ -91,7 +92,7 @@ fn a_range_in_parts_equals_its_stream_and_the_range_of_a_transaction() {
 }
 
 #[test]
-fn no_reply_or_event_overtakes_a_list_of_children_that_is_being_encoded() {
+fn no_response_or_event_overtakes_a_child_list_that_is_being_encoded() {
     let mut world = World::new("children", 1);
     let address = restart(&mut world.nodes[0]);
     world.ready();
@@ -120,7 +121,7 @@ fn no_reply_or_event_overtakes_a_list_of_children_that_is_being_encoded() {
 }
 
 #[test]
-fn the_converters_encode_consuls_lists_but_not_one_pair_of_moderate_size() {
+fn the_converters_encode_consul_lists_but_not_one_pair_of_moderate_size() {
     let world = World::with_consul("converted-json", 1, |_| {});
     let consul = world.consul(0);
     let endings = ["", "dg==", "dnY="];

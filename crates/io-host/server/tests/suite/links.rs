@@ -1,4 +1,4 @@
-//! Connections that are open and dead: nobody is told of their end.
+//! Tests half-open connections, which are dead although neither side has been notified.
 
 use crate::world::World;
 use crate::world::relay::Relay;
@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use wire::watch_request::RequestUnion;
 
-/// A cluster whose nodes reach each other through firewalls.
+/// Returns a cluster whose nodes connect to each other through firewalls.
 fn behind_firewalls(name: &str) -> (World, Vec<Relay>) {
     let mut relays = Vec::new();
     let world = World::reached_by(name, 3, |address, runtime| {
@@ -24,7 +24,7 @@ fn behind_firewalls(name: &str) -> (World, Vec<Relay>) {
     (world, relays)
 }
 
-/// Writes at every node and reads it at every other one.
+/// Writes on every node, and reads the value on every other node.
 fn serves_everywhere(world: &World, value: &str) {
     for at in 0..3 {
         let key = format!("k{at}");
@@ -45,9 +45,9 @@ fn peers_reconnect_after_a_firewall_drops_all_connections() {
     }
 }
 
-/// Each node hears the others of two, and nobody hears it: or the other way round.
+/// Only the connections to one node are dropped, so messages are lost in one direction only.
 #[test]
-fn peers_reconnect_after_a_firewall_drops_one_nodes_inbound_connections() {
+fn peers_reconnect_after_a_firewall_drops_the_inbound_connections_of_one_node() {
     let (world, relays) = behind_firewalls("one-way");
     for (node, relay) in relays.iter().enumerate() {
         serves_everywhere(&world, &format!("before {node}"));
@@ -56,14 +56,14 @@ fn peers_reconnect_after_a_firewall_drops_one_nodes_inbound_connections() {
     }
 }
 
-/// A number of `/metrics`.
+/// Returns the value of a metric from `/metrics`.
 fn number(world: &World, name: &str) -> f64 {
     let (_, numbers) = world.get_page("/metrics");
     let line = numbers.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.unwrap().parse().unwrap()
 }
 
-/// The client is there no more, and its connection is open.
+/// The client is gone, but its connection is still open.
 #[test]
 fn keepalive_removes_the_watch_of_a_vanished_client() {
     let mut world = World::new("gone", 1);
@@ -96,7 +96,7 @@ fn keepalive_removes_the_watch_of_a_vanished_client() {
     }
 }
 
-/// gRPC's clients know this answer by its words.
+/// gRPC clients recognize this error by its text.
 #[test]
 fn client_that_pings_too_often_gets_goaway_too_many_pings() {
     let world = World::new("pings", 1);
@@ -108,10 +108,11 @@ fn client_that_pings_too_often_gets_goaway_too_many_pings() {
         let ping = b"\0\0\x08\x06\0\0\0\0\0anybody?";
         let start = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], settings].concat();
         socket.write_all(&start).await.unwrap();
-        // One write, because the server's settings would excuse a ping that follows them.
+        // Send all pings in one write, because a ping that follows the server's SETTINGS frame
+        // would not count.
         socket.write_all(&ping.repeat(4)).await.unwrap();
         let mut said = Vec::new();
-        // Whether it ends with a reset depends on what was read before.
+        // Whether the connection ends with a reset depends on how much the server has read.
         let _ = socket.read_to_end(&mut said).await;
         said
     });

@@ -1,4 +1,4 @@
-//! On which addresses a node listens, and what it serves there.
+//! Tests which addresses a node listens on, and what each listener serves.
 
 use crate::world::http2::{call, frame, raw_frame};
 use crate::world::{World, put};
@@ -34,7 +34,8 @@ async fn page(client: &mut SendRequest<Bytes>, path: &str) -> (StatusCode, Strin
     (head.status, String::from_utf8(text).unwrap())
 }
 
-/// `0.0.0.0` was only IPv4, so a name that resolved to `::1` found nobody.
+/// Regression test: `0.0.0.0` only listened on IPv4, so a name that resolved to `::1` could not
+/// connect.
 #[test]
 #[ignore = "needs IPv6"]
 fn wildcard_address_listens_on_ipv4_and_ipv6() {
@@ -58,7 +59,7 @@ fn wildcard_address_listens_on_ipv4_and_ipv6() {
     }
 }
 
-/// A proxy that negotiates HTTP/2 for gRPC checks health on the same kind of connection.
+/// A proxy that negotiates HTTP/2 for gRPC also uses HTTP/2 for its health checks.
 #[test]
 fn health_and_metrics_work_over_http2_and_the_metrics_port_rejects_grpc() {
     let mut world = World::new("pages-http2", 1);
@@ -91,7 +92,8 @@ fn health_and_metrics_work_over_http2_and_the_metrics_port_rejects_grpc() {
     assert_eq!(world.get(0, "k").as_deref(), Some("v"));
 }
 
-/// A cluster for another data model would have reported the health of an empty `default`.
+/// Otherwise, a cluster that only uses another data model would report the health of the empty
+/// `default` keyspace.
 #[test]
 fn calls_readiness_and_status_use_the_keyspace_of_their_listener() {
     let mut world = World::new("listener-keyspace", 1);

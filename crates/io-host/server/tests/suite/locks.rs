@@ -1,4 +1,4 @@
-//! Locks and elections over real sockets: leaders and callers go while others wait.
+//! Tests locks and elections over real sockets, while leaders and lock holders fail.
 
 use crate::world::World;
 use proto::client::ElectionClient;
@@ -19,7 +19,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-/// A keyspace, and a member that is asked about it.
+/// A keyspace, and the member that receives requests for it.
 #[derive(Clone)]
 struct At {
     channel: Channel,
@@ -56,7 +56,7 @@ impl At {
         LockClient::new(self.channel.clone()).unlock(request).await.unwrap();
     }
 
-    /// Waits until so many stand in the queue for a name.
+    /// Waits until `count` clients are queued for a name.
     async fn queued(&self, name: &str, count: i64) {
         let [key, range_end] = ["/", "0"].map(|end| format!("{name}{end}").into());
         let all = RangeRequest { key, range_end, count_only: true, ..Default::default() };
@@ -75,7 +75,7 @@ impl World {
     }
 }
 
-/// A protocol's leader: whoever says that it leads.
+/// Returns the node that reports itself as the consensus leader.
 fn leader(world: &World) -> usize {
     use proto::client::MaintenanceClient;
     use proto::etcdserverpb::StatusRequest;
@@ -133,7 +133,7 @@ fn lock_is_mutually_exclusive_across_nodes() {
             crowd.spawn(async move {
                 let lease = at.lease().await;
                 for round in 0..10 {
-                    // Some give up, and come back at once with the same lease.
+                    // Some waiters give up and immediately retry with the same lease.
                     if (node + round) % 3 == 0 {
                         let some = Duration::from_millis(5);
                         if let Ok(key) = at.lock("job", lease, some).await {
@@ -193,7 +193,7 @@ fn timed_out_lock_waiter_leaves_no_key_or_implicit_lease() {
 }
 
 #[test]
-fn a_name_that_is_spread_over_shards_cannot_be_locked() {
+fn a_name_that_spans_shards_cannot_be_locked() {
     let world = World::new("lock-shards", 3);
     world.ready();
     let whole = Partition { delimiter: u32::from(b'/'), depth: 1, ..Partition::default() };
@@ -214,7 +214,7 @@ fn a_name_that_is_spread_over_shards_cannot_be_locked() {
         let leader = elections.leader(spread.ask(LeaderRequest { name: "boss".into() })).await;
         assert_eq!(leader.unwrap_err().code(), Code::FailedPrecondition);
 
-        // Whoever asks, wherever the shard is.
+        // Locking works through every node, regardless of where the shard is.
         let mut holds = None;
         for node in 0..3 {
             let at = world.at(node, "together");

@@ -1,4 +1,5 @@
-//! The integration tests of `server`, in one program so that they are compiled and linked once.
+//! Integration tests for `server`. They form a single binary, so that they are compiled and linked
+//! only once.
 
 #![allow(
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! One node, seen by clients of etcd.
+//! Tests a single node with etcd clients.
 
 use crate::world::{World, put, range};
 use proto::client::ClusterClient;
@@ -79,7 +79,7 @@ fn watch_delivers_history_and_then_live_events() {
         assert!(told.message().await.unwrap().unwrap().created);
         let mut values = Vec::new();
         let mut kv = world.kv(0);
-        // More than the credit of a watch, so that it must be given back.
+        // Write more than a watch's credit, so that the credit must be replenished.
         for n in 0..20 {
             kv.put(put("k", &n.to_string())).await.unwrap();
         }
@@ -149,7 +149,7 @@ fn status_and_member_list_describe_the_single_node() {
         loop {
             let list = wire::MemberListRequest { linearizable: true };
             let members = cluster.member_list(list).await.unwrap().into_inner().members;
-            // Where clients reach it is told to the directory soon after the start.
+            // The node publishes its client URLs to the metadata group shortly after startup.
             if members.len() == 1 && members[0].client_urls == *urls {
                 assert_eq!((members[0].id, &members[0].name[..]), (header.member_id, "n1"));
                 break;
@@ -159,7 +159,7 @@ fn status_and_member_list_describe_the_single_node() {
 }
 
 #[test]
-fn invalid_requests_get_etcds_error_codes_and_messages() {
+fn invalid_requests_get_etcd_error_codes_and_messages() {
     let world = World::new("refused", 1);
     world.ready();
     let mut kv = world.kv(0);
@@ -199,7 +199,7 @@ fn the_parts_of_a_range_stream_add_up_to_the_range() {
     });
 }
 
-/// Calls what this node does not serve.
+/// Calls a method that the node does not implement, and returns the error.
 async fn unknown(world: &World, path: &'static str) -> Status {
     let mut grpc = tonic::client::Grpc::new(world.channel(0));
     grpc.ready().await.unwrap();
@@ -210,7 +210,7 @@ async fn unknown(world: &World, path: &'static str) -> Status {
 }
 
 #[test]
-fn many_callers_at_once_are_all_served() {
+fn many_concurrent_callers_are_all_served() {
     let world = World::new("many", 1);
     world.ready();
     let channels: Vec<_> = (0..4).map(|_| world.channel(0)).collect();
@@ -258,7 +258,7 @@ fn disk_error_fails_the_write_and_stops_the_server() {
     assert_eq!(refused.code(), Code::Unavailable);
     let server = world.nodes[0].server.take().unwrap();
     let why = world.run(server.ended());
-    // The error depends on whether the log's file was open at the deletion.
+    // The error depends on whether the log file was open when it was deleted.
     let is_missing = |it: &str| it.starts_with("No such file") || it.contains("was deleted");
     assert!(matches!(&why, ServerError::Disk(error) if is_missing(&error.why)), "{why}");
     server.stop();

@@ -1,4 +1,4 @@
-//! What clients see through a proxy, while members fail and other clients misbehave.
+//! Tests client behaviour through a proxy while members fail and other clients misbehave.
 
 use crate::world::http2::{connect_to, frame, outcome, request, send};
 use crate::world::proxy::Front;
@@ -25,7 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 
-/// A watch stream with one watch on the keys that begin with k.
+/// A watch stream with one watch on the prefix `k`.
 struct Watch {
     requests: mpsc::Sender<wire::WatchRequest>,
     responses: Streaming<wire::WatchResponse>,
@@ -50,7 +50,7 @@ impl Watch {
         self.responses.message().await.unwrap().unwrap()
     }
 
-    /// The revisions of its events, up to `last`.
+    /// Returns the revisions of the watch's events, up to `last`.
     async fn until(&mut self, last: i64) -> Vec<i64> {
         let mut revisions = Vec::new();
         while revisions.last().is_none_or(|it| *it < last) {
@@ -82,7 +82,7 @@ fn proxy_hides_a_leader_crash_from_calls_watches_and_lease_renewals() {
     let front = world.proxy(&world.proxy_config());
     let (channel, mut watch, first) = world.run(async {
         let channel = front.channel().await;
-        // One connection, and one configured endpoint: its reads reach all three members.
+        // Even with one connection and one configured endpoint, reads reach all three members.
         while front.metric("member_attempts_total").await.iter().filter(|it| **it > 10).count() < 3
         {
             KvClient::new(channel.clone()).range(weak("k")).await.unwrap();
@@ -124,7 +124,8 @@ fn proxy_hides_a_leader_crash_from_calls_watches_and_lease_renewals() {
     });
 }
 
-/// Forwards connections to `target`, and closes one in place of the next response that contains `marker`.
+/// Forwards connections to `target`. When a response contains `marker`, closes the connection
+/// instead of delivering it.
 async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -180,7 +181,7 @@ fn after_a_lost_response_proxy_retries_put_and_observe_but_not_lease_grant() {
         assert_eq!(kv.range(range("k")).await.unwrap().into_inner().kvs[0].version, 2);
         assert_eq!(*marker.lock().unwrap(), None, "a response was lost");
 
-        // The id, as it is encoded.
+        // The marker is the protobuf encoding of the lease ID.
         *marker.lock().unwrap() = Some(b"\x10\xff\xff\xff\x7f");
         let mut leases = LeaseClient::new(front.channel().await);
         let lost = leases.lease_grant(wire::LeaseGrantRequest { ttl: 600, id: 0x0fff_ffff }).await;
@@ -288,7 +289,8 @@ fn unreachable_or_looping_upstreams_give_a_clear_error() {
     });
 }
 
-/// Each renewal once went out with the length of the whole stream. Members reset those calls, and were all ejected.
+/// Regression test: each renewal was forwarded with the content length of the whole stream. Members
+/// reset those calls, and the proxy ejected all of them.
 #[test]
 fn a_content_length_does_not_break_the_renewals_of_a_stream() {
     let world = World::new("proxy-length", 1);
@@ -335,7 +337,7 @@ fn partial_requests_and_unread_responses_use_bounded_proxy_memory() {
             kv.put(put("k", &value)).await.unwrap();
             assert_eq!(watch.until(revision).await, [revision]);
         }
-        // Three connections may each have reserved their fifth.
+        // Each of the three connections may have reserved its fifth of the buffer.
         let reserved = front.metric("buffer_bytes").await[0];
         assert!(reserved < BUFFER_BYTES as u64 * 2 / 3, "{reserved}");
         assert_eq!(unread_watch.until(40).await, (3..=40).collect::<Vec<_>>());

@@ -1,6 +1,8 @@
-//! The modules of the suite that a plain `cargo test` compiles and runs. `main.rs` has all of them.
+//! The subset of the suite that a plain `cargo test` compiles and runs. `main.rs` includes all
+//! modules.
 //!
-//! They cover each API and the proxy over sockets, clusters of one and three, and the disk.
+//! These modules cover each API and the proxy over sockets, clusters of one and three nodes, and
+//! the disk.
 
 #![allow(
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! Every call of every service, asked by everybody: who may have it, and who is refused.
+//! Tests the permissions of every RPC of every service, for every kind of caller.
 
 use crate::callers::{create, next};
 use crate::world::http2::{Outcome, connect, connect_to, frame, header, outcome, request, send};
@@ -16,21 +16,23 @@ use proto::{CALLS, v3electionpb, v3lockpb};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// Who may have a call as it is asked for in the table.
+/// The callers that are allowed to make a call from the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum For {
-    /// Also whoever is not authenticated.
+    /// Everyone, including unauthenticated callers.
     Everybody,
     Users,
-    /// Whoever may read and write the keys from b on: `root`.
+    /// Callers who may read and write the keys from `b` onwards, which is only `root`.
     KeysFromB,
     Root,
 }
 
-/// Nobody, a user without roles, one who may do everything with the keys from a to b, and root.
+/// The callers: anonymous, a user without roles, a user with full access to the keys from `a` to
+/// `b`, and root.
 const CALLERS: [Option<&str>; 4] = [None, Some("none"), Some("few"), Some("root")];
 
-/// How a call was refused for who made it; nothing if that was not the reason.
+/// Makes a call and returns its authorization error, or `None` if it was not rejected for that
+/// reason.
 async fn refusal(
     client: &mut SendRequest<Bytes>,
     path: &str,
@@ -44,7 +46,7 @@ async fn refusal(
     };
     let response = send(client, request.body(()).unwrap(), body).await.await.unwrap();
     let (parts, mut stream) = response.into_parts();
-    // Some calls go on: their first message shows whether they were permitted.
+    // For a streaming call, the first message shows whether it was permitted.
     let mut said = header(&parts.headers, "grpc-message");
     if said.is_empty() {
         match stream.data().await {
@@ -85,7 +87,7 @@ pub(crate) async fn prepare(client: &mut SendRequest<Bytes>) {
         let granted = wire::AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
         done(client, "UserGrantRole", &granted).await;
     }
-    // Reading and writing from a to b, and only writing from w to x.
+    // Grant read-write access from `a` to `b`, and write-only access from `w` to `x`.
     for (perm_type, key, end) in [(2, "a", "b"), (1, "w", "x")] {
         let perm = Some(Permission { perm_type, key: key.into(), range_end: end.into() });
         let permitted = wire::AuthRoleGrantPermissionRequest { name: "few".into(), perm };
@@ -101,13 +103,13 @@ pub(crate) async fn prepare(client: &mut SendRequest<Bytes>) {
     done(client, "AuthEnable", &wire::AuthEnableRequest {}).await;
 }
 
-/// Each call with a message that needs the right. Those that end something come last.
+/// Returns each call with a request that needs the permission. Destructive calls come last.
 #[expect(clippy::too_many_lines, reason = "one row for each call")]
 fn table() -> Vec<(&'static str, For, Bytes)> {
     let b = || Bytes::from_static(b"b1");
     let name = || String::from("few");
     let delete = wire::DeleteRangeRequest { key: "b9".into(), ..Default::default() };
-    // What is read only if the comparison does not hold.
+    // This read only runs if the comparison fails.
     let read = Operation::RequestRange(range("b1"));
     let txn = wire::TxnRequest {
         failure: vec![wire::RequestOp { request: Some(read) }],
@@ -392,7 +394,7 @@ fn check_matrix(world: &World, address: SocketAddr) {
     });
 }
 
-/// Pages tell how a node is and nothing of what it keeps.
+/// The HTTP pages report a node's health, but nothing about its data.
 #[test]
 fn health_and_metrics_pages_need_no_auth_and_expose_no_keys() {
     let world = World::new("pages", 1);
@@ -404,7 +406,7 @@ fn health_and_metrics_pages_need_no_auth_and_expose_no_keys() {
     for page in ["/health", "/livez", "/readyz", "/version", "/metrics"] {
         let (head, body) = world.get_page(page);
         assert!(head.contains("200"), "{page}: {head}");
-        // Whole words, because an id or a commit's hash may contain the key.
+        // Compare whole words, because an ID or a commit hash may contain the key as a substring.
         let mut words = body.split(|it: char| !it.is_ascii_alphanumeric());
         let secret = words.find(|word| ["b1", "leased", "few"].contains(word));
         assert_eq!(secret, None, "{page}: {body}");
@@ -414,16 +416,17 @@ fn health_and_metrics_pages_need_no_auth_and_expose_no_keys() {
     }
 }
 
-/// A transaction whose only operation is in the second branch of a nested one.
+/// Returns a transaction whose only operation is in the failure branch of a nested transaction.
 fn nested(request: Operation) -> Bytes {
     let only = |request| vec![wire::RequestOp { request: Some(request) }];
     let inner = wire::TxnRequest { failure: only(request), ..Default::default() };
     frame(&wire::TxnRequest { success: only(Operation::RequestTxn(inner)), ..Default::default() })
 }
 
-/// Each request that once bypassed etcd's authorization, after a similar one that is permitted.
+/// Sends each request that once bypassed authorization in etcd, after a similar request that is
+/// permitted.
 #[test]
-fn published_bypasses_of_authorization_are_refused() {
+fn published_authorization_bypasses_are_rejected() {
     let put_in_txn = |key: &str, prev_kv, lease| {
         nested(Operation::RequestPut(wire::PutRequest { prev_kv, lease, ..put(key, "x") }))
     };
@@ -472,8 +475,8 @@ async fn call_as(
     outcome(send(client, head.body(()).unwrap(), frame(message)).await).await
 }
 
-/// Changes a user's password to this hash and no plain text. Returns the code of the change, and those of the
-/// passwords "", "\0", "pw" (the old one) and "hashed" with which the user can log in afterwards.
+/// Changes a user's password by sending only this hash. Returns the status code, and which of the
+/// passwords "", "\0", "pw" (the old one) and "hashed" work afterwards.
 fn change_password(name: &str, hash: &str) -> (i32, Vec<&'static str>) {
     let world = World::new(name, 1);
     world.ready();
@@ -499,13 +502,14 @@ fn change_password(name: &str, hash: &str) -> (i32, Vec<&'static str>) {
     })
 }
 
-/// Regression: a change without a password stored the hash of the empty one, with which anybody could log in.
+/// Regression test: a change without a password stored the hash of the empty password, which let
+/// anyone log in.
 #[test]
 fn changing_to_an_empty_password_disables_password_login() {
     assert_eq!(change_password("empty-password", ""), (0, vec![]));
 }
 
-/// Regression: the hash was ignored, so this too was a change to the empty password.
+/// Regression test: the hash was ignored, so this also set the empty password.
 #[test]
 fn a_password_can_be_given_as_its_hash() {
     let hash = bcrypt::hash("hashed", 4).unwrap();
@@ -513,15 +517,16 @@ fn a_password_can_be_given_as_its_hash() {
 }
 
 #[test]
-fn a_hash_that_is_malformed_or_too_slow_changes_nothing() {
+fn a_malformed_or_overly_expensive_hash_changes_nothing() {
     let slow = bcrypt::hash("hashed", 4).unwrap().replacen("$04$", "$31$", 1);
     assert_eq!(change_password("malformed-hash", "no hash"), (3, vec!["pw"]));
     assert_eq!(change_password("slow-hash", &slow), (3, vec!["pw"]));
 }
 
-/// Regression: an empty nested transaction with the number of another client got that client's reply.
+/// Regression test: an empty nested transaction with another client's ID and sequence number
+/// returned that client's cached response.
 #[test]
-fn a_cached_reply_goes_only_to_its_user() {
+fn a_cached_response_is_only_returned_to_its_user() {
     let world = World::new("cached-response", 1);
     world.ready();
     world.run(async {
@@ -550,7 +555,7 @@ fn a_cached_reply_goes_only_to_its_user() {
     });
 }
 
-/// Regression: all but the first failed with "revision of auth store is old".
+/// Regression test: all but the first deletion failed with "revision of auth store is old".
 #[test]
 fn concurrent_role_deletions_all_succeed() {
     let world = World::new("roles-at-once", 1);
@@ -576,9 +581,9 @@ fn concurrent_role_deletions_all_succeed() {
     });
 }
 
-/// A watch outlives its token, so only this ends it.
+/// A watch outlives its token, so this is the only way to end it.
 #[test]
-fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
+fn a_watch_ends_when_its_user_loses_the_permission_or_is_deleted() {
     let name = String::from("few");
     let role = String::from("few");
     let revoke = frame(&wire::AuthUserRevokeRoleRequest { name: name.clone(), role });

@@ -1,4 +1,4 @@
-//! The client port under bytes that no well-kept client sends.
+//! Tests the client port with input that no well-behaved client sends.
 
 use crate::world::consul::eventually;
 use crate::world::http2::{call, connect, frame, outcome, raw_frame, request, send};
@@ -105,7 +105,7 @@ fn fragmented_messages_and_messages_larger_than_the_window_are_served() {
 }
 
 #[test]
-fn garbage_closes_its_own_connection_and_no_other() {
+fn garbage_closes_only_its_own_connection() {
     let world = World::new("garbage", 1);
     world.ready();
     world.run(async {
@@ -116,7 +116,7 @@ fn garbage_closes_its_own_connection_and_no_other() {
             b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03",
             &[0xff; 100],
             &[&preface[..], &[0xff; 64]].concat(),
-            // Settings of a stream, data for a stream that was never opened.
+            // A SETTINGS frame on a stream, and a DATA frame for a stream that was never opened.
             &[&preface[..], b"\0\0\0\x04\0\0\0\0\x01"].concat(),
             &[&preface[..], settings, b"\0\0\x01\0\0\0\0\0\x05x"].concat(),
         ];
@@ -126,17 +126,18 @@ fn garbage_closes_its_own_connection_and_no_other() {
             socket.write_all(garbage).await.unwrap();
             let _ = socket.write_all(b"\r\n\r\n").await;
             let mut told = Vec::new();
-            // It ends, in good order or by a reset.
+            // The connection is either closed gracefully or reset.
             let _ = socket.read_to_end(&mut told).await;
             works(&mut client).await;
         }
     });
 }
 
-/// CVE-2023-44487: streams that are reset at once count towards no limit of open streams.
+/// CVE-2023-44487: streams that are reset immediately do not count toward the limit on open
+/// streams.
 #[test]
 #[ignore = "long"]
-fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
+fn a_rapid_reset_flood_harms_no_other_connection() {
     let frame = |kind: u8, flags: u8, stream: u32, body: &[u8]| {
         let length = u8::try_from(body.len()).unwrap();
         [&[0, 0, length, kind, flags][..], &stream.to_be_bytes(), body].concat()
@@ -154,7 +155,7 @@ fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
         let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let (mut from, mut to) = TcpStream::connect(address).await.unwrap().into_split();
         let mut answers = Vec::new();
-        // The server closes the connection if it does not keep up, and writing fails then.
+        // The server closes the connection if it cannot keep up, in which case the write fails.
         let attack = async move { to.write_all(&flood).await };
         let _ = tokio::join!(attack, from.read_to_end(&mut answers), works(&mut client));
         works(&mut client).await;
@@ -181,7 +182,7 @@ fn cancelled_and_timed_out_calls_leave_the_connection_usable() {
             drop(response);
         }
         works(&mut client).await;
-        // A call whose message never ends is ended by its own deadline.
+        // A call whose request never completes is ended by its own deadline.
         let head = request(PUT).header("grpc-timeout", "50m").body(()).unwrap();
         let (response, _stream) = client.send_request(head, false).unwrap();
         let late = outcome(response).await;
@@ -197,7 +198,7 @@ fn cancelled_and_timed_out_calls_leave_the_connection_usable() {
 fn a_deadline_ends_a_call_that_waits_for_the_lane() {
     let mut world = World::new("deadline", 3);
     world.ready();
-    // Without its majority a node decides nothing.
+    // Without a majority, the node cannot commit anything.
     world.nodes[1].kill();
     world.nodes[2].kill();
     world.run(async {
@@ -212,7 +213,7 @@ fn a_deadline_ends_a_call_that_waits_for_the_lane() {
 }
 
 #[test]
-fn a_thousand_calls_at_once_on_one_connection_are_all_served() {
+fn a_thousand_concurrent_calls_on_one_connection_are_all_served() {
     let world = World::new("thousand", 1);
     world.ready();
     world.run(async {
@@ -250,7 +251,7 @@ fn stopped_server_closes_its_client_connections() {
     assert!(refused.is_some());
 }
 
-/// `P` also begins the preface of HTTP/2.
+/// `P` is also the first byte of the HTTP/2 preface.
 #[test]
 fn a_request_is_served_when_its_first_byte_arrives_alone() {
     use std::io::Write;
@@ -309,7 +310,7 @@ fn health_version_and_metrics_are_served_over_http1() {
 }
 
 #[test]
-fn a_node_without_its_majority_is_alive_and_not_ready() {
+fn a_node_without_a_majority_is_live_but_not_ready() {
     let mut world = World::new("unready", 3);
     world.ready();
     world.nodes[1].kill();
@@ -318,20 +319,22 @@ fn a_node_without_its_majority_is_alive_and_not_ready() {
     let unready = "HTTP/1.1 503 Service Unavailable";
     let (line, why) = world.get_page("/readyz");
     assert!(line == unready && why.contains("[-]linearizable_read failed: etcdserver: "), "{why}");
-    // What is behind that in the list was called failed as well.
+    // The checks later in the list used to be reported as failed too.
     assert_eq!(why.matches("[-]").count(), 1, "{why}");
     let (line, body) = world.get_page("/health");
     assert!(line == unready && body.starts_with(r#"{"health":"false","reason":""#), "{body}");
-    // Whoever ended it now, because it seems dead, would never see it well.
+    // The node must stay live. Otherwise, a supervisor would keep restarting it before it could
+    // recover.
     world.nodes[0].kill();
     world.nodes[0].start();
     assert_eq!(world.get_page("/livez").0, "HTTP/1.1 200 OK");
     assert_eq!(world.get_page("/health?serializable=true").0, "HTTP/1.1 200 OK");
 }
 
-/// `etcdctl endpoint health` succeeded at a member without its vote, and a script then stopped the next one.
+/// Regression test: `etcdctl endpoint health` succeeded on a member that could not vote yet, so a
+/// script went on to stop the next member.
 #[test]
-fn the_health_check_of_etcdctl_fails_until_a_member_knows_of_its_vote() {
+fn the_etcdctl_health_check_fails_until_a_member_knows_that_it_is_a_voter() {
     let mut world = World::new("unconfirmed-vote", 3);
     world.ready();
     for node in &mut world.nodes {
@@ -345,8 +348,8 @@ fn the_health_check_of_etcdctl_fails_until_a_member_knows_of_its_vote() {
     eventually("it is healthy", || world.run(kv.range(range("health"))).is_ok());
 }
 
-/// What etcdctl 3.4 sends where it has an endpoint from the members: `Status`,
-/// with a URL for the authority.
+/// The bytes that etcdctl 3.4 sends to an endpoint from the member list: a `Status` call with a URL
+/// as its authority.
 const BY_URL: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
     \0\0\0\x04\0\0\0\0\0\
     \0\0\x77\x01\x04\0\0\0\x01\
@@ -367,7 +370,7 @@ fn request_with_a_url_as_its_authority_is_served() {
         let mut socket = TcpStream::connect(address).await.unwrap();
         socket.write_all(BY_URL).await.unwrap();
         let mut kinds = Vec::new();
-        // Headers, the answer, and the headers behind it, on its stream.
+        // Read the headers, the response message and the trailers on the call's stream.
         while kinds.len() < 3 {
             let mut head = [0; 9];
             socket.read_exact(&mut head).await.unwrap();

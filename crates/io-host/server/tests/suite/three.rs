@@ -1,4 +1,4 @@
-//! Three nodes over real sockets: followers forward, one may die and come back.
+//! Tests three nodes over real sockets, including forwarding by followers and node restarts.
 
 use crate::world::World;
 use base::checksum::crc32c;
@@ -17,7 +17,7 @@ use tls::issue::{Authority, Days, Purpose};
 use tls::{Files, KeyPair, Options, Role, Rules, Security};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Which node leads: what a node that runs says of it.
+/// Returns the leader, as reported by a running node.
 fn leader(world: &World) -> usize {
     let running: Vec<usize> =
         (0..world.nodes.len()).filter(|n| world.nodes[*n].server.is_some()).collect();
@@ -38,7 +38,7 @@ fn leader(world: &World) -> usize {
 }
 
 #[test]
-fn every_node_takes_writes_and_every_node_reads_them() {
+fn every_node_accepts_writes_and_every_node_reads_them() {
     let world = World::new("forward", 3);
     world.ready();
     for node in 0..3 {
@@ -118,7 +118,7 @@ fn peer_port_closes_connections_without_a_valid_handshake() {
     world.put(1, "k", "v");
 }
 
-/// "The groups 0 and 1 go on without you", as their leader says it to a node that was removed.
+/// Returns the removal notices that the leader of groups 0 and 1 sends to a removed node.
 fn farewells() -> Vec<u8> {
     let mut frame = vec![1, 0];
     for group in [0, 1] {
@@ -162,13 +162,13 @@ fn forged_member_removed_notices_do_not_remove_a_member() {
     line.set_read_timeout(Some(crate::world::LONG)).unwrap();
     line.write_all(&hello.encode()).unwrap();
     line.write_all(&farewells().repeat(10)).unwrap();
-    // It lasts until the member itself calls again.
+    // The forged connection stays open until the real member reconnects.
     drop(line.read_to_end(&mut Vec::new()));
     world.put(2, "k", "again");
     assert_eq!(world.get(2, "k").as_deref(), Some("again"));
 }
 
-/// Who calls the peer port with a certificate, by the names of its files, and is answered.
+/// Connects to the peer port with the certificate in `own`, and returns true if the node responds.
 async fn answered(world: &World, hello: &Hello, own: &Options) -> bool {
     let url = format!("https://{}", world.nodes[0].config.listen_peer[0].address.tcp().unwrap());
     let mut line = tls::dial(Some(&Security::new(own.clone()).unwrap()), &url).await.unwrap();
@@ -176,7 +176,7 @@ async fn answered(world: &World, hello: &Hello, own: &Options) -> bool {
     line.read_exact(&mut [0; Hello::BYTES]).await.is_ok()
 }
 
-/// Some installations sign the certificates of clients and nodes with one authority.
+/// Some deployments sign client and node certificates with the same CA.
 #[test]
 fn peer_port_accepts_only_member_certificates_or_allowed_names() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("peer-certificates");

@@ -1,4 +1,4 @@
-//! Leases, compaction, alarms, progress and health, seen by clients of etcd.
+//! Tests leases, compaction, alarms, progress notifications and health with etcd clients.
 
 use crate::world::{World, put, range};
 use proto::client::HealthClient;
@@ -85,7 +85,7 @@ async fn renewed(leases: &mut LeaseClient<Channel>, ids: &[i64]) -> Vec<(i64, i6
 }
 
 #[test]
-fn renewals_are_answered_in_order_and_the_stream_ends_with_its_client() {
+fn renewals_get_responses_in_order_and_the_stream_ends_with_its_client() {
     let world = ready("renewals");
     let mut leases = LeaseClient::new(world.channel(0));
     world.run(async {
@@ -238,14 +238,15 @@ fn watch_progress_is_sent_on_request_and_periodically() {
     });
 }
 
-/// The same call by a client that wants a leader to be there.
+/// Wraps a message in a request that requires a leader.
 fn with_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
 }
 
-/// Streams and the calls on leases looked at the leader of `default`, whichever keyspace they named.
+/// Regression test: streams and lease calls checked the leader of `default`, regardless of their
+/// keyspace.
 #[test]
 fn require_leader_refers_to_the_keyspace_of_the_call() {
     let mut world = World::new("leaderless-default", 3);
@@ -325,8 +326,8 @@ fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
             let said = (refused.code(), refused.message());
             assert_eq!(said, (Code::Unavailable, "etcdserver: no leader"));
         }
-        // A watch waits for a leader as long as one does that was there before, and misses nothing meanwhile:
-        // clients take "no leader" as the end of it.
+        // A new watch waits for a leader as long as an existing one would, and misses no events in
+        // the meantime. Clients treat "no leader" as the end of the watch.
         let ended = loop {
             let only = tokio_stream::iter([create()]);
             let mut waiting = watches.watch(with_leader(only)).await.unwrap().into_inner();
@@ -361,7 +362,7 @@ fn grpc_health_service_reports_serving_until_shutdown() {
     });
 }
 
-/// The sum over the lines of `/metrics` that begin like this, if there are any.
+/// Returns the sum of the `/metrics` lines with this prefix, or `None` if there are none.
 fn number(numbers: &str, start: &str) -> Option<f64> {
     let lines = numbers.lines().filter(|line| line.starts_with(start));
     let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());

@@ -1,4 +1,4 @@
-//! Who may use the port for ZooKeeper's clients, and what a node without a leader lets them do.
+//! Tests who may use the ZooKeeper client port, and what a node without a leader allows.
 
 use crate::world::zookeeper::{
     AUTH, CREATE, Client, GET_DATA, NO_AUTH, Session, create, create_with, digest, get,
@@ -16,7 +16,7 @@ use tls::{Files, KeyPair, Options, Role, Rules, Security};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
-/// Starts a node again, with a new port for ZooKeeper's clients.
+/// Restarts a node with a new ZooKeeper client port.
 pub(crate) fn restart(node: &mut Node) -> SocketAddr {
     node.stop();
     node.config.zookeeper = listener();
@@ -27,7 +27,7 @@ pub(crate) fn restart(node: &mut Node) -> SocketAddr {
     address
 }
 
-/// Tries again and again, as a client library does.
+/// Retries until an attempt succeeds, as a client library does.
 fn retry<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + LONG;
     loop {
@@ -87,7 +87,7 @@ fn leaderless_node_serves_read_only_sessions_until_a_leader_returns() {
 
     let asked = Session { is_read_only: true, ..Session::default() };
     let mut reader = retry(|| {
-        // A request that comes before the node gives up on its leader waits for another one.
+        // A request that arrives before the node has given up on its leader waits for a new leader.
         let mut reader = Client::open(address, &asked.request(0));
         reader.0.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         reader.session().is_ok_and(|it| it.is_read_only).then_some(reader)
@@ -102,7 +102,7 @@ fn leaderless_node_serves_read_only_sessions_until_a_leader_returns() {
     assert_eq!(reader.rest(), "");
 }
 
-/// A TLS connection with blocking calls.
+/// A blocking wrapper around a TLS connection.
 struct Blocking<'a>(tls::Stream, &'a Runtime);
 
 impl Read for Blocking<'_> {

@@ -242,7 +242,7 @@ fn builder_rejects_an_empty_endpoint_list() {
 /// Regression test: an idle client never discovered the other members, and was stranded when its
 /// endpoint failed.
 #[tokio::test]
-async fn a_client_with_one_endpoint_lists_the_members_without_a_further_call() {
+async fn a_client_with_one_endpoint_discovers_the_members_while_idle() {
     let (methods, mut heard) = tokio::sync::mpsc::unbounded_channel();
     let member = Member::new(move |method, _| {
         _ = methods.send(method.to_owned());

@@ -97,7 +97,7 @@ async fn meet(dials: &Security, accepts: &Security, host: &str) -> (Outcome, Out
 /// Regression test: HAProxy offers both protocols. It used to get HTTP/1.1, and so could not make
 /// gRPC calls.
 #[tokio::test]
-async fn a_client_that_offers_both_versions_of_http_gets_http2() {
+async fn a_client_that_offers_both_http_versions_gets_http2() {
     use rustls::pki_types::{CertificateDer, pem::PemObject};
     let home = Home::new("alpn");
     let role = Role::Server { client_certificates: false };
@@ -124,7 +124,7 @@ async fn a_client_that_offers_both_versions_of_http_gets_http2() {
 }
 
 #[tokio::test]
-async fn mutual_tls_exposes_each_peers_common_name() {
+async fn mutual_tls_exposes_the_common_name_of_each_peer() {
     let home = Home::new("good");
     let a = home.node("a", LOCAL, YEAR);
     let b = home.node("b", LOCAL, YEAR);
@@ -322,7 +322,8 @@ async fn nonblocking_writes_deliver_all_bytes_under_backpressure() {
 }
 
 /// Regression test: the server used to close the socket immediately, so the client's first request
-/// failed with a broken pipe and the alert was never read.
+/// failed
+/// with a broken pipe and the alert was never read.
 #[tokio::test]
 async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
     let home = Home::new("reason");
@@ -442,7 +443,7 @@ async fn revoking_a_trusted_intermediate_ca_revokes_all_of_its_certificates() {
 /// See RFC 5280, 4.2.1.12. The peer port relies on this rule to distinguish node certificates from
 /// client certificates.
 #[tokio::test]
-async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
+async fn a_certificate_without_extended_key_usage_is_valid_for_every_purpose() {
     let home = Home::new("no-usage");
     let plain = rcgen::generate_simple_self_signed([LOCAL.to_owned()]).unwrap();
     let plain = Issued { certificate: plain.cert.pem(), key: plain.signing_key.serialize_pem() };
@@ -479,7 +480,7 @@ async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
 }
 
 #[tokio::test]
-async fn an_expired_authority_is_not_trusted() {
+async fn an_expired_ca_is_not_trusted() {
     let home = Home::new("expired-authority");
     let mut server = home.node("server", LOCAL, YEAR);
     let mut client = home.node("client", LOCAL, YEAR);
@@ -500,7 +501,7 @@ async fn an_expired_authority_is_not_trusted() {
 /// Regression test: a health check with `TLSSkipVerify` used to fail for certificates created by
 /// `openssl x509 -req`.
 #[tokio::test]
-async fn a_client_without_verification_accepts_a_certificate_of_version_1() {
+async fn a_client_without_verification_accepts_a_version_1_certificate() {
     let home = Home::new("version-1");
     let _ = home.node("old", LOCAL, YEAR);
     let mut der = CertificateDer::from_pem_file(home.dir.join("old.crt")).unwrap().to_vec();

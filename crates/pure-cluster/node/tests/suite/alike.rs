@@ -1,7 +1,8 @@
-//! The same script under Raft, Multi-Paxos and Zab ends alike, whatever crashes meanwhile.
+//! Tests that the same script gives the same result under Raft, Multi-Paxos and Zab, regardless of
+//! crashes.
 //!
-//! Each client owns its keys and numbers its writes, so nothing of the script depends on who is
-//! faster: a write that was not answered is sent again, to any node, and takes effect once.
+//! Each client owns its keys and uses idempotent writes, so the result does not depend on timing. A
+//! write without a response is retried on any node and takes effect once.
 
 use crate::harness::{Cluster, KEYSPACE, about};
 use base::RequestId;
@@ -21,7 +22,7 @@ const CLIENTS: u64 = 4;
 const WRITES: u64 = 24;
 const KEYS: u64 = 3;
 
-/// What a client was told, without what depends on the others: revisions.
+/// A response to a client, without the revisions, which depend on other clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum RemoteResponse {
     Put,
@@ -29,12 +30,12 @@ enum RemoteResponse {
     Succeeded(bool),
 }
 
-/// How a script ended.
+/// The result of a script.
 #[derive(PartialEq, Eq, Debug)]
 struct End {
-    /// What each client heard of its writes, in order.
+    /// The responses to each client's writes, in order.
     told: Vec<Vec<RemoteResponse>>,
-    /// Key, value, and how often it was written since it was made.
+    /// The key, value and version of each pair.
     pairs: Vec<(Bytes, Bytes, u64)>,
 }
 
@@ -42,7 +43,7 @@ struct Client {
     number: u64,
     script: Vec<Command>,
     told: Vec<RemoteResponse>,
-    /// The question under way, and the node that it was put to.
+    /// The pending request and the node that it was sent to.
     asked: Option<(RequestId, usize)>,
 }
 
@@ -85,7 +86,8 @@ fn zab(name: &str, seed: u64) -> BootOptions {
 
 struct Run {
     cluster: Cluster,
-    /// Decides where questions go and who crashes, not what is asked.
+    /// Chooses which node receives a request and which node crashes. It does not affect the
+    /// requests themselves.
     prng: Prng,
     clients: Vec<Client>,
     off: Option<usize>,
@@ -153,7 +155,7 @@ impl Run {
         }
     }
 
-    /// Whoever had asked there hears nothing, and asks another node.
+    /// Crashes a node. Its clients get no response and retry on another node.
     fn crash(&mut self) {
         if self.off.is_some() {
             return;
@@ -212,7 +214,7 @@ fn delete(key: Bytes) -> DeleteRange {
     DeleteRange { range: KeyRange::One(key), want_previous: false }
 }
 
-/// Another value if this one is there; else the key goes.
+/// Returns a transaction that increments the key if it has this value, and deletes it otherwise.
 fn swap(key: Bytes, value: u64) -> Txn {
     let is = Compare {
         range: KeyRange::One(key.clone()),

@@ -1,4 +1,5 @@
-//! A member that was absent gets the entries that it has missed, and not the whole store, while they fit in one budget.
+//! Tests that a returning member receives only the entries that it missed, instead of the whole
+//! store, as long as they fit in the backlog budget.
 
 use crate::harness::{Cluster, options, put, revision};
 use crate::scaling::{create, lane, wait};
@@ -7,11 +8,12 @@ use node::event::{Note, Request, Response};
 use node::lane::boot::{BootOptions, RepairPolicy};
 use std::time::Duration;
 
-/// The checkpoint threshold of the harness, which is also the budget.
+/// The harness's checkpoint threshold, which is also the backlog budget.
 const BUDGET: usize = 1 << 15;
 const VALUE_BYTES: usize = 4_000;
 
-/// The logs keep little for other reasons, as they do with the real limits.
+/// Returns options with which logs retain few entries beyond the backlog, as they do with
+/// production limits.
 fn with_short_tails(name: &str, seed: u64) -> BootOptions {
     BootOptions { held_bytes: BUDGET / 2, repair: RepairPolicy::default(), ..options(name, seed) }
 }
@@ -31,7 +33,7 @@ fn filled(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Starts a node, and returns whether it has needed a checkpoint to catch up in this group.
+/// Starts a node, and returns true if it needed a checkpoint to catch up in this group.
 fn needs_checkpoint(cluster: &mut Cluster, at: usize, group: GroupId) -> bool {
     let applied = cluster.nodes.iter().flatten().filter_map(|it| it.lane.applied(group)).max();
     if cluster.nodes[at].is_none() {
@@ -48,10 +50,11 @@ fn backlogs(cluster: &mut Cluster) -> Vec<usize> {
     running.into_iter().map(|at| cluster.status(at).queues.backlog_bytes).collect()
 }
 
-/// The logs kept only their tails, so the member fetched all values beside its own.
+/// Regression test: the logs retained only their tails, so the member fetched a second copy of all
+/// values.
 #[test]
 #[ignore = "long"]
-fn a_member_that_missed_as_much_as_the_budget_needs_no_checkpoint_whichever_node_leads() {
+fn a_member_that_missed_up_to_the_budget_needs_no_checkpoint_under_any_leader() {
     for is_leader_replaced in [false, true] {
         let mut cluster = filled(5);
         assert_eq!(backlogs(&mut cluster), [0; 5]);
@@ -83,7 +86,7 @@ fn a_leader_that_was_absent_needs_no_checkpoint() {
 }
 
 #[test]
-fn groups_share_the_budget_and_keep_nothing_for_a_member_that_has_missed_more() {
+fn groups_share_the_budget_and_keep_no_backlog_for_a_member_that_exceeds_it() {
     let mut cluster = filled(3);
     let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 3) else { panic!() };
     let orders = KeyspaceId::named("orders");
@@ -97,7 +100,7 @@ fn groups_share_the_budget_and_keep_nothing_for_a_member_that_has_missed_more() 
             most = backlogs(&mut cluster).into_iter().fold(most, usize::max);
         }
     }
-    // It may be exceeded until the next tick.
+    // The budget may be exceeded until the next tick.
     assert!((BUDGET / 2..BUDGET * 3 / 2).contains(&most), "{most}");
     wait(&mut cluster, Duration::from_secs(1));
     assert_eq!(backlogs(&mut cluster), [0; 2]);

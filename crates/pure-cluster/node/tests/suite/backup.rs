@@ -1,4 +1,4 @@
-//! A cluster that begins with the state of another one.
+//! Tests restoring a cluster from the backup of another cluster.
 
 use crate::harness::{Cluster, KEYSPACE, about, plain, revision};
 use base::checksum::{Digest, Sha256};
@@ -42,7 +42,7 @@ fn write(command: Command) -> Request {
     about(KEYSPACE, Body::Write(command.into()))
 }
 
-/// The backup that the node at `at` gives.
+/// Returns a backup taken from the node at `at`.
 fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
     let asked =
         cluster.answer(at, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
@@ -88,7 +88,7 @@ fn restored(file: &[u8]) -> Vec<MemoryDisk> {
     ["a", "b", "c"].map(one).into()
 }
 
-/// A cluster with some history, a lease and a key that hangs on it.
+/// Returns a cluster with some history, a lease and an attached key, along with its backup.
 fn old_cluster() -> (Cluster, Vec<u8>) {
     let mut cluster = Cluster::new();
     for value in ["1", "2", "3"] {
@@ -104,14 +104,15 @@ fn old_cluster() -> (Cluster, Vec<u8>) {
     };
     let newest = revision(&cluster.answer(0, write(Command::Put(put))));
     assert_eq!(newest, Revision(5));
-    // Some of its time has gone by.
+    // Use up part of the lease's TTL.
     let end = cluster.now + std::time::Duration::from_secs(20);
     cluster.run(|cluster| cluster.now >= end);
     let file = backup(&mut cluster, 0);
     (cluster, file)
 }
 
-/// What a node that started alone once gave was empty, and looked whole.
+/// Regression test: a node that restarted without its peers served an empty backup that appeared
+/// complete.
 #[test]
 fn a_node_without_a_quorum_backs_up_its_committed_state_marked_as_partial() {
     let (mut cluster, _) = old_cluster();
@@ -183,14 +184,14 @@ fn a_cluster_restored_from_a_backup_keeps_keys_leases_and_history() {
         old.nodes[0].as_ref().unwrap().cluster,
         "it is another cluster"
     );
-    // What is read is what was, and revisions go on from there.
+    // The data is unchanged, and revisions continue from the backup.
     assert_eq!(new.get(1, "k").as_deref(), Some(&b"3"[..]));
     let LeaseLeft { ttl_s, remaining_ms, keys } = lease(&mut new, 2);
     assert_eq!((ttl_s, keys), (30, vec![Bytes::from_static(b"hangs")]));
     assert!(remaining_ms > 28_000, "it begins anew: {remaining_ms} ms are left");
     assert_eq!(revision(&new.put(2, "k", "4")), Revision(6));
     assert_eq!(watch(&mut new, 1, 3), [3, 4, 6]);
-    // And they are there after another start.
+    // The data survives a restart.
     for at in 0..3 {
         new.kill(at);
     }
@@ -281,9 +282,8 @@ fn a_restore_with_missing_chunks_fails() {
     assert_eq!(reading.take(&Bytes::new()), Err(BackupError::Short));
 }
 
-/// The log says that it begins behind a checkpoint. A member without that one neither
-/// votes nor leads before the others have given it what it lacks; and where there are
-/// none it does not start.
+/// A restored log starts after a checkpoint. A member that has lost the checkpoint must not vote or
+/// lead until it has been repaired from its peers. If it has no peers, it must refuse to start.
 #[test]
 fn a_restored_member_that_lost_its_checkpoints_never_starts_empty() {
     let (_, file) = old_cluster();

@@ -1,4 +1,4 @@
-//! A cluster that begins with all keyspaces of another one.
+//! Tests restoring a cluster with all keyspaces of another cluster.
 
 use crate::harness::pair;
 use crate::harness::{Cluster, about, options, plain, protocol};
@@ -21,7 +21,7 @@ fn write(cluster: &mut Cluster, command: Command) -> OpResult {
     reply.result.unwrap()
 }
 
-/// A cluster with an empty keyspace of four shards.
+/// Returns a cluster with an empty keyspace of four shards.
 fn unwritten() -> Cluster {
     let mut cluster = Cluster::new();
     let new = NewKeyspace {
@@ -37,8 +37,8 @@ fn unwritten() -> Cluster {
     cluster
 }
 
-/// A cluster with a keyspace of four shards: each key was written twice, and one hangs on the
-/// lease with this id.
+/// Returns a cluster with a four-shard keyspace in which each key was written twice, and the ID of
+/// a lease that one key is attached to.
 pub(crate) fn sharded() -> (Cluster, i64) {
     let mut cluster = unwritten();
     for value in ["old", "new"] {
@@ -57,7 +57,8 @@ pub(crate) fn sharded() -> (Cluster, i64) {
     (cluster, lease)
 }
 
-/// The backups of the directory, of `default` and of all shards, each from a node that has it.
+/// Returns backups of the metadata group, `default` and all shards, each taken from a node that
+/// holds it.
 pub(crate) fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
     let directory = backup(cluster, GroupId::METADATA);
     let Found::Chunk(chunk) = &directory[1] else { panic!("{directory:?}") };
@@ -68,7 +69,7 @@ pub(crate) fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
     all
 }
 
-/// All but the sum that a file ends with.
+/// Returns the backup of a group, without the trailing checksum.
 pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
     let has = |at: &usize| cluster.nodes[*at].as_ref().is_some_and(|it| it.lane.holds(group));
     let at = (0..cluster.nodes.len()).find(has).unwrap();
@@ -135,7 +136,7 @@ pub(crate) fn restored(
     Cluster::with(disks.into(), options)
 }
 
-/// What all nodes say of a key, at a revision or now.
+/// Reads a key through a node, at a given revision or the latest one.
 fn get(
     cluster: &mut Cluster,
     at: usize,
@@ -178,7 +179,7 @@ fn a_restore_keeps_the_shards_history_and_leases_of_every_keyspace() {
     };
     assert_eq!((status.ttl_s, &keys[..]), (30, &[Bytes::from_static(b"hangs")][..]));
     assert_eq!(new.get(2, "k").as_deref(), Some(b"default's".as_slice()));
-    // It goes on from there.
+    // The restored cluster accepts new writes.
     write(&mut new, Command::Put(pair("a", "newest")));
     assert_eq!(get(&mut new, 2, "a", None)[0].0, "newest");
 }
@@ -197,7 +198,7 @@ fn one_keyspace_can_be_restored_alone_but_not_with_a_shard_missing() {
     assert!(matches!(half, Err(ImportError::Missing(_))), "{half:?}");
 }
 
-/// One shard that refused would fail the backup of all others.
+/// If one shard rejected the request, the backup of all other shards would fail too.
 #[test]
 fn a_node_without_a_majority_saves_a_shard_that_has_applied_nothing() {
     let mut cluster = unwritten();

@@ -1,5 +1,5 @@
-//! Checkpoints: made beside the writes, started from, fallen back to, and taken
-//! over by those that are behind.
+//! Tests checkpoints: writing them concurrently with writes, restarting from them, falling back to
+//! an older one, and installing them on lagging nodes.
 
 use crate::encryption::file_with;
 use crate::harness::{self, Cluster, about, get, pair, plain};
@@ -15,7 +15,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Writes, once both groups have a leader: time stands still meanwhile.
+/// Waits until both groups have a leader, and writes `puts` values. No simulated time passes during
+/// the writes.
 fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
     cluster.run(Cluster::led);
     for count in 0..puts {
@@ -92,8 +93,8 @@ fn a_checkpoint_waits_until_the_local_log_is_durable() {
     assert_ne!(written(&mut cluster), 0, "a checkpoint was due");
 }
 
-/// Their bodies alone were counted once, so that an empty store had a log that was many times as
-/// large as it should be, and each start read it.
+/// Regression test: only the bodies of entries were counted, so even an empty store had a log many
+/// times larger than intended, which every start had to read.
 #[test]
 #[ignore = "long"]
 fn the_log_stays_short_under_many_small_writes() {
@@ -131,7 +132,7 @@ fn a_lagging_node_installs_a_checkpoint_while_the_others_keep_serving() {
     cluster.run(in_step);
     assert!(base::check::Mark::CheckpointInstalled.count() > installed);
     assert!(cluster.get(lost, "e").is_some());
-    // What it took over is as good a start as what it made itself.
+    // The node can restart from an installed checkpoint just like from its own.
     cluster.kill(lost);
     cluster.start(lost);
     cluster.run(in_step);
@@ -139,7 +140,8 @@ fn a_lagging_node_installs_a_checkpoint_while_the_others_keep_serving() {
     assert_eq!(cluster.get(lost, "a"), Some(expected));
 }
 
-/// A cluster in which a node with a large state has just found that it needs a checkpoint.
+/// Returns a cluster in which a node with a large state has just discovered that it needs a
+/// checkpoint.
 fn returning_with_old_data() -> (Cluster, usize) {
     let mut cluster = Cluster::new();
     cluster.put(0, "large", "x".repeat(20_000).leak());
@@ -152,7 +154,8 @@ fn returning_with_old_data() -> (Cluster, usize) {
     (cluster, lost)
 }
 
-/// Runs until the node has freed its old state, and holds back the result of the job that loads the new one.
+/// Runs until the node has freed its old state, and withholds the result of the job that loads the
+/// new state.
 fn hold_loaded_state(cluster: &mut Cluster, at: usize) -> (usize, node::event::Event) {
     let is_loaded = |(to, event): &(usize, node::event::Event)| {
         let node::event::Event::JobDone(done) = event else { return false };
@@ -164,7 +167,7 @@ fn hold_loaded_state(cluster: &mut Cluster, at: usize) -> (usize, node::event::E
 
 #[test]
 #[ignore = "long"]
-fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
+fn requests_wait_while_a_large_state_is_replaced_and_never_see_an_empty_store() {
     let (mut cluster, lost) = returning_with_old_data();
     let loaded = hold_loaded_state(&mut cluster, lost);
     let asked = [
@@ -191,7 +194,7 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
 
 #[test]
 #[ignore = "long"]
-fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_its_next_start() {
+fn a_node_stops_if_a_verified_checkpoint_becomes_unreadable_and_recovers_on_restart() {
     use journal::disk::DiskOp;
     let (mut cluster, lost) = returning_with_old_data();
     let is_verified = |(to, event): &(usize, node::event::Event)| {
@@ -209,8 +212,8 @@ fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_it
     cluster.run(in_step);
 }
 
-/// The log in memory holds next to nothing, and no checkpoint is due: one is
-/// made for the node that needs it.
+/// The in-memory log is almost empty and no checkpoint is due, so one must be created for the
+/// follower.
 #[test]
 fn a_checkpoint_is_created_on_demand_for_a_follower_behind_the_log() {
     if crate::isolation::ran_in_own_process() {
@@ -223,7 +226,7 @@ fn a_checkpoint_is_created_on_demand_for_a_follower_behind_the_log() {
     });
     fill(&mut cluster, 0, 300);
     cluster.run(in_step);
-    // At the next ticks the logs forget what all have.
+    // Over the next ticks, the logs drop the entries that all nodes have.
     let later = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= later);
     assert_eq!(files(&mut cluster.disks[0], "manifest"), [""; 0]);
@@ -272,7 +275,8 @@ fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
     assert!(slots.iter().all(|names| booted.report.contains(&names[0])), "{}", booted.report);
 }
 
-/// The log does not go back beyond a fetched checkpoint, so only a second one can stand in for it.
+/// The log does not reach back past a fetched checkpoint, so a second checkpoint is the only
+/// fallback.
 #[test]
 #[ignore = "long"]
 fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
@@ -331,10 +335,11 @@ pub(crate) fn three_voters(name: &str, seed: u64) -> BootOptions {
     BootOptions { repair: RepairPolicy { voters: Some(3), ..options.repair }, ..options }
 }
 
-/// Nobody commits or cuts the last entry of a voter that has become a standby. It kept every later segment.
+/// Regression test: the last entry of a voter that became a standby is never committed or
+/// truncated, so it pinned every later segment.
 #[test]
 #[ignore = "long"]
-fn an_entry_that_is_never_committed_does_not_keep_the_log_of_other_groups() {
+fn an_entry_that_is_never_committed_does_not_pin_the_log_of_other_groups() {
     let mut cluster = Cluster::started(three_voters);
     cluster.run(Cluster::led);
     grow(&mut cluster, 4, false);
@@ -364,9 +369,10 @@ fn an_entry_that_is_never_committed_does_not_keep_the_log_of_other_groups() {
     assert!(!lane(&cluster, old).is_healing());
 }
 
-/// Each round of the small group read all of `default`, if that had had one write.
+/// Regression test: every checkpoint round of the small group read all of `default`, even if
+/// `default` had only had one write.
 #[test]
-fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_log() {
+fn a_small_busy_group_only_forces_checkpoints_of_a_large_group_to_release_the_log() {
     let mut cluster = Cluster::started(harness::all_in_memory);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, 1, 3);
@@ -400,8 +406,8 @@ fn a_small_busy_group_makes_a_large_one_write_checkpoints_only_to_release_the_lo
 
 #[test]
 #[ignore = "long"]
-fn a_large_group_releases_the_log_that_it_holds_back_when_the_disk_is_full() {
-    // The disk has no room for a changed chunk of the values in memory.
+fn a_large_group_releases_its_pinned_log_when_the_disk_is_full() {
+    // The disk has no space for a modified chunk of the in-memory values.
     let nothing =
         etcd::DeleteRange { range: etcd::KeyRange::One("none".into()), want_previous: false };
     fill_the_disk_after(Command::DeleteRange(nothing), harness::all_in_memory);

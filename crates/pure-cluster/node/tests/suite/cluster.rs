@@ -1,6 +1,7 @@
-//! Whole lanes in lockstep: every message arrives, every disk operation is done
-//! at once, time moves from deadline to deadline. What the simulator shakes,
-//! these tests tell as stories.
+//! Tests whole lanes in lockstep. Every message is delivered, every disk operation completes
+//! immediately, and time jumps from one deadline to the next.
+//!
+//! These tests are deterministic scenarios for behaviour that the simulator tests randomly.
 
 use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, RequestId, Revision, Time, WatchKey};
@@ -16,7 +17,7 @@ use node::event::{
 use node::lane::boot::{BootOptions, boot};
 
 #[test]
-fn every_node_accepts_writes_and_reads_those_of_the_others() {
+fn every_node_accepts_writes_and_reads_the_writes_of_other_nodes() {
     let mut cluster = Cluster::new();
     for (at, key) in [(0, "x"), (1, "y"), (2, "z")] {
         let answer = cluster.put(at, key, key);
@@ -46,9 +47,9 @@ fn a_dead_leader_is_replaced_and_catches_up_when_it_returns() {
     cluster.run(|cluster| hash(cluster, old) == hash(cluster, other));
 }
 
-/// What a leader sent before it died may be read after its sockets are seen to
-/// close. It sounds alive then, and whoever heard it would neither stand nor let
-/// another one stand for an election timeout.
+/// A message from a leader may be processed after its connections are seen to close. If that made
+/// the leader look alive, the receiver would neither campaign nor grant votes for a whole election
+/// timeout.
 #[test]
 fn a_late_message_from_a_dead_leader_does_not_delay_the_election() {
     let mut cluster = Cluster::new();
@@ -67,7 +68,7 @@ fn a_late_message_from_a_dead_leader_does_not_delay_the_election() {
         other => panic!("{other:?}"),
     };
     assert!(others.iter().any(|at| knows(&mut cluster, *at)), "it was heard again");
-    // Now the connections that it spoke on have closed too.
+    // Report that the connections that carried those messages have closed too.
     others.iter().for_each(|at| cluster.step(*at, Event::Link { peer, up: false }));
     let leads = |cluster: &Cluster, at: usize| {
         cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DEFAULT))
@@ -153,7 +154,7 @@ fn every_member_publishes_its_client_urls_in_the_metadata() {
 }
 
 #[test]
-fn a_lane_whose_disk_failed_acknowledges_nothing_more() {
+fn a_lane_stops_acknowledging_writes_after_a_disk_failure() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
     cluster.disks_work = false;
@@ -166,8 +167,9 @@ fn a_lane_whose_disk_failed_acknowledges_nothing_more() {
     assert_eq!(late, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 }
 
-/// It was refused, with the advice to take another data directory: whoever had added a member to the
-/// list, as one does after growing, lost a voter at its next restart.
+/// Regression test: the node refused to start and suggested a different data directory. Adding a
+/// member to the list, as is common after growing a cluster, took the voter down at its next
+/// restart.
 #[test]
 fn a_node_with_data_ignores_changed_bootstrap_options() {
     let mut disk = MemoryDisk::new();

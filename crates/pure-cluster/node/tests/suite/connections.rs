@@ -1,4 +1,4 @@
-//! Ordered connections, with ZooKeeper's data model.
+//! Tests ordered connections, using the ZooKeeper data model.
 
 use crate::harness::{Cluster, about, plain};
 use crate::scaling::metadata;
@@ -116,7 +116,7 @@ impl Scene {
         self.send(client, Body::Read(query.into()), Consistency::SESSION);
     }
 
-    /// Takes the next output without giving credit.
+    /// Takes the next output without granting more credit.
     fn next(&mut self, client: Client) -> ClientOutput {
         self.cluster.run(|it| it.outputs.get(&client.id).is_some_and(|all| !all.is_empty()));
         self.cluster.outputs.get_mut(&client.id).unwrap().pop_front().unwrap()
@@ -133,7 +133,7 @@ impl Scene {
         self.reply(client).outcomes.remove(0)
     }
 
-    /// The path of the next output, which must be an event.
+    /// Returns the path of the next output, which must be a watch event.
     fn event(&mut self, client: Client) -> Bytes {
         match self.next(client) {
             ClientOutput::Event(Change::ZooKeeper(change)) => change.path.bytes().clone(),
@@ -141,7 +141,8 @@ impl Scene {
         }
     }
 
-    /// Enables authentication. Returns connections of `root`, and of `ann`, who may read what begins with `/a`.
+    /// Enables authentication. Returns a connection for `root`, and one for `ann`, who may read
+    /// paths with the prefix `/a`.
     fn with_users(&mut self) -> [Client; 2] {
         secure(&mut self.cluster, &[0]);
         let scope = Scope { keyspace: keyspace(), key: "/a".into(), range_end: "/b".into() };
@@ -167,7 +168,7 @@ impl Scene {
 
 #[test]
 #[ignore = "long"]
-fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
+fn pipelined_requests_are_applied_once_and_in_order_across_a_leader_crash() {
     for events_before_death in 0..40 {
         let mut scene = Scene::new(3);
         let leader = scene.node(true);
@@ -196,9 +197,9 @@ fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
     }
 }
 
-/// With one replica the reader's node does not hold the shard.
+/// With one replica, the reader's node does not hold the shard.
 #[test]
-fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
+fn a_watch_misses_no_change_and_fires_before_any_response_shows_the_change() {
     for replicas in [3, 1] {
         let mut scene = Scene::new(replicas);
         let writer = scene.connect(scene.node(true), 0);
@@ -231,9 +232,10 @@ fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
     }
 }
 
-/// At a node without a replica, a response that the network had delayed once showed the state before an earlier event.
+/// Regression test: on a node without a replica, a delayed response showed state that was older
+/// than an event delivered before it.
 #[test]
-fn a_read_is_no_older_than_an_event_before_it() {
+fn a_read_is_never_older_than_a_preceding_event() {
     let mut scene = Scene::new(1);
     let writer = scene.connect(scene.node(true), 0);
     let reader = scene.connect(scene.node(false), 0);
@@ -252,9 +254,10 @@ fn a_read_is_no_older_than_an_event_before_it() {
     assert!(matches!(outcome, Outcome::Stat { .. }), "{outcome:?}");
 }
 
-/// With one replica the reader's node does not hold the shard, and learns only from the response that it was overtaken.
+/// With one replica, the reader's node does not hold the shard, and only learns from the response
+/// that a write overtook the read.
 #[test]
-fn a_costly_list_keeps_its_place_among_its_events_and_delays_no_other_connection() {
+fn an_expensive_list_stays_ordered_with_its_events_and_delays_no_other_connection() {
     for (replicas, attempts) in [(3, 1), (1, 2)] {
         let mut scene = Scene::new(replicas);
         let at = scene.node(false);
@@ -335,7 +338,7 @@ fn a_partitioned_lock_holder_is_disconnected_before_its_lock_is_released() {
 }
 
 #[test]
-fn a_session_moves_with_its_ephemerals_and_its_old_connection_ends() {
+fn a_session_moves_with_its_ephemeral_znodes_and_its_old_connection_is_closed() {
     let mut scene = Scene::new(3);
     let old = scene.connect(0, 0);
     scene.write(old, create("/mine", Mode::Ephemeral, false));
@@ -349,7 +352,7 @@ fn a_session_moves_with_its_ephemerals_and_its_old_connection_ends() {
 }
 
 #[test]
-fn a_client_that_does_not_read_gets_no_more_responses_until_it_does() {
+fn responses_are_paused_while_a_client_does_not_read() {
     let mut scene = Scene::new(3);
     let client = scene.connect(0, 0);
     scene.write(
@@ -388,7 +391,7 @@ fn the_leader_deletes_a_znode_after_its_ttl_and_a_container_after_its_last_child
     }
 }
 
-/// The client lost all the watches that it set again.
+/// Regression test: the client lost all of the watches that it was re-registering.
 #[test]
 fn a_forbidden_read_does_not_fail_the_other_reads_of_its_batch() {
     let mut scene = Scene::new(3);
@@ -401,7 +404,7 @@ fn a_forbidden_read_does_not_fail_the_other_reads_of_its_batch() {
     assert_eq!(scene.event(ann), "/a");
 }
 
-/// It closed every connection that had a watch.
+/// Regression test: a revocation closed every connection that had a watch.
 #[test]
 fn a_revocation_stops_watch_events_only_for_the_affected_user() {
     let mut scene = Scene::new(3);
@@ -415,13 +418,13 @@ fn a_revocation_stops_watch_events_only_for_the_affected_user() {
     scene.write(root, create("/a", Mode::Persistent, false));
     assert_eq!(scene.event(root), "/a");
     scene.reply(root);
-    // An event would come before this response.
+    // Any event would be delivered before this response.
     scene.read_all(ann, Vec::new());
     scene.reply(ann);
 }
 
 #[test]
-fn a_watch_from_before_authentication_was_enabled_closes_its_connection_when_it_fires() {
+fn a_watch_from_before_auth_was_enabled_closes_its_connection_when_it_fires() {
     let mut scene = Scene::new(3);
     let early = scene.connect(0, 0);
     scene.read(early, watch("/", WatchKind::Recursive));
@@ -436,7 +439,7 @@ fn a_client_that_reads_no_events_is_closed_while_other_watches_fire_once() {
     let mut scene = Scene::new(3);
     let writer = scene.connect(0, 0);
     let deaf = scene.connect(0, 0);
-    // An event counts with its ACL.
+    // An event's size includes its ACL.
     let identity = Identity { scheme: Scheme::Sasl, id: vec![b'a'; 4000].into() };
     let acls = [Acl::world(permission::ALL), Acl { permissions: permission::ALL, identity }].into();
     scene.write(writer, Op::SetAcl { path: "/".into(), acls, version: -1 });
@@ -463,7 +466,7 @@ fn a_client_that_reads_no_events_is_closed_while_other_watches_fire_once() {
 }
 
 #[test]
-fn batch_that_exceeds_the_quota_runs_one_by_one_and_keeps_its_connection() {
+fn a_batch_that_exceeds_the_quota_is_applied_one_by_one_and_keeps_its_connection() {
     let mut scene = Scene::new(3);
     let client = scene.connect(scene.node(false), 0);
     scene.write(client, create("/old", Mode::Persistent, false));
@@ -481,7 +484,7 @@ fn batch_that_exceeds_the_quota_runs_one_by_one_and_keeps_its_connection() {
     }
 }
 
-/// Connects a writer and so many watchers of `/a` at a node.
+/// Connects a writer and `watchers` watchers of `/a` to a node.
 fn watched_znode(scene: &mut Scene, at: usize, watchers: usize) -> (Client, Vec<Client>) {
     let writer = scene.connect(at, 0);
     scene.write(writer, create("/a", Mode::Persistent, false));
@@ -495,7 +498,8 @@ fn watched_znode(scene: &mut Scene, at: usize, watchers: usize) -> (Client, Vec<
     (writer, (0..watchers).map(watcher).collect())
 }
 
-/// A transaction of 2,000 changes took seconds of one turn for 200 watchers, and every group elected a new leader.
+/// Regression test: with 200 watchers, a transaction of 2,000 changes made one turn last seconds,
+/// so every group elected a new leader.
 #[test]
 fn events_for_many_watchers_are_spread_over_turns() {
     const CHANGES: usize = 1000;
@@ -517,11 +521,12 @@ fn events_for_many_watchers_are_spread_over_turns() {
 }
 
 #[test]
-fn watchers_are_closed_when_too_many_changes_wait_and_other_clients_go_on() {
+fn watchers_are_closed_when_too_many_changes_are_queued_and_other_clients_continue() {
     let mut scene = Scene::new(3);
     let at = scene.node(true);
     let (writer, watchers) = watched_znode(&mut scene, at, 20);
-    // A change counts with the ACL of its znode, and each entry of that is work for each watcher.
+    // A change's size includes the ACL of its znode, and every ACL entry must be checked for every
+    // watcher.
     let entry = |number: usize| Acl {
         permissions: permission::ALL,
         identity: Identity { scheme: Scheme::Sasl, id: format!("{number:032}").into() },
@@ -540,7 +545,7 @@ fn watchers_are_closed_when_too_many_changes_wait_and_other_clients_go_on() {
     }
 }
 
-/// Four small transactions kept the responses of all other clients waiting for 25 s.
+/// Regression test: four small transactions delayed the responses to all other clients by 25 s.
 #[test]
 fn watchers_are_closed_when_their_events_are_far_behind() {
     let mut scene = Scene::new(3);
@@ -571,7 +576,8 @@ impl Scene {
         assert!(matches!(changed, Response::Keyspaces(_)), "{changed:?}");
     }
 
-    /// Begins a rebuild that stays in its copy for some seconds, because the new shard has no space.
+    /// Starts a rebuild that is stuck in its copy phase for several seconds, because the new shard
+    /// has no disk space.
     fn begin_slow_copy(&mut self, replicas: usize) {
         self.change_keyspaces(KeyspaceChange::SetQuota { keyspace: keyspace(), quota: Some(1) });
         let new = NewKeyspace {
@@ -592,7 +598,8 @@ impl Scene {
     }
 }
 
-/// To take up a session was a write, so a client that had lost its member could not even read until the copy was complete.
+/// Regression test: resuming a session required a write, so a client that had lost its member could
+/// not even read until the copy finished.
 #[test]
 fn a_session_moves_during_a_copy_and_its_old_connection_never_writes_again() {
     let cancelled = RebuildStage::Cancelled(CancelReason::Operator);
@@ -626,7 +633,8 @@ fn a_session_moves_during_a_copy_and_its_old_connection_never_writes_again() {
         scene.pass(Duration::from_secs(1));
         assert_eq!(scene.stage(), end);
 
-        // The network may have delayed a write, and the client has not taken up its session yet.
+        // Simulate a write that was delayed in the network and arrives before the client has
+        // resumed its session.
         let delayed = Command::Close { session: old.session };
         let refused = scene.cluster.answer(0, about(keyspace(), Body::Write(delayed.into())));
         let Response::Service(ServiceResponse::ZooKeeper(refused)) = refused else { panic!() };

@@ -1,4 +1,5 @@
-//! Consistency levels: what each serves at a node that is behind, how long it waits, and what it costs.
+//! Tests consistency levels: what each one serves on a lagging node, how long it waits, and what it
+//! costs.
 
 use crate::harness::{Cluster, get, put};
 use base::consistency::{Consistency, Level, Positions};
@@ -14,7 +15,8 @@ const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// The level that a read gets within a second, and how many whole milliseconds it takes.
+/// Sends a read with a one-second timeout. Returns the level at which it was served, and its
+/// latency in whole milliseconds.
 fn read(
     cluster: &mut Cluster,
     at: usize,
@@ -34,7 +36,7 @@ fn read(
     (level, cluster.now.since(began).as_millis())
 }
 
-/// Writes, and returns what the writer's session has seen.
+/// Performs a write, and returns the log positions that the writer's session has seen.
 fn write(cluster: &mut Cluster, at: usize) -> Positions {
     let id = cluster.ask(at, put("k", "v"));
     let mut seen = Positions::default();
@@ -48,7 +50,8 @@ fn wait(cluster: &mut Cluster, span: Duration) {
     cluster.run(|cluster| cluster.now >= end);
 }
 
-/// A cluster with a follower that has just been cut off, and sessions that wrote before and after that.
+/// Returns a cluster with a follower that has just been partitioned, and sessions that wrote before
+/// and after the partition.
 fn with_follower_behind() -> (Cluster, usize, [Positions; 2]) {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);

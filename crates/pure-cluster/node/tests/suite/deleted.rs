@@ -1,4 +1,4 @@
-//! What was deleted costs nothing, however much of it there ever was.
+//! Tests that deleted keyspaces leave no lasting overhead, no matter how many there were.
 
 use crate::harness::pair;
 use crate::harness::{Cluster, plain};
@@ -10,7 +10,7 @@ use node::event::{Body, Response};
 
 const NAME: &str = "passing";
 
-/// Makes a keyspace of so many shards, waits until all nodes have it, and deletes it.
+/// Creates a keyspace with `shards` shards, waits until all nodes have it, and deletes it.
 fn make_and_delete(cluster: &mut Cluster, shards: usize) {
     let name = NAME.into();
     let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
@@ -39,7 +39,7 @@ fn make_and_delete(cluster: &mut Cluster, shards: usize) {
     }
 }
 
-/// Writes enough for the log to drop its oldest files.
+/// Writes enough data for the log to drop its oldest segments.
 fn turn_the_log_over(cluster: &mut Cluster) {
     for _ in 0..40 {
         let put = Put { value: Some(vec![7; 5000].into()), ..pair("key", "") };
@@ -48,8 +48,8 @@ fn turn_the_log_over(cluster: &mut Cluster) {
     }
 }
 
-/// Each shard left its vote in the file that says where the log begins, until that file was too large
-/// to be written: then all nodes stopped, and did so again at every start.
+/// Regression test: each deleted shard left its vote in the floor file, until the file was too
+/// large to write. All nodes then crashed, and did so again on every start.
 #[test]
 fn the_log_floor_does_not_grow_with_deleted_shards() {
     let mut cluster = Cluster::new();
@@ -71,8 +71,8 @@ fn the_log_floor_does_not_grow_with_deleted_shards() {
     make_and_delete(&mut cluster, 25);
 }
 
-/// A node that has not heard of a deletion answers for the old keyspace. If there were a new one of the same
-/// name by then, what its clients write would be lost.
+/// A node that has not learned of a deletion still serves the old keyspace. If a new keyspace with
+/// the same name existed by then, that node's writes would be lost.
 #[test]
 fn a_deleted_keyspace_name_is_reserved_while_a_node_may_still_serve_it() {
     let mut cluster = Cluster::new();

@@ -1,5 +1,5 @@
-//! A write that another node should have proposed and did not: it is done all the
-//! same, or the reason is told, and never is it done twice.
+//! Tests forwarded writes that the receiving node did not propose. Such a write must either be
+//! applied or fail with a reason, and must never be applied twice.
 
 use crate::harness;
 use model::Unavailable;
@@ -44,7 +44,7 @@ fn a_write_during_a_leadership_transfer_is_applied_once_by_the_new_leader() {
     assert!(leads(&cluster, next));
 }
 
-/// One that has space leads, and could keep nothing on a majority of disks.
+/// The leader has free space, but cannot replicate anything to a majority of disks.
 #[test]
 fn every_node_rejects_puts_with_no_space_when_a_majority_of_disks_is_full() {
     let mut cluster = Cluster::new();
@@ -69,7 +69,7 @@ fn every_node_rejects_puts_with_no_space_when_a_majority_of_disks_is_full() {
     revision(&cluster.answer(full[0], delete("k")));
 }
 
-/// A node that has no vote yet has others do what its clients ask.
+/// A node without a vote forwards its clients' requests to other nodes.
 #[test]
 fn a_duplicated_remote_request_is_applied_once() {
     if crate::isolation::ran_in_own_process() {

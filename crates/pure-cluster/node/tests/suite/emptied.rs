@@ -1,4 +1,4 @@
-//! Members that return on an empty disk: when they are replaced, and when they must wait.
+//! Tests members that restart with a wiped disk: when they are replaced, and when they must wait.
 
 use crate::harness::links::Links;
 use crate::harness::{Cluster, about, options, pair, plain, put, revision};
@@ -12,10 +12,10 @@ use node::event::{Body, Joining, Note, ReplacementObstacle, Response};
 use node::lane::boot::{BootOptions, boot};
 use std::time::Duration;
 
-/// Many times as long as a replacement takes.
+/// A duration that is many times longer than a replacement takes.
 const LONG: Duration = Duration::from_secs(10);
 
-/// Kills a node, and returns the disk that it had.
+/// Kills a node and wipes its disk. Returns the old disk.
 pub(crate) fn empty(cluster: &mut Cluster, at: usize) -> MemoryDisk {
     cluster.kill(at);
     cluster.notes.retain(|(node, _)| *node != at);
@@ -26,7 +26,8 @@ pub(crate) fn is_ready(cluster: &Cluster, at: usize) -> bool {
     cluster.notes.contains(&(at, Note::Ready))
 }
 
-/// A cluster with a key in `default`, and a keyspace of two shards with so many replicas.
+/// Returns a cluster with a key in `default`, and a keyspace with two shards of `replicas` replicas
+/// each.
 fn filled(members: usize, replicas: usize) -> Cluster {
     let mut cluster = Cluster::founded(members, options);
     cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
@@ -51,7 +52,7 @@ fn groups(cluster: &Cluster) -> Vec<GroupId> {
 }
 
 #[test]
-fn all_three_members_are_emptied_in_turn_and_each_votes_everywhere_when_it_is_ready() {
+fn all_three_members_are_wiped_in_turn_and_each_votes_in_all_groups_once_ready() {
     let mut cluster = filled(3, 3);
     for at in 0..3 {
         let old = metadata(&cluster).members().get(id(&cluster, at)).unwrap().clone();
@@ -65,7 +66,8 @@ fn all_three_members_are_emptied_in_turn_and_each_votes_everywhere_when_it_is_re
             assert_eq!(lane(&cluster, at).members(group).unwrap().voters(), members, "{group}");
         }
     }
-    // Beside an id that is gone, a fourth voter would be needed for every quorum.
+    // With one ID permanently gone, a group of four voters would need all remaining voters for
+    // every quorum.
     let has_four = |(_, note): &(usize, Note)| matches!(note, Note::Members { group, members } if *group <= GroupId::DEFAULT && !members.is_joint() && members.voters().len() > 3);
     assert!(!cluster.notes.iter().any(has_four));
     cluster.kill(0);
@@ -78,7 +80,7 @@ fn all_three_members_are_emptied_in_turn_and_each_votes_everywhere_when_it_is_re
 }
 
 #[test]
-fn two_of_five_members_that_are_emptied_at_once_are_both_replaced() {
+fn two_of_five_members_wiped_at_once_are_both_replaced() {
     let mut cluster = filled(5, 5);
     for at in [1, 3] {
         empty(&mut cluster, at);
@@ -89,7 +91,7 @@ fn two_of_five_members_that_are_emptied_at_once_are_both_replaced() {
 }
 
 #[test]
-fn an_emptied_member_waits_for_a_quorum_of_the_others() {
+fn a_wiped_member_waits_for_a_quorum_of_the_others() {
     let mut cluster = filled(3, 3);
     let old = id(&cluster, 2);
     cluster.kill(1);
@@ -103,7 +105,8 @@ fn an_emptied_member_waits_for_a_quorum_of_the_others() {
     assert_ne!(id(&cluster, 2), old);
 }
 
-/// Empties all members but the first, which is away at first, and asserts that none of them ever votes.
+/// Wipes all members except the first, which is initially down, and asserts that none of them ever
+/// votes.
 fn assert_nothing_is_founded(cluster: &mut Cluster) {
     let emptied = 1..cluster.nodes.len();
     cluster.kill(0);
@@ -116,17 +119,18 @@ fn assert_nothing_is_founded(cluster: &mut Cluster) {
     assert!(emptied.clone().all(|at| !lane(cluster, at).may_vote() && !is_ready(cluster, at)));
 }
 
-/// Four of five heard from three others that they had no earlier disk, and began an empty cluster with the old id.
+/// Regression test: four of five members each heard from three others that they had no previous
+/// disk, and bootstrapped an empty cluster with the old ID.
 #[test]
-fn emptied_members_do_not_found_the_cluster_again() {
+fn wiped_members_do_not_bootstrap_the_cluster_again() {
     for members in [3, 5] {
         assert_nothing_is_founded(&mut filled(members, 3));
     }
 }
 
-/// Their flags give them ids whose disks the metadata has forgotten.
+/// The IDs derived from their flags belong to disks that the metadata no longer tracks.
 #[test]
-fn members_that_were_replaced_before_do_not_found_the_cluster_again() {
+fn previously_replaced_members_do_not_bootstrap_the_cluster_again() {
     let mut cluster = filled(3, 3);
     for at in [1, 2] {
         empty(&mut cluster, at);
@@ -137,7 +141,7 @@ fn members_that_were_replaced_before_do_not_found_the_cluster_again() {
 }
 
 #[test]
-fn a_member_that_is_emptied_twice_is_replaced_twice() {
+fn a_member_that_is_wiped_twice_is_replaced_twice() {
     let mut cluster = filled(3, 3);
     for _ in 0..2 {
         let old = id(&cluster, 2);
@@ -149,7 +153,7 @@ fn a_member_that_is_emptied_twice_is_replaced_twice() {
 }
 
 #[test]
-fn a_member_is_not_replaced_while_its_old_disk_is_heard() {
+fn a_member_is_not_replaced_while_a_node_with_its_old_disk_is_running() {
     let mut cluster = filled(3, 3);
     let old = id(&cluster, 2);
     let disk = empty(&mut cluster, 2);
@@ -163,7 +167,7 @@ fn a_member_is_not_replaced_while_its_old_disk_is_heard() {
 }
 
 #[test]
-fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
+fn a_node_with_the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
     let mut cluster = filled(3, 3);
     let old = id(&cluster, 2);
     let disk = empty(&mut cluster, 2);
@@ -177,7 +181,7 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
     assert_eq!(boot(&mut cluster.disks[2], &options("c", 1), cluster.now).unwrap().me, old);
 }
 
-/// The successor of another member has the metadata already, but still copies `default`.
+/// Another member's replacement already has the metadata, but is still copying `default`.
 #[test]
 #[ignore = "long"]
 fn a_member_is_not_replaced_while_default_needs_its_disk() {
@@ -210,7 +214,7 @@ fn a_member_is_not_replaced_while_default_needs_its_disk() {
 }
 
 #[test]
-fn the_only_holder_of_a_shard_waits_until_its_disk_is_back_or_the_keyspace_is_deleted() {
+fn a_shard_with_one_wiped_replica_waits_until_the_disk_returns_or_the_keyspace_is_deleted() {
     let mut cluster = filled(3, 1);
     let shard = metadata(&cluster).keyspaces().shards().next().unwrap().clone();
     let at = (0..3).find(|at| shard.nodes == [id(&cluster, *at)]).unwrap();
@@ -235,7 +239,7 @@ fn the_only_holder_of_a_shard_waits_until_its_disk_is_back_or_the_keyspace_is_de
 }
 
 #[test]
-fn an_emptied_learner_stays_a_learner() {
+fn a_wiped_learner_stays_a_learner() {
     let mut cluster = filled(3, 3);
     grow(&mut cluster, 4, true);
     let old = id(&cluster, 3);
@@ -248,7 +252,7 @@ fn an_emptied_learner_stays_a_learner() {
     assert!(lane(&cluster, 0).members(GroupId::DEFAULT).unwrap().learns(new));
 }
 
-/// A disk whose operations fail from some point on, as if the process had ended there.
+/// A disk whose operations all fail after a certain point, which simulates a crash at that point.
 struct Interrupted<'a> {
     disk: &'a mut MemoryDisk,
     operations_left: usize,
@@ -260,7 +264,7 @@ impl Disk for Interrupted<'_> {
             self.operations_left = left;
             return self.disk.perform(op);
         }
-        // A removal may end after any file.
+        // A removal may be interrupted after any file.
         if let DiskOp::Remove { files } = op {
             self.disk.perform(DiskOp::Remove { files: files.into_iter().step_by(2).collect() });
         }
@@ -269,7 +273,7 @@ impl Disk for Interrupted<'_> {
 }
 
 #[test]
-fn a_directory_changes_its_id_as_a_whole_at_every_crash_point_and_only_if_it_has_never_voted() {
+fn changing_a_directory_id_is_atomic_and_only_allowed_if_it_has_never_voted() {
     let mut cluster = filled(3, 3);
     let old = id(&cluster, 2);
     let mut voted = empty(&mut cluster, 2);
@@ -297,9 +301,10 @@ fn a_directory_changes_its_id_as_a_whole_at_every_crash_point_and_only_if_it_has
     }
 }
 
-/// The log of the crashed start had another cluster id, so the node never started again.
+/// Regression test: the log left by the crashed start had a different cluster ID, so the node could
+/// never start again.
 #[test]
-fn a_first_start_that_crashes_leaves_a_directory_that_starts_with_other_flags() {
+fn after_a_crash_during_the_first_start_a_node_can_start_with_other_flags() {
     let first = options("c", 7);
     let second = BootOptions { members: first.members[..1].into(), ..options("a", 8) };
     for operations_left in 0.. {

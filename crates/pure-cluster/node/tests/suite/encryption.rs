@@ -1,4 +1,5 @@
-//! Encrypted directories: wrong keys, and rotations that meet crashes, full disks and damage. The matrix has the rest.
+//! Tests encrypted data directories with wrong keys, and key rotation combined with crashes, full
+//! disks and damage. The matrix covers the remaining cases.
 
 use crate::checkpoints::three_voters;
 use crate::harness::{Cluster, NAMES, options};
@@ -13,7 +14,8 @@ use std::time::Duration;
 
 pub(crate) const SECRET: &str = "a secret of a client";
 
-/// The master key with this number. All keys of a test share one cipher, so that its random values do not repeat.
+/// Returns the master key with this number. All keys in a test share one cipher, so that its random
+/// values never repeat.
 pub(crate) fn key(number: u8) -> Key {
     thread_local!(static ANY: Key = TestCipher::master(0, &[]).current);
     ANY.with(|it| it.with_bytes([number; KEY_BYTES]))
@@ -42,19 +44,19 @@ pub(crate) fn rotate(cluster: &mut Cluster, at: usize, master: u8) {
     cluster.run(|it| lane(it, at).encryption().handled > before);
 }
 
-/// Whether all files of all running nodes are under their current keys.
+/// Returns true if all files of all running nodes are encrypted with their current keys.
 pub(crate) fn is_encrypted(cluster: &Cluster) -> bool {
     let states = cluster.nodes.iter().flatten().map(|it| it.lane.encryption());
     states.into_iter().all(|it| !it.has_plaintext && !it.is_rotating)
 }
 
-/// The name of a file that has these bytes.
+/// Returns the name of a file that contains these bytes.
 pub(crate) fn file_with<'a>(disk: &'a MemoryDisk, part: &[u8]) -> Option<&'a str> {
     let has_part = |content: &[u8]| content.windows(part.len()).any(|it| it == part);
     disk.contents().find(|(_, content)| has_part(content)).map(|(name, _)| name)
 }
 
-/// A cluster that has written checkpoints and recycled segments.
+/// Returns a cluster that has written checkpoints and recycled segments.
 fn filled(options: fn(&str, u64) -> BootOptions) -> Cluster {
     let mut cluster = Cluster::started(options);
     cluster.run(Cluster::led);
@@ -74,7 +76,7 @@ fn restart(cluster: &mut Cluster, at: usize, options: fn(&str, u64) -> BootOptio
 }
 
 #[test]
-fn a_wrong_or_missing_key_fails_the_start_and_changes_no_byte() {
+fn a_wrong_or_missing_key_prevents_startup_and_modifies_nothing() {
     let mut cluster = filled(with_first_key);
     cluster.kill(0);
     let disk = &mut cluster.disks[0];
@@ -88,7 +90,8 @@ fn a_wrong_or_missing_key_fails_the_start_and_changes_no_byte() {
     assert!(!lane(&cluster, 0).is_healing());
 }
 
-/// The disk fails from each operation of a conversion or a rotation on, and then loses its power.
+/// Fails the disk at each operation of a conversion or rotation in turn, and then simulates a power
+/// loss.
 #[test]
 #[ignore = "long"]
 fn a_crash_at_any_step_of_a_rotation_loses_nothing() {
@@ -147,7 +150,7 @@ fn a_crash_at_any_step_of_a_rotation_loses_nothing() {
 }
 
 #[test]
-fn after_a_rotation_no_file_names_the_old_data_key() {
+fn after_a_rotation_no_file_refers_to_the_old_data_key() {
     let mut cluster = filled(with_first_key);
     let old = lane(&cluster, 0).encryption().data_key;
     assert!(file_with(&cluster.disks[0], &old.0.to_le_bytes()).is_some());
@@ -177,7 +180,8 @@ fn a_conversion_keeps_uncommitted_entries_and_needs_no_quorum() {
     assert_eq!(cluster.get(leader, "uncommitted").as_deref(), Some(SECRET.as_bytes()));
 }
 
-/// A replica without a state writes no checkpoint, so nothing removed these chunks, and they kept the old key in use.
+/// Regression test: a replica without state writes no checkpoint, so these chunks were never
+/// removed and kept the old key in use.
 #[test]
 #[ignore = "long"]
 fn the_chunks_of_an_abandoned_first_fetch_do_not_block_a_rotation() {
@@ -213,7 +217,7 @@ fn the_chunks_of_an_abandoned_first_fetch_do_not_block_a_rotation() {
 }
 
 #[test]
-fn a_new_data_key_is_refused_if_the_disk_has_no_room_for_the_copies() {
+fn a_new_data_key_is_rejected_if_the_disk_has_no_space_for_the_copies() {
     let mut cluster =
         filled(|name, seed| BootOptions { reserve_bytes: 1 << 16, ..with_first_key(name, seed) });
     let used = cluster.disks[0].used();
@@ -226,7 +230,7 @@ fn a_new_data_key_is_refused_if_the_disk_has_no_room_for_the_copies() {
 }
 
 #[test]
-fn a_conversion_waits_for_disk_space_and_says_that_plaintext_is_left() {
+fn a_conversion_waits_for_disk_space_and_reports_the_remaining_plaintext() {
     let mut cluster = filled(options);
     restart(&mut cluster, 0, with_first_key);
     let used = cluster.disks[0].used();
@@ -240,7 +244,7 @@ fn a_conversion_waits_for_disk_space_and_says_that_plaintext_is_left() {
 }
 
 #[test]
-fn a_rotation_on_a_full_disk_is_refused_and_keeps_the_old_keys() {
+fn a_rotation_on_a_full_disk_is_rejected_and_keeps_the_old_keys() {
     let mut cluster = filled(with_first_key);
     let before = lane(&cluster, 0).encryption();
     cluster.disks[0].limit(Some(0));

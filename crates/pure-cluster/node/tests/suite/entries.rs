@@ -1,4 +1,4 @@
-//! Every kind of entry keeps the bytes with which it was released. A new kind gets a sample here.
+//! Tests that every kind of entry keeps its released encoding. Add a sample here for each new kind.
 
 use crate::harness::fixtures::assert_unchanged;
 use crate::harness::pair;
@@ -46,7 +46,7 @@ fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M
 }
 
 #[test]
-fn steps_of_rebuilds_keep_their_bytes_and_their_versions() {
+fn rebuild_steps_keep_their_encoding_and_versions() {
     let samples: Vec<(RebuildAction, &[u8], Version)> = vec![
         (RebuildAction::Enter(ShardPhase::Sealed), &[3, 3], Version::V1),
         (RebuildAction::AllowLocks, &[4], Version::V1),
@@ -63,7 +63,7 @@ fn steps_of_rebuilds_keep_their_bytes_and_their_versions() {
 }
 
 #[test]
-fn golden_entries_of_etcd_are_unchanged() {
+fn golden_etcd_entries_are_unchanged() {
     use etcd::{Command, Compare, CompareHow, CompareWith, DeleteRange, RangeQuery, Txn, TxnOp};
     let range = KeyRange::Span { start: "a".into(), end: "b".into() };
     let delete = DeleteRange { range: range.clone(), want_previous: true };
@@ -94,7 +94,7 @@ fn golden_entries_of_etcd_are_unchanged() {
 }
 
 #[test]
-fn golden_entries_of_zookeeper_are_unchanged() {
+fn golden_zookeeper_entries_are_unchanged() {
     use zookeeper::{Acl, Attachment, Code, Command, Mode, Op, permission};
     let session = Attachment { id: 4, owner: Revision(2) };
     let acls = || [Acl::world(permission::ALL)].into();
@@ -162,7 +162,7 @@ fn actions_of_agents(
 }
 
 #[test]
-fn golden_entries_of_consul_are_unchanged() {
+fn golden_consul_entries_are_unchanged() {
     use consul::{AclPolicy, Action, Check, Command, Event, Node, Op, Secret};
     use consul::{AclRole, DefaultPolicy, Service, Session, Target, Token, Uuid, Verb};
     let id = Uuid(7);
@@ -232,7 +232,7 @@ fn changes_of_users() -> Vec<UsersChange> {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one line for each kind of change")]
-fn golden_entries_of_the_metadata_are_unchanged() {
+fn golden_metadata_entries_are_unchanged() {
     let node = NodeId(9);
     let group = GroupId(2);
     let urls = || vec!["http://a:1".to_owned()];

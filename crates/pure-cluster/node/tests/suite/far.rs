@@ -1,4 +1,4 @@
-//! Nodes that are far from each other: how long their clients wait for reads.
+//! Tests read latency when nodes are connected by high-latency links.
 
 use crate::harness::{Cluster, get, options};
 use base::Time;
@@ -7,16 +7,16 @@ use node::lane::boot::{BootOptions, Timing};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// What a server has unless it is told otherwise.
+/// The default timing of a server.
 const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(100), election: Duration::from_millis(1000) };
 
-/// A cluster whose nodes have connections that keep their order and take their time.
+/// A cluster whose nodes are connected by ordered links with a fixed delay.
 struct Far {
     cluster: Cluster,
-    /// From any node to any other.
+    /// The one-way delay between any two nodes.
     delay: Duration,
-    /// What is on its way, in the order of arrival.
+    /// The events in flight, in order of arrival.
     flights: VecDeque<(Time, usize, Event)>,
 }
 
@@ -29,7 +29,7 @@ impl Far {
         Self { cluster, delay: trip / 2, flights: VecDeque::new() }
     }
 
-    /// Does one thing; time passes if there is nothing to do now.
+    /// Processes the next event, or advances time if none is due.
     fn next(&mut self) {
         let Self { cluster, flights, .. } = self;
         if let Some((at, event)) = cluster.outgoing.pop_front() {
@@ -52,7 +52,7 @@ impl Far {
         (0..cluster.nodes.len()).for_each(|at| cluster.step(at, Event::Timeout));
     }
 
-    /// How long a client of a node waits for its answer.
+    /// Sends a request to a node, and returns the response and its latency.
     fn time(&mut self, at: usize, ask: Request) -> (Response, Duration) {
         let began = self.cluster.now;
         let id = self.cluster.ask(at, ask);
@@ -63,9 +63,9 @@ impl Far {
     }
 }
 
-/// A question is not asked anew before its answer can be here.
+/// A read index query must not be retried before its response has had time to arrive.
 #[test]
-fn a_linearizable_read_is_answered_on_any_link() {
+fn a_linearizable_read_succeeds_at_any_latency() {
     for trip in [30, 100, 300, 500].map(Duration::from_millis) {
         let mut far = Far::new(trip);
         let leader = far.cluster.leader();

@@ -1,4 +1,4 @@
-//! A node fetches a checkpoint onto a disk that does not give it back.
+//! Tests a node that fetches a checkpoint onto a disk from which it cannot be read back.
 
 use crate::harness::Cluster;
 use base::GroupId;
@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// It fetched the chunks again as fast as the network and the disks allowed.
+/// Regression test: the node refetched the chunks as fast as the network and the disks allowed.
 #[test]
 #[ignore = "long"]
 fn refetching_of_unreadable_chunks_backs_off() {

@@ -1,5 +1,5 @@
-//! A full disk is no death: writes are refused, everything else goes on, and so
-//! do writes when there is room again.
+//! Tests that a node survives a full disk. It rejects writes but keeps serving everything else, and
+//! accepts writes again once space is freed.
 
 use crate::harness::{Cluster, KEYSPACE, about, get, put};
 use base::Time;
@@ -16,7 +16,7 @@ fn is_done(answer: &Response) -> bool {
     matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
-/// There is a leader everywhere.
+/// Returns a cluster in which every group has a leader.
 fn settled() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
@@ -28,7 +28,8 @@ fn fill(cluster: &mut Cluster, at: usize) {
     cluster.disks[at].limit(Some(used));
 }
 
-/// Puts at one node until it refuses for want of room; says how many were done.
+/// Writes to one node until a put is rejected for lack of space. Returns the number of successful
+/// puts.
 fn put_until_refused(cluster: &mut Cluster, at: usize) -> usize {
     let mut done = 0;
     for _ in 0..5000 {
@@ -45,7 +46,7 @@ fn wait(cluster: &mut Cluster, span: Duration) {
     cluster.run(|cluster| cluster.now >= until);
 }
 
-/// Puts at one node until its disk is full.
+/// Writes to one node until its disk is full.
 fn put_until_full(cluster: &mut Cluster, at: usize) {
     for _ in 0..5000 {
         if cluster.has_no_room(at) {
@@ -56,7 +57,8 @@ fn put_until_full(cluster: &mut Cluster, at: usize) {
     panic!("never full");
 }
 
-/// It refused its own clients, while the others could take what they wrote.
+/// Regression test: the leader rejected its own clients' writes, although the other nodes could
+/// have stored them.
 #[test]
 #[ignore = "long"]
 fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
@@ -66,7 +68,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
     fill(&mut cluster, full);
     put_until_full(&mut cluster, full);
     cluster.run(|cluster| !cluster.nodes[full].as_ref().unwrap().lane.leads(base::GroupId(1)));
-    // More than what is left of its log.
+    // Write more than the remaining space in its log.
     for _ in 0..3000 {
         assert!(is_done(&cluster.put(full, "fill", VALUE)));
     }
@@ -89,8 +91,8 @@ fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
     assert!(is_done(&cluster.put(full, "after", "taken")));
 }
 
-/// The others go on without the full one, and it comes back by itself, however
-/// far behind it is.
+/// The other nodes continue without the full one, which recovers automatically no matter how far
+/// behind it is.
 #[test]
 #[ignore = "long"]
 fn a_follower_with_a_full_disk_catches_up_once_space_is_freed() {
@@ -135,7 +137,7 @@ fn a_cluster_with_full_disks_serves_reads_restarts_and_resumes_writes() {
     (0..3).for_each(|at| assert!(is_done(&cluster.answer(at, put("after", "taken")))));
 }
 
-/// A checkpoint that found no room leaves nothing behind, and the older ones stay.
+/// A checkpoint that runs out of space leaves no files behind, and the older checkpoints are kept.
 #[test]
 fn a_checkpoint_that_fills_the_disk_is_removed_and_retried_later() {
     let mut cluster = settled();
@@ -151,7 +153,8 @@ fn a_checkpoint_that_fills_the_disk_is_removed_and_retried_later() {
         assert!(is_done(&cluster.put(at, Box::leak(key.clone().into_boxed_str()), VALUE)));
     }
     let before = chunks(&mut cluster);
-    // Room for a segment, not for the state: the log goes on until it is short too.
+    // Leave space for a segment but not for a checkpoint, so that the log keeps growing until it
+    // also runs out.
     let used = cluster.disks[at].used();
     cluster.disks[at].limit(Some(used + (33 << 10)));
     put_until_full(&mut cluster, at);

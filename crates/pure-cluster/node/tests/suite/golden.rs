@@ -1,9 +1,12 @@
-//! The data directories of every release open in every later build, once an upgrade has raised them to a supported
-//! version. Those from before the first release are refused
-//! untouched. See [`crate::harness::fixtures`] for how they are made.
+//! Tests that every later build can open the data directories of every release, once they have been
+//! upgraded to a supported version.
 //!
-//! Each release has three nodes' directories with several terms. They hold data of etcd under Raft, of ZooKeeper under
-//! Zab and of Consul under Multi-Paxos: the older keys in checkpoints, and the newest in the log.
+//! Directories from before the first release are rejected and left unchanged. See
+//! [`crate::harness::fixtures`] for how the fixtures are generated.
+//!
+//! Each release has the directories of three nodes, spanning several terms. They contain etcd data
+//! under Raft, ZooKeeper data under Zab and Consul data under Multi-Paxos. The older keys are in
+//! checkpoints, and the newest are in the log.
 
 use crate::harness::fixtures::{self, folder, releases};
 use crate::harness::{Cluster, about, as_administrator, options, plain, put, revision};
@@ -25,7 +28,7 @@ use std::time::Duration;
 use zookeeper::{Acl, Attachment, Mode, Outcome, permission};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
-/// Each API has these keys. The value of each is its name.
+/// The keys written through each API. Each key's value is its name.
 const KEYS: [&str; 8] = ["/0", "/1", "/2", "/3", "/4", "/5", "/6", "/7"];
 
 fn load(folder: &Path) -> MemoryDisk {
@@ -104,7 +107,7 @@ fn assert_in_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     assert!(matches!(&found[0], Outcome::Data { data: Some(it), .. } if it == key), "{found:?}");
 }
 
-/// Runs a cluster through changes of leader, and saves its directories and its traffic.
+/// Runs a cluster through several leader changes, and saves its directories and network traffic.
 fn make(folder: &Path) {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         protocol: Some(ProtocolKind::Raft),
@@ -137,7 +140,7 @@ fn make(folder: &Path) {
         pause(&mut cluster);
     }
     let traffic = cluster.traffic.take().unwrap();
-    // With the usual options no further checkpoint is due.
+    // With the default options, no further checkpoint is due.
     let mut cluster = open(cluster.disks);
     pause(&mut cluster);
     write_to_all_apis(&mut cluster, 0, last);
@@ -149,7 +152,8 @@ fn make(folder: &Path) {
     fixtures::write(folder, "traffic", &one_of_each_kind(&traffic));
 }
 
-/// The longest message of each kind and group, each in a frame of its own. Groups and eras must be below 128.
+/// Returns the longest message of each kind and group, each in its own frame. Group and era numbers
+/// must be below 128.
 fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
     let mut longest: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
     for frame in frames {
@@ -157,7 +161,7 @@ fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
         while let [kind, a, b, c, d, group, ..] = *rest {
             let message;
             (message, rest) = rest.split_at(5 + u32::from_le_bytes([a, b, c, d]) as usize);
-            // The message of a protocol begins with the protocol, a version and its own kind.
+            // A consensus message starts with its protocol, a version and its own kind.
             let inner = if kind == 1 { &message[15..18] } else { &[][..] };
             let kept = longest.entry([&[kind, group][..], inner].concat()).or_default();
             if kept.len() < message.len() {
@@ -168,7 +172,7 @@ fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
     longest.into_values().collect()
 }
 
-/// The directories name their protocol.
+/// Returns options for opening the stored directories, which record their own protocol.
 fn stored_options(name: &str, seed: u64) -> BootOptions {
     BootOptions { protocol: None, ..options(name, seed) }
 }
@@ -196,7 +200,8 @@ pub(crate) fn at_version_1() -> Cluster {
     cluster
 }
 
-/// Raises the version, and restarts the nodes with this build. Their checkpoints of the metadata are still of version 1.
+/// Raises the cluster version and restarts the nodes with this build. Their metadata checkpoints
+/// are still at version 1.
 pub(crate) fn finish_upgrade(mut cluster: Cluster) -> Cluster {
     let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
     assert!(matches!(cluster.answer(0, as_administrator(raise)), Response::Members(_)));
@@ -225,7 +230,7 @@ fn assert_closed(cluster: &mut Cluster, is_closed: bool) {
 }
 
 #[test]
-fn a_directory_at_version_1_is_refused_and_left_as_it_is() {
+fn a_directory_at_version_1_is_rejected_and_left_unchanged() {
     let contents = |disk: &MemoryDisk| {
         Vec::from_iter(disk.contents().map(|(name, it)| (name.to_string(), it.to_vec())))
     };
@@ -266,7 +271,7 @@ fn acls_from_version_1_close_an_upgraded_and_a_recovered_cluster() {
 }
 
 #[test]
-fn golden_directories_open_and_hold_what_was_acknowledged() {
+fn golden_directories_open_and_contain_all_acknowledged_writes() {
     if let Some(folder) = fixtures::folder_to_write() {
         make(&folder);
     }
@@ -292,7 +297,7 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
 }
 
 #[test]
-fn a_directory_of_an_earlier_format_is_refused_and_left_as_it_is() {
+fn a_directory_with_an_older_format_is_rejected_and_left_unchanged() {
     let mut disk = load(&folder("2").join("a"));
     let error = boot(&mut disk, &options("a", 1), Time::ZERO).err().unwrap().to_string();
     assert!(error.contains("incompatible version of Trimaran (format 2)"), "{error}");

@@ -1,5 +1,5 @@
-//! A log that lost something: its node is non-voting until it is whole, and healed by the
-//! others without a person.
+//! Tests the repair of damaged logs. The node does not vote until its log has been repaired from
+//! its peers, which happens automatically.
 
 use crate::harness::{Cluster, get, options, plain, put};
 use crate::removal::remove;
@@ -39,7 +39,7 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// One bit of a body in the middle of the log.
+/// Flips one bit in a record body in the middle of the log.
 fn spoil(disk: &mut MemoryDisk) {
     let (file, _) = disk.list().unwrap().into_iter().find(|(it, _)| it.ends_with(".seg")).unwrap();
     let content = disk.content(&file).unwrap();
@@ -80,8 +80,8 @@ fn a_damaged_log_is_repaired_from_peers_and_its_node_votes_again() {
     assert!(!report.contains("repaired"), "{report}");
 }
 
-/// A new log needs room. Without it the start is refused, wherever it ends, and nothing
-/// is lost by that.
+/// A new log needs disk space. Without it the node refuses to start, and no data is lost regardless
+/// of which step fails.
 #[test]
 fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     let mut cluster = filled();
@@ -90,7 +90,7 @@ fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     let disk = &mut cluster.disks[hurt];
     spoil(disk);
     let options = options(["a", "b", "c"][hurt], 9);
-    // Not even for the mark, then for nothing but the mark, twice.
+    // First leave no space for the repair marker, and then twice leave space for only the marker.
     for room in [0, 4096, 4096] {
         disk.limit(Some(disk.used() + room));
         let refused = boot(disk, &options, cluster.now).map(|it| it.report).unwrap_err();
@@ -106,7 +106,8 @@ fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     assert_eq!(traces(&mut cluster.disks[hurt]), [""; 0]);
 }
 
-/// Until every other node has spoken it counts for nothing, however often it starts.
+/// The node must not count toward a quorum until it has heard from every other node, even across
+/// restarts.
 #[test]
 fn a_node_under_repair_counts_for_no_quorum_even_after_a_restart() {
     let mut cluster = filled();
@@ -134,7 +135,7 @@ fn a_node_under_repair_counts_for_no_quorum_even_after_a_restart() {
     cluster.run(whole);
 }
 
-/// A majority lost something: nobody leads, and all that was lost is still there.
+/// If a majority is damaged, no leader is elected and the damaged logs are preserved.
 #[test]
 fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     let mut cluster = filled();
@@ -156,7 +157,7 @@ fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     assert!(traces(&mut cluster.disks[0]).iter().any(|it| it.ends_with(".seg")));
 }
 
-/// Its state is empty, which a client could not tell from data that was deleted.
+/// The node's state is empty, and a client could not distinguish that from deleted data.
 #[test]
 fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     let mut cluster = filled();
@@ -176,7 +177,7 @@ fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     assert!(matches!(cluster.answer(hurt, read()), Response::Service(_)));
 }
 
-/// Only its peers could tell it that the cluster is not new.
+/// The node can only learn from its peers that the cluster already exists.
 #[test]
 fn a_node_on_an_empty_disk_serves_nothing_without_its_peers() {
     let mut cluster = filled();
@@ -194,7 +195,8 @@ fn backup() -> Request {
     plain(Body::Read(StateQuery::Snapshot { partial: true }))
 }
 
-/// Checks both while the wait after the start lasts, and long after it.
+/// Asserts that a node serves nothing, both during the initial wait after startup and long after
+/// it.
 fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
     for request in [backup(), read(), backup(), read()] {
         let response = cluster.answer(at, request);
@@ -209,7 +211,7 @@ fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
     }
 }
 
-/// Damages the head and the first record of each segment, so that a replay reads nothing.
+/// Damages the header and first record of each segment, so that replay reads nothing.
 pub(crate) fn damage_log(disk: &mut MemoryDisk) {
     for file in segments(disk) {
         assert!(disk.rot(&file, 0, 4) && disk.rot(&file, HEAD_BYTES as u64 + 20, 4));
@@ -227,7 +229,7 @@ fn segments(disk: &mut MemoryDisk) -> Vec<String> {
     names.filter(|it| it.starts_with("wal-") && it.ends_with(".seg")).collect()
 }
 
-/// What the startup record of a node has.
+/// Returns the peers in a node's startup record.
 fn peers_of(cluster: &Cluster, at: usize) -> Vec<Peer> {
     metadata(cluster)
         .members()
@@ -252,10 +254,11 @@ fn grown_from_one(has_checkpoint: bool) -> Cluster {
     cluster
 }
 
-/// Release 0.1 looked for peers among the initial members, and refused to start.
+/// Regression test: release 0.1 only looked for peers among the initial members, and refused to
+/// start.
 #[test]
 #[ignore = "long"]
-fn the_founder_of_a_grown_cluster_is_repaired_and_never_acts_alone() {
+fn the_initial_member_of_a_grown_cluster_is_repaired_and_never_acts_alone() {
     for (has_checkpoint, has_record) in [(false, false), (false, true), (true, false), (true, true)]
     {
         let mut cluster = grown_from_one(has_checkpoint);
@@ -302,7 +305,7 @@ fn a_node_is_repaired_after_all_other_initial_members_were_replaced() {
     assert_eq!(cluster.get(0, "a").as_deref(), Some(&b"4"[..]));
 }
 
-/// Release 0.1 set the only copy aside, and waited for the removed members.
+/// Regression test: release 0.1 quarantined the only copy and waited for the removed members.
 #[test]
 fn the_last_member_of_a_shrunk_cluster_refuses_to_start_and_keeps_its_log() {
     let mut cluster = filled();
@@ -339,7 +342,7 @@ fn assert_refuses_damaged_log(mut cluster: Cluster) {
     }
 }
 
-/// The repair begins at a checkpoint of version 1, without the entry that has raised the version.
+/// The repair starts from a version 1 checkpoint, without the entry that raised the version.
 #[test]
 fn a_node_of_an_upgraded_cluster_repairs_its_log() {
     let mut cluster = crate::golden::finish_upgrade(crate::golden::at_version_1());

@@ -1,4 +1,4 @@
-//! A follower whose disk does nothing has all that it needs in memory: its clients notice nothing.
+//! Tests that a follower with a hung disk keeps serving its clients from memory.
 
 use crate::harness::{Cluster, KEYSPACE, get, revision};
 use base::limits::INFLIGHT_MESSAGES_MAX;
@@ -8,7 +8,7 @@ use node::event::{
     Caller, Consistency, Event, Events, Filter, Response, ServiceResponse, WatchEvent, WatchOpen,
 };
 
-/// The revision of the key that a node answers with.
+/// Returns the key's revision as read from a node.
 fn seen(cluster: &mut Cluster, at: usize, level: Consistency) -> Revision {
     let answer = cluster.answer(at, get("a", level));
     let Response::Service(ServiceResponse::Etcd(reply)) = answer else {
@@ -18,7 +18,7 @@ fn seen(cluster: &mut Cluster, at: usize, level: Consistency) -> Revision {
     range.kvs[0].modified
 }
 
-/// What the watch of a node was told last.
+/// Returns the latest revision that the node's watch has received.
 fn told(cluster: &Cluster) -> Revision {
     let newest = |(_, event): &(WatchKey, WatchEvent)| match event {
         WatchEvent::Changes { changes: Events::Etcd(batches), .. } => {
@@ -29,9 +29,10 @@ fn told(cluster: &Cluster) -> Revision {
     cluster.watched.iter().rev().find_map(newest).unwrap_or_default()
 }
 
-/// Its clients see every write, by reads at both levels and by watches.
+/// Asserts that the hung node's clients see every write, through reads at both levels and through
+/// watches.
 fn serves(cluster: &mut Cluster, hung: usize, leader: usize) {
-    // More than may be on its way to a follower that answers nothing.
+    // Write more than the in-flight limit for a follower that does not acknowledge.
     for _ in 0..3 * INFLIGHT_MESSAGES_MAX {
         let newest = revision(&cluster.put(leader, "a", "new"));
         assert_eq!(seen(cluster, hung, Consistency::LINEARIZABLE), newest);

@@ -1,4 +1,4 @@
-//! Each cluster has one random identity for life.
+//! Tests that each cluster has one random identity that never changes.
 
 use crate::backup_all::{backups, restored, sharded};
 use crate::harness::{Cluster, options};
@@ -7,7 +7,7 @@ use base::ClusterIdentity;
 use node::lane::boot::BootOptions;
 use std::time::Duration;
 
-/// The identity that all nodes show after a while.
+/// Waits for a while, and returns the identity that all nodes report.
 fn identity(cluster: &mut Cluster) -> Option<ClusterIdentity> {
     let end = cluster.now + Duration::from_secs(3);
     cluster.run(|it| it.now >= end);
@@ -18,7 +18,8 @@ fn identity(cluster: &mut Cluster) -> Option<ClusterIdentity> {
     first
 }
 
-/// The harness gives every new cluster the same seeds.
+/// Returns options with a different seed. By default, the harness gives every new cluster the same
+/// seeds.
 fn with_other_seed(name: &str, seed: u64) -> BootOptions {
     options(name, seed + 100)
 }
@@ -29,7 +30,7 @@ fn restart_all(cluster: &mut Cluster) {
 }
 
 #[test]
-fn an_identity_outlives_restarts_and_the_same_flags_found_another() {
+fn an_identity_survives_restarts_and_a_new_bootstrap_gets_a_different_one() {
     let mut cluster = Cluster::new();
     let first = identity(&mut cluster).unwrap();
     restart_all(&mut cluster);

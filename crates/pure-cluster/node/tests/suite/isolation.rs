@@ -1,11 +1,13 @@
-//! Isolates the tests that read the counters of `sometimes!`, which all threads of a process share.
+//! Isolates tests that read the `sometimes!` counters, which are shared by all threads of a
+//! process.
 
 use std::process::Command;
 use std::{env, thread};
 
 const CHILD: &str = "TRIMARAN_TEST_CHILD";
 
-/// Runs the calling test alone in a child process and returns true. In that child it returns false.
+/// Runs the calling test alone in a child process and returns true. In the child process, returns
+/// false.
 pub(crate) fn ran_in_own_process() -> bool {
     if env::var_os(CHILD).is_some() {
         return false;

@@ -1,4 +1,4 @@
-//! Keyspaces of several shards: every node serves all keys, wherever they are.
+//! Tests sharded keyspaces. Every node serves all keys, regardless of which nodes hold them.
 
 use crate::harness::Cluster;
 use crate::harness::about;
@@ -87,7 +87,7 @@ fn is_done(answer: &Response) -> bool {
     matches!(answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(_), .. })))
 }
 
-/// Four nodes, and twelve shards that three of them hold.
+/// Returns a cluster with four nodes, and twelve shards with three replicas each.
 fn sharded() -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::new();
     let peer_urls = vec!["http://d:2380".into()];
@@ -138,7 +138,8 @@ fn every_node_serves_every_key() {
     }
 }
 
-/// The watch was refused, though its client had seen that the keyspace was made.
+/// Regression test: the watch was rejected, although its client had already seen the keyspace being
+/// created.
 #[test]
 fn a_watch_waits_until_its_node_learns_of_a_new_keyspace() {
     let mut cluster = Cluster::new();
@@ -178,7 +179,8 @@ fn a_watch_waits_until_its_node_learns_of_a_new_keyspace() {
     assert!(*refused == nowhere && *opened != nowhere, "{opened:?}");
 }
 
-/// One cluster speaks all three: each keyspace its own, through crashes, checkpoints and starts.
+/// One cluster runs all three protocols. Each keyspace keeps its own across crashes, checkpoints
+/// and restarts.
 #[test]
 fn each_keyspace_keeps_its_own_protocol_across_restarts() {
     let mut cluster = Cluster::new();
@@ -229,7 +231,7 @@ fn put_on(key: &str, lease: i64) -> Request {
     write(Command::Put(Put { lease: Some(lease), ..pair(key, "v") }))
 }
 
-/// A lease, renewed or not; its keys if not.
+/// Returns a request that renews a lease or, if `renew` is false, lists its keys.
 fn lease(id: i64, renew: bool) -> Request {
     about(
         KeyspaceId::named(ORDERS),
@@ -237,7 +239,7 @@ fn lease(id: i64, renew: bool) -> Request {
     )
 }
 
-/// Goes on for so many seconds; a lease is renewed every half second, if one is.
+/// Runs the cluster for `seconds`, renewing the given lease, if any, every half second.
 fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
     for half in 0..2 * seconds {
         if let Some(id) = renewed {
@@ -252,7 +254,7 @@ fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
     }
 }
 
-/// A lease lives in one shard, and keys of all shards live as long as it does.
+/// A lease is stored in one shard, but keys in any shard can be attached to it.
 #[test]
 fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     let (mut cluster, keys) = sharded();
@@ -297,7 +299,7 @@ fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     }
     let revoke = write(Command::LeaseRevoke { id: revoked });
     assert!(is_done(&cluster.answer(0, revoke)));
-    // One is renewed for longer than it was granted, through the crash of a node.
+    // Renew a lease for longer than its TTL, across a node crash.
     let whole = |cluster: &mut Cluster| {
         found(cluster.answer(1, read(range(KeyRange::From("c".into()), 0)))).count
     };
@@ -329,7 +331,7 @@ fn cross_shard_writes_are_rejected_and_single_shard_writes_succeed() {
         assert!(is_done(&cluster.answer(at, put("customer-0/city"))));
         let answer = cluster.answer(at, write(delete(KeyRange::From("customer-".into()))));
         assert_eq!(answer, Response::Error(SeveralShards::Range(12).into()));
-        // All keys of one customer are in one shard.
+        // All keys of one customer are in the same shard.
         let answer = cluster.answer(at, write(delete(of("customer-0/", "customer-00"))));
         let Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::DeleteRange { deleted, .. }),
@@ -423,7 +425,7 @@ fn deleting_a_keyspace_removes_its_replicas_and_files() {
     );
     cluster.run(|cluster| cluster.outgoing.is_empty());
     assert_eq!(files(&mut cluster), 0);
-    // Another one of that name is another one.
+    // A new keyspace with the same name gets a new group.
     assert_eq!(create(&mut cluster, 2, wanted(1, Some(1)))[0].shards[0].group, base::GroupId(14));
     for at in 0..4 {
         let one = KeyRange::One(Bytes::copy_from_slice(keys[0].as_bytes()));
@@ -456,8 +458,8 @@ fn invalid_keyspace_changes_are_rejected_with_the_reason() {
     assert_eq!(ask(KeyspaceChange::Create(wanted(2, None))), refused(KeyspaceError::Exists));
 }
 
-/// Found by a benchmark that made a keyspace as soon as the cluster answered: it was refused, or
-/// had one replica for ever, because no other member had said its name yet.
+/// Regression test: a keyspace created right after startup was either rejected or permanently left
+/// with one replica, because the other members had not registered their names yet.
 #[test]
 fn a_keyspace_waits_for_members_that_are_about_to_start() {
     let mut cluster = Cluster::new();
@@ -465,7 +467,7 @@ fn a_keyspace_waits_for_members_that_are_about_to_start() {
     assert!(keyspaces[0].shards.iter().all(|shard| shard.nodes.len() == 3), "{keyspaces:?}");
 }
 
-/// Nobody waits for ever for a member that was let in and never comes.
+/// Keyspace creation must not wait forever for a member that was added but never starts.
 #[test]
 fn a_member_that_never_started_does_not_count_for_keyspace_placement() {
     let mut cluster = Cluster::new();
@@ -479,7 +481,8 @@ fn a_member_that_never_started_does_not_count_for_keyspace_placement() {
     assert!(matches!(cluster.answer(1, make(None)), Response::Keyspaces(_)));
 }
 
-/// How many shards each node holds, as the directory has it; nothing while any moves.
+/// Returns the number of shards on each node according to the metadata, or `None` while any shard
+/// is moving.
 fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
     let Response::Keyspaces(keyspaces) =
         cluster.answer(at, plain(Body::Read(StateQuery::Keyspaces)))
@@ -502,8 +505,8 @@ fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
     settled.then(|| nodes.into_iter().map(holds).collect())
 }
 
-/// Goes on until so many nodes share the 36 replicas evenly, as the plan allows it, and those
-/// who run beside them hold none.
+/// Runs until the 36 replicas are spread as evenly as the plan allows over `nodes` nodes, and any
+/// other running nodes hold none.
 fn until_spread(cluster: &mut Cluster, at: usize, nodes: usize) {
     let least = [9, 8, 6][nodes - 3];
     let most = [12, 10, 8][nodes - 3];
@@ -545,17 +548,17 @@ fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     cluster.join(fifth, members);
     until_spread(&mut cluster, 0, 5);
     all_is_there(&mut cluster, 4, 40);
-    // One that is drained holds nothing, and serves everything.
+    // A drained node holds no shards but still serves all keys.
     let first = cluster.nodes[0].as_ref().unwrap().me;
     let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: first, on }));
     assert!(matches!(cluster.answer(1, drain(true)), Response::Keyspaces(_)));
     until_spread(&mut cluster, 0, 4);
     all_is_there(&mut cluster, 0, 40);
     assert!(matches!(cluster.answer(0, drain(false)), Response::Keyspaces(_)));
-    // Back again, with the promises that it gave when it held them first.
+    // When the node gets its shards back, it must still honour the promises that it made earlier.
     until_spread(&mut cluster, 1, 5);
     assert!(keys.iter().all(|key| is_done(&cluster.answer(0, put(key)))));
-    // One that is gone for good is replaced, sooner or later.
+    // A permanently dead node is eventually replaced.
     cluster.kill(3);
     until_spread(&mut cluster, 1, 4);
     all_is_there(&mut cluster, 2, 40);
@@ -569,9 +572,10 @@ fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     all_is_there(&mut cluster, 2, 40);
 }
 
-/// What is left when these nodes are all that there is, and which shards nobody has.
+/// Rescues a cluster from the surviving nodes `left`. Returns it with the shards that had no
+/// surviving replica.
 pub(crate) fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
-    // What is on its way arrives: a majority has what was acknowledged, and not everybody.
+    // Let replication finish first. An acknowledged write is only guaranteed to be on a majority.
     let soon = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= soon);
     let survivors: Vec<Survivor> = { left.iter() }

@@ -1,5 +1,5 @@
-//! Leases over whole clusters: never early, known to the leader alone, asked
-//! for anywhere.
+//! Tests leases in whole clusters. A lease never expires early, is tracked by the leader, and can
+//! be queried on any node.
 
 use crate::harness::{Cluster, KEYSPACE, about};
 use base::Time;
@@ -47,12 +47,12 @@ fn ask(cluster: &mut Cluster, at: usize, id: i64, renew: bool) -> (LeaseStatus, 
     }
 }
 
-/// Lets the cluster live until this time, with reads that keep it going.
+/// Runs the cluster until `end`, using reads to keep it active.
 fn live_until(cluster: &mut Cluster, end: Time) {
     cluster.run(|cluster| cluster.now >= end);
 }
 
-/// The time at which the key is found to be gone, as a client at `at` sees it.
+/// Returns the time at which a client of the node `at` first sees that the key is deleted.
 fn gone(cluster: &mut Cluster, at: usize) -> Time {
     while cluster.get(at, "k").is_some() {
         let next = cluster.now + Duration::from_millis(100);
@@ -109,7 +109,8 @@ fn the_first_failover_restores_the_full_ttl_of_a_lease() {
     assert!(end >= killed + TTL, "{end} after {killed}");
 }
 
-/// Kills the leader and starts it again once another one serves. Says how long that took.
+/// Kills the leader, and restarts it once a new leader is serving. Returns the duration of the
+/// failover.
 fn fail_over(cluster: &mut Cluster) -> Duration {
     let leader = cluster.leader();
     let killed = cluster.now;
@@ -120,8 +121,8 @@ fn fail_over(cluster: &mut Cluster) -> Duration {
     took
 }
 
-/// Once each new leader gave every lease its full time again, and the lock of a dead holder
-/// never ended if leaders died more often.
+/// Regression test: each new leader reset every lease to its full TTL, so a dead holder's lock
+/// never expired if leaders failed more often than that.
 #[test]
 fn an_unrenewed_lease_expires_despite_repeated_failovers() {
     for every in [1, 4, 9].map(Duration::from_secs) {
@@ -150,7 +151,7 @@ fn a_renewed_lease_survives_repeated_failovers() {
     hang(&mut cluster, 0, lease);
     let mut renewed = cluster.now;
     for round in 0..12 {
-        // Twice under each leader: the log knows of the first renewal alone.
+        // Renew twice under each leader, because only the first renewal is recorded in the log.
         for at in [round % 3, (round + 1) % 3] {
             let next = renewed + TTL / 3;
             live_until(&mut cluster, next);

@@ -1,5 +1,5 @@
-//! Nodes that are far apart: what is late is not asked for again, and what was lost with its
-//! connection is, without a word to any client.
+//! Tests high-latency and lossy links. Delayed messages are not retransmitted, and messages lost
+//! with their connection are retransmitted without any client noticing.
 
 use crate::harness;
 use model::UnknownOutcome;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A cluster with a leader, whose connections take so long from then on; and who does not lead.
+/// Returns a cluster whose links have this delay and rate, along with its leader and a follower.
 fn far(delay: Duration, rate: u64) -> (Cluster, usize, usize) {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "before"));
@@ -44,7 +44,7 @@ fn bulk(cluster: &Cluster, from: usize, to: usize) -> usize {
 }
 
 #[test]
-fn a_write_whose_connection_is_replaced_is_applied_once_and_answered() {
+fn a_write_whose_connection_is_replaced_is_applied_once_and_acknowledged() {
     let (mut cluster, leader, at) = far(20 * MS, 12_500_000);
     for (round, (lost, from, to)) in
         [(10 * MS, at, leader), (30 * MS, leader, at), (50 * MS, leader, at)]
@@ -62,7 +62,7 @@ fn a_write_whose_connection_is_replaced_is_applied_once_and_answered() {
     }
 }
 
-/// A firewall that forgets a connection tells nobody.
+/// A firewall that drops a connection's state notifies neither side.
 #[test]
 fn open_connections_that_deliver_nothing_are_replaced() {
     let (_, leader, at) = far(MS, 12_500_000);
@@ -79,12 +79,12 @@ fn open_connections_that_deliver_nothing_are_replaced() {
     }
 }
 
-/// What they carry would be lost, and the next ones would be late too.
+/// Replacing them would lose the data in flight, and the new connections would be just as slow.
 #[test]
 fn delayed_connections_are_not_replaced() {
     let (mut cluster, _, at) = far(MS, 12_500_000);
     pass(&mut cluster, 3_000 * MS);
-    // All that follows waits behind what was sent now.
+    // Everything sent later queues up behind this request.
     cluster.links.as_mut().unwrap().delay = 300 * MS;
     let id = cluster.ask(at, put("k", "after"));
     pass(&mut cluster, 50 * MS);
@@ -118,7 +118,7 @@ fn a_lease_renewal_over_a_slow_link_succeeds_without_a_retry() {
     assert!(cluster.now.since(asked) < 900 * MS, "one question, one round of leadership");
 }
 
-/// A node without a vote has others do what its clients ask.
+/// A node without a vote forwards its clients' requests to other nodes.
 #[test]
 fn a_slow_remote_request_is_not_resent_to_another_node() {
     let mut cluster = Cluster::new();
@@ -132,7 +132,7 @@ fn a_slow_remote_request_is_not_resent_to_another_node() {
     pass(&mut cluster, 400 * MS);
     assert_eq!(cluster.get(learner, "k").as_deref(), Some(b"before".as_slice()));
     cluster.links = Some(Links::new(200 * MS, 12_500_000));
-    // The sudden delay looks like silence for a moment.
+    // The sudden delay briefly makes the peers look unresponsive.
     pass(&mut cluster, 3_000 * MS);
     let before = [0, 1, 2].map(|at| bulk(&cluster, learner, at));
     let answer = cluster.answer(learner, get("k", Consistency::LINEARIZABLE));
@@ -141,7 +141,8 @@ fn a_slow_remote_request_is_not_resent_to_another_node() {
     assert_eq!(asked, 1);
 }
 
-/// A write may have been done by a process that is gone: the next one on that machine knows nothing of it.
+/// The previous process may have applied the write, and the restarted process has no record of
+/// that.
 #[test]
 fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
     let mut cluster = Cluster::new();
@@ -197,7 +198,7 @@ fn larger(name: &str, seed: u64) -> BootOptions {
     }
 }
 
-/// A chunk takes longer than a leader may be silent.
+/// Transferring one chunk takes longer than the leader's failure timeout.
 #[test]
 fn a_checkpoint_is_sent_only_once_over_a_low_bandwidth_link() {
     if crate::isolation::ran_in_own_process() {

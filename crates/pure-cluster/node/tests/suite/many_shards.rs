@@ -1,4 +1,5 @@
-//! Many shards are created, read and moved in batches. Times are the cluster's own, so they are exact.
+//! Tests that large numbers of shards are created, read and moved in batches. All times are
+//! simulated, so they are exact.
 
 use crate::harness::{Cluster, get, options, plain, put, result, revision};
 use base::limits::MOVES_MAX;
@@ -74,7 +75,7 @@ fn range(response: Response) -> RangeResult {
 }
 
 #[test]
-fn new_shards_are_led_as_planned_within_an_election_timeout_and_survive_a_restart() {
+fn new_shards_get_their_planned_leaders_within_an_election_timeout_and_survive_a_restart() {
     let mut cluster = four_nodes();
     let shards = create(&mut cluster, 200);
     let start = cluster.now;
@@ -88,7 +89,7 @@ fn new_shards_are_led_as_planned_within_an_election_timeout_and_survive_a_restar
 }
 
 #[test]
-fn replicas_that_find_the_disk_full_are_created_once_it_has_space() {
+fn replicas_that_hit_a_full_disk_are_created_once_space_is_freed() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "v"));
     let used = cluster.disks[2].used();
@@ -127,10 +128,11 @@ fn a_range_over_quiescent_shards_wakes_none() {
 }
 
 #[test]
-fn a_quiescent_replica_that_has_missed_a_write_serves_no_old_value() {
+fn a_quiescent_replica_that_missed_a_write_serves_no_stale_value() {
     let query = Query::Range(RangeQuery::of(KeyRange::From("k".into())));
     let reads = [get("k", Consistency::LINEARIZABLE), plain(Body::Read(query.into()))];
-    // Either its peers say that they have moved on, or they do not get its question.
+    // Either the peers respond that the group has moved on, or they never receive the replica's
+    // query.
     for (read, is_heard) in reads.iter().flat_map(|read| [(read, true), (read, false)]) {
         let mut cluster = Cluster::new();
         create(&mut cluster, 6);
@@ -150,7 +152,7 @@ fn a_quiescent_replica_that_has_missed_a_write_serves_no_old_value() {
     }
 }
 
-/// It waited for the request's timeout, five seconds.
+/// Regression test: the write waited for the full five-second request timeout.
 #[test]
 fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
     let mut cluster = four_nodes();
@@ -166,7 +168,8 @@ fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
     assert!(cluster.now.since(start) < election_timeout() * 3 / 2);
 }
 
-/// Drains the fourth node. Returns the most shards that moved at one time, and how long it took.
+/// Drains the fourth node. Returns the maximum number of concurrent shard moves, and the duration
+/// of the drain.
 fn drain(cluster: &mut Cluster) -> (usize, Duration) {
     let node = cluster.nodes[3].as_ref().unwrap().me;
     let start = cluster.now;

@@ -1,5 +1,5 @@
-//! Nodes come and go while the cluster serves: each gets what was written, a vote when it
-//! has that, and hears when it is no member any more.
+//! Tests membership changes while the cluster is serving. A new node receives the data and then a
+//! vote, and a removed node learns of its removal.
 
 use crate::harness::{Cluster, get, options, plain, revision};
 use base::{GroupId, NodeId};
@@ -21,7 +21,7 @@ fn add(cluster: &mut Cluster, at: usize, learner: bool) -> (NodeId, Vec<Member>)
     }
 }
 
-/// A node is let in and started. Says where it is.
+/// Adds and starts a node. Returns its index.
 fn join(cluster: &mut Cluster, at: usize) -> usize {
     let (me, members) = add(cluster, at, false);
     cluster.join(me, members)
@@ -35,7 +35,7 @@ fn id(cluster: &Cluster, at: usize) -> NodeId {
     cluster.nodes[at].as_ref().unwrap().me
 }
 
-/// Waits until these decide in both groups, and no others, as all of them see it.
+/// Waits until all of these nodes agree that they are exactly the voters of both groups.
 fn until_voters(cluster: &mut Cluster, all: &[usize]) {
     let mut ids: Vec<NodeId> = all.iter().map(|at| id(cluster, *at)).collect();
     ids.sort_unstable();
@@ -56,7 +56,7 @@ fn a_joining_node_receives_the_data_and_becomes_a_voter() {
     until_voters(&mut cluster, &[0, 1, 2, d]);
     cluster.run(|it| it.notes.contains(&(d, node::event::Note::Ready)));
     assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"1"[..]));
-    // Four: without it, and one more, they are no majority.
+    // With four voters and one of them down, the new node is needed for a majority.
     let first = cluster.leader();
     let second = (0..3).find(|at| *at != first).unwrap();
     cluster.kill(second);
@@ -72,8 +72,8 @@ fn a_joining_node_receives_the_data_and_becomes_a_voter() {
     assert_eq!(shown.client_urls, ["http://d:2379"]);
 }
 
-/// What a client hears at a node that has nothing yet is what the others have, and nothing that it
-/// hears there later is older.
+/// A node without data must return the same results as the others, and its later results must never
+/// be older.
 #[test]
 fn a_joining_node_forwards_requests_and_serves_no_stale_reads() {
     let mut cluster = Cluster::new();
@@ -134,7 +134,7 @@ fn data_survives_the_replacement_of_every_member() {
     }
     assert_eq!(cluster.get(4, "k").as_deref(), Some(&b"1"[..]));
     assert_eq!(revision(&cluster.put(5, "k", "2")).0, 3);
-    // All of them start again from what their disks say.
+    // Restart all nodes from their disks.
     let mut names = Vec::new();
     for at in 3..6 {
         cluster.kill(at);
@@ -148,7 +148,7 @@ fn data_survives_the_replacement_of_every_member() {
 fn a_dead_node_is_replaced() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
-    // One that leads nothing: what goes to a leader that dies may or may not be done.
+    // Pick a node that leads no group, because a write to a crashed leader has an unknown outcome.
     let leads = |at: &usize| {
         let lane = &cluster.nodes[*at].as_ref().unwrap().lane;
         lane.leads(GroupId::METADATA) || lane.leads(GroupId::DEFAULT)
@@ -164,7 +164,7 @@ fn a_dead_node_is_replaced() {
     until_voters(&mut cluster, &[one, two, d]);
     cluster.kill(one);
     revision(&cluster.put(two, "k", "2"));
-    // The dead one comes back, and hears that it has been replaced.
+    // The dead node restarts and learns that it has been replaced.
     cluster.start(dead);
     cluster.run(|cluster| cluster.removed == [dead]);
     assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"2"[..]));
@@ -189,7 +189,8 @@ fn a_node_rejoins_after_its_original_peers_were_replaced_while_it_was_down() {
         assert!(matches!(left, Response::Members(_)), "{left:?}");
         if gone == b {
             cluster.run(|cluster| cluster.removed == [1]);
-            // Its place must be filled before another one goes: one of three is away.
+            // One of three nodes is down, so each removed member must be replaced before the next
+            // removal.
         }
     }
     cluster.start(0);
@@ -228,7 +229,8 @@ fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     let b = id(&cluster, 1);
     let c = id(&cluster, 2);
     let leader = cluster.leader();
-    // One of three is silent: of the two that would be left, both are needed.
+    // One of three nodes is unresponsive, and both of the remaining two would be needed for a
+    // quorum.
     let silent = (0..3).find(|at| *at != leader).unwrap();
     let other = (0..3).find(|at| *at != leader && *at != silent).unwrap();
     let other = id(&cluster, other);
@@ -246,9 +248,10 @@ fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     assert!(cluster.get(silent, "k").is_some());
 }
 
-/// The removal was accepted, and the joint configuration then needed the voter that hung.
+/// Regression test: the removal was accepted, and the joint configuration then needed the hung
+/// voter.
 #[test]
-fn a_live_voter_is_not_removed_just_after_another_has_begun_to_hang() {
+fn a_live_voter_is_not_removed_right_after_another_voter_hangs() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     crate::scaling::wait(&mut cluster, Duration::from_secs(1));

@@ -1,5 +1,5 @@
-//! Tests the moments of a shard move in which stale metadata or a lost message could lose a replica. Random schedules
-//! rarely hit these moments.
+//! Tests the points in a shard move at which stale metadata or a lost message could lose a replica.
+//! Random schedules rarely hit them.
 
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId, NodeId};
@@ -20,7 +20,7 @@ fn id(cluster: &Cluster, at: usize) -> NodeId {
     cluster.nodes[at].as_ref().unwrap().me
 }
 
-/// Creates a keyspace of one shard, and returns its group.
+/// Creates a keyspace with one shard, and returns its group.
 fn create(cluster: &mut Cluster, by: usize, replicas: usize) -> GroupId {
     let new = NewKeyspace {
         name: ORDERS.into(),
@@ -48,7 +48,7 @@ fn change(cluster: &mut Cluster, by: usize, change: KeyspaceChange) {
     assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
 }
 
-/// Runs for several election timeouts, with a check after every event.
+/// Runs for several election timeouts, calling `check` after every event.
 fn pass(cluster: &mut Cluster, mut check: impl FnMut(&Cluster)) {
     let end = cluster.now + Duration::from_secs(3);
     cluster.run(|cluster| {
@@ -57,7 +57,8 @@ fn pass(cluster: &mut Cluster, mut check: impl FnMut(&Cluster)) {
     });
 }
 
-/// Three nodes with a keyspace of one shard. Returns their positions too: the shard's leader, its followers, the rest.
+/// Returns a three-node cluster with a single-shard keyspace, the shard's group, and the node
+/// indexes: the leader first, then the followers, then the rest.
 fn sharded(replicas: usize) -> (Cluster, GroupId, [usize; 3]) {
     let mut cluster = Cluster::new();
     let group = create(&mut cluster, 0, replicas);
@@ -70,7 +71,8 @@ fn sharded(replicas: usize) -> (Cluster, GroupId, [usize; 3]) {
     (cluster, group, nodes)
 }
 
-/// Runs until `done`. For each (node, group) in `lost`, drops the frames with protocol messages of that group to it.
+/// Runs until `done`. For each (node, group) in `lost`, drops that group's consensus messages to
+/// that node.
 fn run_losing(
     cluster: &mut Cluster,
     lost: &[(usize, GroupId)],
@@ -99,7 +101,7 @@ fn stale_metadata_does_not_bring_back_a_replica_that_was_moved_away() {
     let nodes = vec![id(&cluster, to)];
     change(&mut cluster, from, KeyspaceChange::Place { group, nodes });
     cluster.run(|cluster| lane(cluster, to).leads(group));
-    // The node learns that the move is complete, but its log does not.
+    // The node learns that the move is complete, but cannot persist that in its log.
     cluster.stalled.insert(from);
     cluster.run(|cluster| lane(cluster, from).applied(group).is_none());
     let complete = lane(&cluster, from).applied(GroupId::METADATA);
@@ -131,7 +133,7 @@ fn a_leader_with_stale_metadata_does_not_undo_a_move() {
     let lost = [(stale, GroupId::METADATA)];
     cluster.ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
     run_losing(&mut cluster, &lost, |cluster| is_moved(cluster) && has_leader(cluster));
-    // After a restart it compares every group with its metadata again.
+    // After a restart, the node reconciles every group with its metadata again.
     cluster.kill(stale);
     cluster.start(stale);
     let end = cluster.now + Duration::from_millis(200);

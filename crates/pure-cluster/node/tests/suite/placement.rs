@@ -1,4 +1,5 @@
-//! Placement at its limits: the largest groups, uneven zones, maintenance during a repair, and moves that cannot go on.
+//! Tests placement edge cases: the largest groups, uneven zones, maintenance during a repair, and
+//! blocked moves.
 
 use crate::harness::{Cluster, NAMES, about, options, pair, plain, revision};
 use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
@@ -17,7 +18,7 @@ fn quick_repair(name: &str, seed: u64) -> BootOptions {
     BootOptions { repair, ..options(name, seed) }
 }
 
-/// The zone of the node with this name is the letter at its position.
+/// Returns options that put a node in the zone given by the character at its index in `zones`.
 fn in_zone(zones: &str, name: &str, seed: u64) -> BootOptions {
     let at = NAMES.iter().position(|it| *it == name).unwrap();
     BootOptions {
@@ -33,7 +34,8 @@ fn started(count: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
     cluster
 }
 
-/// Creates a keyspace of one shard. Returns its group, and the nodes that hold it and those that do not.
+/// Creates a keyspace with one shard. Returns its group, the nodes that hold it, and the nodes that
+/// do not.
 fn one_shard(cluster: &mut Cluster, replicas: usize) -> (GroupId, Vec<usize>, Vec<usize>) {
     let Response::Keyspaces(all) = create(cluster, 0, 1, replicas) else { panic!("not created") };
     wait(cluster, Duration::from_secs(2));
@@ -50,7 +52,7 @@ fn ids(cluster: &Cluster, nodes: &[usize]) -> Vec<NodeId> {
 }
 
 #[test]
-fn shard_with_the_most_replicas_replaces_a_dead_holder() {
+fn shard_with_the_maximum_replica_count_replaces_a_dead_replica() {
     let mut cluster = started(8, quick_repair);
     let (group, mut holders, others) = one_shard(&mut cluster, 7);
     cluster.kill(holders.remove(3));
@@ -70,7 +72,7 @@ fn shard_with_five_replicas_changes_three_at_once() {
 }
 
 #[test]
-fn one_spare_member_replaces_one_of_two_dead_holders() {
+fn one_spare_member_replaces_one_of_two_dead_replicas() {
     let mut cluster = started(6, quick_repair);
     let (group, holders, others) = one_shard(&mut cluster, 5);
     holders[..2].iter().for_each(|at| cluster.kill(*at));
@@ -90,7 +92,7 @@ fn offline_member_keeps_its_shards_while_another_zone_is_repaired() {
     };
     let offline = id(&cluster, 0);
     let before = held(&cluster, offline);
-    // A member that shares shards with it.
+    // Find a member that has shards in common with it.
     let shares =
         |at: &usize| held(&cluster, id(&cluster, *at)).iter().any(|it| before.contains(it));
     let victim = (1..6).find(shares).unwrap();
@@ -116,9 +118,10 @@ fn no_zone_has_half_of_the_votes_if_fewer_voters_avoid_it() {
     assert_eq!(zones.concat(), "aabbc");
 }
 
-/// The new holder may lead the metadata, and then the shard's leader does not even learn of the move.
+/// The target node may be the metadata leader, in which case the shard's leader does not even learn
+/// of the move.
 #[test]
-fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
+fn move_to_a_node_that_the_leader_cannot_reach_is_reported_with_the_reason() {
     for has_metadata in [true, false] {
         let mut cluster = started(5, options);
         let (group, holders, others) = one_shard(&mut cluster, 3);
@@ -153,7 +156,7 @@ fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
 }
 
 #[test]
-fn move_ends_if_its_new_holder_dies_and_there_is_no_spare() {
+fn move_is_cancelled_if_its_target_dies_and_there_is_no_spare() {
     let mut cluster = started(4, quick_repair);
     let (group, holders, others) = one_shard(&mut cluster, 3);
     let keyspace = metadata(&cluster).keyspaces().of_shard(group).unwrap().id;
@@ -171,9 +174,10 @@ fn move_ends_if_its_new_holder_dies_and_there_is_no_spare() {
     assert_eq!(voters(&cluster, group), Some(ids(&cluster, &holders)));
 }
 
-/// The shard stayed one replica short for as long as that disk hung, beside a healthy spare.
+/// Regression test: the shard stayed under-replicated as long as that disk hung, although a healthy
+/// spare was available.
 #[test]
-fn repair_goes_to_another_member_if_the_disk_of_the_new_holder_stalls() {
+fn repair_switches_to_another_member_if_the_target_disk_stalls() {
     let mut cluster = started(6, quick_repair);
     let (group, holders, others) = one_shard(&mut cluster, 3);
     let shard = |it: &Cluster| metadata(it).keyspaces().shard(group).unwrap().clone();
@@ -189,10 +193,10 @@ fn repair_goes_to_another_member_if_the_disk_of_the_new_holder_stalls() {
     assert!(!nodes.contains(&dead) && !nodes.contains(&id(&cluster, slow)), "{nodes:?}");
 }
 
-/// The moves to a member whose disk has stalled took the whole budget.
+/// Regression test: moves to a member with a stalled disk used up the whole move budget.
 #[test]
 #[ignore = "long"]
-fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
+fn moves_blocked_on_one_member_do_not_delay_the_repair_of_other_shards() {
     const SLOW: usize = 5;
     const VICTIM: usize = 4;
     let mut cluster = started(6, quick_repair);
@@ -203,7 +207,7 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
     drain(&mut cluster, true);
     let Response::Keyspaces(all) = create(&mut cluster, 0, 12, 3) else { panic!("not created") };
     wait(&mut cluster, Duration::from_secs(2));
-    // No shard is small.
+    // Write enough that no shard counts as small.
     for number in 0..150 {
         let put = etcd::Command::Put(pair(&format!("{number}"), &"v".repeat(60_000)));
         revision(&cluster.answer(0, about(all[0].id, Body::Write(put.into()))));
@@ -212,7 +216,7 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
     drain(&mut cluster, false);
     cluster.run(|it| shards(it).iter().filter(|shard| shard.moving).count() == MOVES_MAX);
     cluster.stalled.insert(SLOW);
-    // Until the stall is detected, the planner may begin further moves to that member.
+    // Until the stall is detected, the planner may start more moves to that member.
     wait(&mut cluster, Duration::from_secs(10));
     let slow = id(&cluster, SLOW);
     let dead = id(&cluster, VICTIM);
@@ -226,7 +230,7 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
     });
 }
 
-/// The vote went to the largest zone, which then had four of seven.
+/// Regression test: the vote went to the largest zone, which then had four of seven votes.
 #[test]
 #[ignore = "long"]
 fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
@@ -252,7 +256,7 @@ fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
 
 #[test]
 #[ignore = "long"]
-fn surplus_votes_go_without_a_standby_and_do_not_return_to_drained_members() {
+fn surplus_votes_are_removed_without_a_standby_and_do_not_return_to_drained_members() {
     let mut cluster = started(7, |name, seed| in_zone("abcabca", name, seed));
     let zones = |cluster: &mut Cluster| {
         wait(cluster, 4 * REPLACE_AFTER);

@@ -1,4 +1,4 @@
-//! A request has a deadline, and its response says where in which log it was served.
+//! Tests request deadlines, and the log positions that responses report.
 
 use crate::harness::{Cluster, about, get, pair, plain, put};
 use base::{GroupId, KeyspaceId};
@@ -19,7 +19,7 @@ fn served(cluster: &mut Cluster, at: usize, request: Request) -> Served {
 fn responses_report_the_log_index_of_the_write_or_of_the_state_read() {
     let mut cluster = Cluster::new();
     let first = served(&mut cluster, 0, put("k", "v"));
-    // These are applied in one batch, at the leader and at followers.
+    // These writes are applied in one batch, on both the leader and the followers.
     let ids: Vec<_> = (0..9).map(|at| cluster.ask(at % 3, put("k", "v"))).collect();
     cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
     let position =

@@ -1,6 +1,8 @@
-//! The modules of the suite that a plain `cargo test` compiles and runs. `main.rs` has all of them.
+//! The subset of the suite that a plain `cargo test` compiles and runs. `main.rs` includes all
+//! modules.
 //!
-//! They cover writes, reads, leases, watches, users, keyspaces, moves, backups and the stored formats.
+//! These modules cover writes, reads, leases, watches, users, keyspaces, moves, backups and the
+//! storage formats.
 
 #![allow(
     clippy::indexing_slicing,

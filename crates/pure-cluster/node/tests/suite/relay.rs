@@ -1,4 +1,4 @@
-//! Watches and large responses at a node that does not hold their shard.
+//! Tests watches and large responses on a node that does not hold the shard.
 
 use crate::harness::links::Links;
 use crate::harness::{Cluster, about, options, pair, plain, result, revision};
@@ -20,19 +20,19 @@ use std::time::Duration;
 const ORDERS: &str = "orders";
 const PLENTY: u32 = 10_000;
 
-/// A cluster with a keyspace of one shard.
+/// A cluster with a single-shard keyspace.
 struct Scene {
     cluster: Cluster,
     keyspace: KeyspaceId,
     group: GroupId,
-    /// The shard's leader, and a node without a replica.
+    /// The shard's leader. `relay` is a node without a replica.
     holder: usize,
     relay: usize,
     caller: Caller,
 }
 
 impl Scene {
-    /// Three nodes, or one more than there are replicas.
+    /// Starts three nodes, or one more than `replicas` if that is larger.
     fn new(replicas: usize) -> Self {
         let mut cluster = Cluster::new();
         if replicas == 3 {
@@ -68,7 +68,7 @@ impl Scene {
         Self { holder, relay, ..scene }
     }
 
-    /// The keyspace `default` of three voters and a standby.
+    /// Starts three voters and a standby, and uses the `default` keyspace.
     fn with_standby() -> Self {
         let cluster = scaling::cluster_of(4);
         let group = GroupId::DEFAULT;
@@ -109,7 +109,7 @@ impl Scene {
         self.cluster.nodes[at].as_ref().unwrap().me
     }
 
-    /// Requests a watch with previous pairs.
+    /// Requests a watch that includes previous values.
     fn request_watch(
         &mut self,
         at: usize,
@@ -132,7 +132,7 @@ impl Scene {
         self.cluster.step(at, Event::Watch { key: WatchKey(key), open });
     }
 
-    /// Opens a watch of one key at the relay, and returns its first event.
+    /// Opens a watch on one key at the relay, and returns its first event.
     fn watch(&mut self, key: u64, watched: &str, from: Option<u64>) -> WatchEvent {
         self.request_watch(self.relay, key, one(watched), from, PLENTY);
         self.wait_for(key, |_| true)
@@ -144,7 +144,7 @@ impl Scene {
         find(&self.cluster).unwrap()
     }
 
-    /// Waits until a watch has had exactly these revisions.
+    /// Waits until a watch has received exactly these revisions.
     fn expect(&mut self, key: u64, revisions: &[u64]) {
         self.cluster.run(|cluster| changes(cluster, key).len() >= revisions.len());
         let told: Vec<_> =
@@ -152,7 +152,7 @@ impl Scene {
         assert_eq!(told, revisions);
     }
 
-    /// Lets seconds pass, and returns how many frames arrived meanwhile.
+    /// Runs for `seconds`, and returns the number of frames delivered in that time.
     fn pass(&mut self, seconds: u64) -> usize {
         let end = self.cluster.now + Duration::from_secs(seconds);
         let mut frames = 0;
@@ -206,7 +206,7 @@ fn a_relayed_watch_gets_the_same_events_as_a_local_watch() {
     let relayed = changes(&scene.cluster, 2);
     assert_eq!(relayed, changes(&scene.cluster, 4));
     assert!(relayed[2].deleted && relayed[2].previous.is_some());
-    // No poll brings a key that nobody watches.
+    // Polls never return changes to unwatched keys.
     let newest = Revision(scene.put("z"));
     let all = vec![WatchKey(1), WatchKey(2), WatchKey(3)];
     scene.cluster.step(scene.relay, Event::Progress { all: all.clone() });
@@ -219,7 +219,8 @@ fn a_compaction_ends_only_the_watches_that_need_old_history() {
     let mut scene = Scene::new(1);
     scene.watch(1, "a", None);
     scene.pass(1);
-    // The response with the first put is lost, and the holder compacts all three before it is asked again.
+    // The response with the first put is lost, and the replica compacts all three puts before the
+    // next poll.
     scene.cluster.cut = Some(scene.relay);
     let written = [(); 3].map(|()| scene.put("a"));
     scene.compact(written[2]);
@@ -232,7 +233,7 @@ fn a_compaction_ends_only_the_watches_that_need_old_history() {
 }
 
 #[test]
-fn a_watch_continues_when_its_holder_freezes_or_dies() {
+fn a_watch_continues_when_its_source_replica_pauses_or_dies() {
     for freezes in [true, false] {
         let mut scene = Scene::new(3);
         scene.watch(1, "a", None);
@@ -299,7 +300,7 @@ fn ten_thousand_relayed_watches_share_one_poll_and_use_few_requests() {
     for key in 0..MANY {
         scene.request_watch(relay, key, one(&format!("k{key}")), Some(from), PLENTY);
     }
-    // All of them read history first, and nothing else delays that.
+    // All watches read history first, and nothing else delays those reads.
     let mut most = 0;
     for _ in 0..60 {
         let mut events = 0..500;
@@ -314,7 +315,8 @@ fn ten_thousand_relayed_watches_share_one_poll_and_use_few_requests() {
     assert_eq!(scene.cluster.status(relay).queues.watches_relayed, MANY as usize + 1);
 }
 
-/// A page of history is never current when it arrives, so the watch must find the rest in the backlog.
+/// A page of history is always out of date by the time it arrives, so the watch must get the
+/// remaining events from the backlog.
 #[test]
 fn new_changes_are_kept_for_a_watch_that_is_behind() {
     let mut scene = Scene::new(1);
@@ -339,7 +341,7 @@ fn a_client_that_does_not_read_costs_bounded_memory_and_misses_nothing() {
     let mut scene = Scene::new(1);
     scene.request_watch(scene.relay, 1, one("a"), None, 1);
     scene.wait_for(1, |_| true);
-    // With the previous pairs that is 80 MiB.
+    // Including the previous values, this is 80 MiB.
     let written: Vec<_> = (0..40).map(|_| scene.put_mebibyte("a")).collect();
     scene.pass(1);
     scene.expect(1, &written[..1]);
@@ -368,8 +370,9 @@ fn a_range_and_a_revision_may_be_larger_than_a_frame() {
     assert!(matches!(scene.ask(scene.relay, Body::Status), Response::Status(_)));
 }
 
-/// Each poll timed out before its response had come, and the next response queued behind that one.
-/// A poll may take many timeouts on a narrow link, and a lost one used to take as long.
+/// Regression test: each poll timed out before its response arrived, and the next response queued
+/// up behind that one. A poll may legitimately take many timeouts on a slow link, and detecting a
+/// lost poll used to take just as long.
 #[test]
 fn a_lost_poll_response_delays_events_by_about_one_request_timeout() {
     let mut scene = Scene::new(1);
@@ -464,7 +467,8 @@ fn without_a_reachable_replica_only_a_new_watch_without_a_revision_is_rejected()
     [1, 3].into_iter().for_each(|key| scene.expect(key, &[written]));
 }
 
-/// The metadata assigns the shard to a node that has no replica yet. That node is asked, declines, and asks too.
+/// The metadata assigns the shard to a node that has no replica yet. That node declines the polls
+/// that it receives, and also sends its own.
 #[test]
 fn a_poll_that_every_assigned_node_declines_is_rate_limited() {
     let mut scene = Scene::new(1);
@@ -472,7 +476,7 @@ fn a_poll_that_every_assigned_node_declines_is_rate_limited() {
     let relay = scene.relay;
     let group = scene.group;
     let idle = scene.pass(2);
-    // The new replica cannot begin without a disk, and the old one is gone.
+    // The new replica cannot start while its disk is stalled, and the old replica is gone.
     scene.cluster.stalled.insert(relay);
     scene.change(KeyspaceChange::Place { group, nodes: vec![scene.id(relay)] });
     scene.cluster.kill(holder);
@@ -516,7 +520,7 @@ fn the_relaying_node_checks_the_permissions_of_a_watch() {
     scene.caller = users::user("ann");
     scene.watch(1, "a", None);
     assert_eq!(scene.watch(2, "b", None), denied);
-    // The poll now brings what only root may see.
+    // The poll now returns changes that only root may see.
     scene.caller = users::user("root");
     scene.watch(3, "b", None);
     let [b, a] = ["b", "a"].map(|key| scene.put(key));
@@ -528,9 +532,10 @@ fn the_relaying_node_checks_the_permissions_of_a_watch() {
     scene.expect(1, &[a]);
 }
 
-/// The node still takes every caller for allowed, and only the shard's fence says otherwise.
+/// The node still allows every caller, and only the shard's fence shows that authentication is
+/// enabled.
 #[test]
-fn a_node_that_has_missed_the_start_of_authentication_relays_nothing() {
+fn a_node_that_missed_auth_enable_relays_nothing() {
     use node::peer::summary::{What, frame_summary};
     let mut scene = Scene::new(1);
     scene.watch(1, "a", None);

@@ -1,5 +1,5 @@
-//! A member that is removed leaves no shard with fewer copies than it had, unless it is dead; and it stops
-//! when members that it knows confirm that it was, not when anybody says so.
+//! Tests member removal. Removing a live member never reduces a shard's replica count, and a member
+//! only stops when members that it knows confirm its removal.
 
 use crate::harness::Cluster;
 use crate::harness::plain;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const REPLICAS: usize = 3;
 
-/// So many nodes, and a keyspace of some shards.
+/// Returns a cluster of `nodes` nodes with a sharded keyspace, and the groups of its shards.
 fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
     let mut cluster = Cluster::new();
     for at in 3..nodes {
@@ -42,7 +42,7 @@ fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
     (cluster, groups)
 }
 
-/// How many nodes hold a shard with a vote, as whoever leads it says.
+/// Returns the number of voters of a shard, according to its leader.
 fn copies(cluster: &Cluster, group: GroupId) -> Option<usize> {
     let leader = cluster.nodes.iter().flatten().find(|node| node.lane.leads(group))?;
     let members = leader.lane.members(group)?;
@@ -57,7 +57,8 @@ fn removal(node: NodeId) -> Request {
     plain(Body::ChangeMembers(MemberChange::Remove(node)))
 }
 
-/// Asks until a node is no member, as callers do; says what they heard meanwhile.
+/// Retries a removal until the node is no longer a member, as clients do. Returns the responses
+/// seen along the way.
 pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
     let mut heard = BTreeSet::new();
     let mut tries = 0;
@@ -77,7 +78,7 @@ pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet
 }
 
 #[test]
-fn removing_two_members_in_turn_never_reduces_a_shards_replica_count() {
+fn removing_two_members_in_turn_never_reduces_the_replica_count_of_a_shard() {
     let (mut cluster, groups) = sharded(5);
     for at in [3, 4] {
         let node = id(&cluster, at);
@@ -99,7 +100,7 @@ fn removing_two_members_in_turn_never_reduces_a_shards_replica_count() {
 }
 
 #[test]
-fn a_removal_resumes_at_another_node_after_the_metadata_leader_crashes() {
+fn a_removal_resumes_on_another_node_after_the_metadata_leader_crashes() {
     let (mut cluster, groups) = sharded(4);
     let node = id(&cluster, 3);
     let leads = |cluster: &Cluster, at: usize| {
@@ -109,7 +110,7 @@ fn a_removal_resumes_at_another_node_after_the_metadata_leader_crashes() {
     cluster.ask(leader, removal(node));
     let end = cluster.now + Duration::from_millis(200);
     cluster.run(|cluster| cluster.now >= end);
-    // Neither who was asked nor who leads is there any more.
+    // Kill the node that both received the request and leads the metadata group.
     cluster.kill(leader);
     let by = (0..3).find(|at| *at != leader).unwrap();
     if leader != 3 {
@@ -131,7 +132,7 @@ fn a_removal_is_rejected_if_too_few_nodes_remain_for_the_replicas() {
 fn undraining_a_member_cancels_its_pending_removal() {
     let (mut cluster, groups) = sharded(4);
     let node = id(&cluster, 3);
-    // Its shards stay where they are while one of the others does nothing.
+    // The member's shards cannot move while another node is partitioned.
     cluster.cut = Some(1);
     let ask = cluster.ask(0, removal(node));
     let undrain = plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: false }));
@@ -152,11 +153,11 @@ fn a_dead_member_is_removed_without_waiting_for_a_drain() {
     let other = id(&cluster, 2);
     cluster.kill(3);
     assert_eq!(remove(&mut cluster, 0, dead), BTreeSet::new(), "the first answer is yes");
-    // Now the others are too few.
+    // Too few members would remain after another removal.
     assert_eq!(cluster.answer(0, removal(other)), Response::Unchanged(MemberError::TooFewHolders));
 }
 
-/// Two nodes, other than the first, that hold a shard together.
+/// Returns two nodes, other than the first, that have a shard in common.
 fn two_holders(cluster: &Cluster, groups: &[GroupId]) -> (usize, usize) {
     let holds = |at: usize| {
         let lane = &cluster.nodes[at].as_ref().unwrap().lane;
@@ -166,9 +167,9 @@ fn two_holders(cluster: &Cluster, groups: &[GroupId]) -> (usize, usize) {
     { pairs }.find(|(one, other)| !holds(*one).is_disjoint(&holds(*other))).unwrap()
 }
 
-/// A holder that is busy for a moment used to be taken for lost, and the removal was rejected.
+/// Regression test: a briefly busy replica was considered lost, so the removal was rejected.
 #[test]
-fn the_removal_of_a_dead_member_waits_for_another_holder_that_is_late() {
+fn the_removal_of_a_dead_member_waits_for_another_replica_that_is_slow() {
     let (mut cluster, groups) = sharded(5);
     let (dead, late) = two_holders(&cluster, &groups);
     let node = id(&cluster, dead);
@@ -206,7 +207,8 @@ fn a_dead_member_is_not_removed_while_one_of_its_shards_has_no_quorum() {
     cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
 }
 
-/// What a leader of these groups would say to a node that was removed, in a frame of its own.
+/// Returns a frame with the removal notices that the leaders of both groups would send to a removed
+/// node.
 fn farewells(nonce: Option<u64>) -> Bytes {
     let mut frame = vec![1, 0];
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
@@ -233,15 +235,15 @@ fn a_forged_removal_notice_does_not_stop_a_member() {
     }
     assert_eq!(cluster.removed, []);
     cluster.put(2, "key", "value");
-    // One that was removed is told, and believes the members that it knows.
+    // A node that really was removed is notified, and trusts the members that it knows.
     let node = id(&cluster, 2);
     remove(&mut cluster, 0, node);
     cluster.run(|cluster| cluster.removed == [2]);
 }
 
-/// Nobody has a replica of a deleted shard who could say that it goes on without the member.
+/// A deleted shard has no replicas left that could confirm that it no longer needs the member.
 #[test]
-fn a_member_that_was_removed_stops_though_its_shards_were_deleted_since() {
+fn a_removed_member_stops_even_if_its_shards_were_deleted_in_the_meantime() {
     let (mut cluster, groups) = sharded(4);
     let here = |cluster: &Cluster, at: usize| {
         let lane = &cluster.nodes[at].as_ref().unwrap().lane;

@@ -1,4 +1,5 @@
-//! `recover quorum` on directories whose logs are damaged, quarantined, outdated or foreign.
+//! Tests `recover quorum` on directories whose logs are damaged, quarantined, outdated or from
+//! another directory.
 
 use crate::harness::{Cluster, revision};
 use crate::scaling::wait;
@@ -21,7 +22,7 @@ fn default_of(disks: &[MemoryDisk]) -> CopySummary {
     plan(disks).shards.remove(0).held.unwrap()
 }
 
-/// Three running nodes with these keys, each with the value `<key>`.
+/// Starts three nodes and writes these keys, each with the value `<key>`.
 fn cluster_with(keys: impl IntoIterator<Item = String>) -> Cluster {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
@@ -41,7 +42,7 @@ fn stop_all(cluster: &mut Cluster) {
     (0..3).for_each(|at| cluster.kill(at));
 }
 
-/// Corrupts the record that has the value of `key`.
+/// Corrupts the record that contains the value of `key`.
 fn damage(disk: &mut MemoryDisk, key: &str) {
     let value = format!("<{key}>");
     let position =
@@ -54,7 +55,7 @@ fn damage(disk: &mut MemoryDisk, key: &str) {
     assert!(disk.rot(&file, offset as u64, 1));
 }
 
-/// Copies the log of `from` into `to` as a quarantined one.
+/// Copies the log of `from` into `to` as a quarantined log.
 fn plant_quarantined(from: &MemoryDisk, to: &mut MemoryDisk) {
     for (file, content) in from.contents().filter(|(file, _)| file.starts_with("wal-")) {
         let content = content.to_vec().into();
@@ -63,7 +64,7 @@ fn plant_quarantined(from: &MemoryDisk, to: &mut MemoryDisk) {
 }
 
 #[test]
-fn a_rescue_loses_only_the_damaged_tail_however_often_the_nodes_have_restarted() {
+fn a_rescue_loses_only_the_damaged_tail_regardless_of_restarts() {
     let mut cluster = cluster_with(keys(20));
     stop_all(&mut cluster);
     cluster.disks.iter_mut().take(3).for_each(|disk| damage(disk, "k19"));
@@ -80,7 +81,7 @@ fn a_rescue_loses_only_the_damaged_tail_however_often_the_nodes_have_restarted()
 fn a_rescue_uses_one_log_up_to_its_gap_and_reports_the_entries_beyond_it() {
     let mut cluster = cluster_with(keys(20));
     stop_all(&mut cluster);
-    // Together the logs have every entry.
+    // Between them, the logs contain every entry.
     for (at, key) in ["k5", "k12", "k8"].into_iter().enumerate() {
         damage(&mut cluster.disks[at], key);
     }
@@ -104,7 +105,7 @@ fn a_rescue_reports_the_entries_that_may_never_have_been_committed() {
 }
 
 #[test]
-fn damage_to_the_records_of_one_group_costs_the_others_nothing() {
+fn damage_to_the_records_of_one_group_does_not_affect_other_groups() {
     let mut cluster = cluster_with(keys(5));
     crate::scaling::create(&mut cluster, 0, 1, 3);
     wait(&mut cluster, Duration::from_secs(2));
@@ -117,7 +118,7 @@ fn damage_to_the_records_of_one_group_costs_the_others_nothing() {
 }
 
 #[test]
-fn a_log_that_a_crash_left_half_quarantined_is_read_as_one() {
+fn a_log_that_a_crash_left_half_quarantined_is_read_as_a_whole() {
     let mut cluster = cluster_with(keys(300));
     stop_all(&mut cluster);
     let intact = default_of(&cluster.disks[..1]);
@@ -169,7 +170,7 @@ fn directories_of_two_clusters_with_the_same_id_are_rejected() {
 }
 
 #[test]
-fn a_log_that_is_damaged_again_during_its_repair_is_kept_beside_the_first() {
+fn a_log_that_is_damaged_again_during_its_repair_is_kept_along_with_the_first() {
     let mut cluster = cluster_with(keys(5));
     cluster.kill(0);
     damage(&mut cluster.disks[0], "k1");
@@ -177,7 +178,8 @@ fn a_log_that_is_damaged_again_during_its_repair_is_kept_beside_the_first() {
     revision(&cluster.put(1, "later", "<later>"));
     revision(&cluster.put(1, "last", "<last>"));
     cluster.start(0);
-    // The repair would end as soon as the node has caught up, so its marker and the first log are put back.
+    // The repair would finish as soon as the node caught up, so restore its marker and the first
+    // log afterwards.
     let under_repair = cluster.disks[0].clone();
     wait(&mut cluster, Duration::from_secs(3));
     stop_all(&mut cluster);

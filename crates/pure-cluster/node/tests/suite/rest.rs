@@ -1,4 +1,4 @@
-//! Groups in which nothing happens rest: nobody pays for them, and nobody waits longer for that.
+//! Tests quiescence. Idle groups use no resources, and waking them adds no latency.
 
 use crate::harness::{Cluster, options, revision};
 use base::{GroupId, Time};
@@ -6,7 +6,8 @@ use node::event::Event;
 use node::peer::summary::{What, frame_summary};
 use std::time::Duration;
 
-/// A cluster whose groups all rest; who led the keyspace; and since when they do.
+/// Returns a cluster whose groups are all quiescent, the keyspace's leader, and the time at which
+/// they quiesced.
 fn resting() -> (Cluster, usize, Time) {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "v"));
@@ -24,7 +25,7 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
     cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DEFAULT))
 }
 
-/// How long it takes until another node leads.
+/// Returns the time from `since` until a node other than `old` is the leader.
 fn change(cluster: &mut Cluster, old: usize, since: Time) -> Duration {
     let others = [(old + 1) % 3, (old + 2) % 3];
     cluster.run(|cluster| others.iter().any(|at| leads(cluster, *at)));
@@ -71,7 +72,7 @@ fn a_crashed_quiescent_leader_is_replaced_within_half_an_election_timeout() {
 }
 
 #[test]
-fn a_silent_quiescent_leader_is_replaced_after_three_heartbeat_intervals() {
+fn an_unresponsive_quiescent_leader_is_replaced_after_three_heartbeat_intervals() {
     let (mut cluster, leader, _) = resting();
     cluster.cut = Some(leader);
     let cut = cluster.now;
@@ -82,14 +83,14 @@ fn a_silent_quiescent_leader_is_replaced_after_three_heartbeat_intervals() {
 }
 
 #[test]
-fn a_group_does_not_quiesce_while_a_follower_lacks_entries() {
+fn a_group_does_not_quiesce_while_a_follower_is_missing_entries() {
     let (mut cluster, leader, _) = resting();
     let late = (leader + 1) % 3;
     cluster.cut = Some(late);
     revision(&cluster.put(leader, "k", "w"));
     let end = cluster.now + Duration::from_secs(20);
     cluster.run(|cluster| {
-        // The directory rests: nothing was written there.
+        // The metadata group is quiescent, because nothing was written to it.
         assert!(cluster.nodes[leader].as_ref().unwrap().lane.quiescent() < 2, "at {}", cluster.now);
         cluster.now >= end
     });

@@ -1,5 +1,6 @@
-//! A node that comes back to a shard is another one there: it has nothing of what it had said it
-//! has, and whoever still counts it among the voters must not count it.
+//! Tests a node that is removed from a shard and later added back. Its new replica has none of the
+//! entries that the old one acknowledged, so replicas that still list it as a voter must not count
+//! it.
 
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 const ORDERS: &str = "orders";
 
-/// Four nodes.
+/// Returns a cluster of four nodes.
 fn four() -> Cluster {
     let mut cluster = Cluster::new();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
@@ -25,7 +26,7 @@ fn four() -> Cluster {
     cluster
 }
 
-/// The same with a shard of three replicas, in which something was written.
+/// Returns a four-node cluster with a shard that has three replicas and contains a write.
 fn sharded() -> (Cluster, GroupId) {
     let mut cluster = four();
     let new = NewKeyspace {
@@ -43,7 +44,7 @@ fn sharded() -> (Cluster, GroupId) {
     (cluster, group)
 }
 
-/// Nobody gets shards of it any more, or again.
+/// Drains a node, or undrains it if `on` is false.
 fn drain(cluster: &mut Cluster, by: usize, at: usize, on: bool) {
     let node = cluster.nodes[at].as_ref().unwrap().me;
     let done = cluster.answer(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
@@ -73,7 +74,8 @@ fn a_re_added_empty_replica_does_not_help_elect_a_stale_leader() {
     let late = others[0];
     let remote_lease = others[1];
 
-    // One hears nothing while another goes, something is written without both, and the other comes back.
+    // While one replica is partitioned, remove another, write without both of them, and add the
+    // removed one back.
     cluster.cut = Some(late);
     drain(&mut cluster, leader, remote_lease, true);
     cluster.run(|cluster| holds(cluster, remote_lease).is_none());
@@ -82,7 +84,8 @@ fn a_re_added_empty_replica_does_not_help_elect_a_stale_leader() {
     drain(&mut cluster, leader, spare, true);
     cluster.run(|cluster| holds(cluster, remote_lease).is_some());
 
-    // Before it has anything the two are alone. The late one knows no other change than its own.
+    // Isolate these two before the returning replica has any data. The partitioned replica has not
+    // seen any of the membership changes.
     cluster.kill(leader);
     cluster.kill(spare);
     cluster.cut = None;
@@ -105,7 +108,7 @@ fn a_node_forwards_writes_while_its_new_replica_is_catching_up() {
     let others: Vec<usize> = (0..4).filter(|at| *at != spare).collect();
     drain(&mut cluster, spare, others[0], true);
     cluster.run(|cluster| holds(cluster, spare).is_some());
-    // What it needs to take part is on its way, and the write does not wait for that.
+    // The new replica is still catching up, and the write must not wait for it.
     write(&mut cluster, spare, "second");
     let members = |cluster: &Cluster| {
         let node = cluster.nodes[spare].as_ref().unwrap();

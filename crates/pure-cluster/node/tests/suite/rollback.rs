@@ -1,5 +1,8 @@
-//! Disks that forget without leaving damage behind: a log that lost its end, and a data directory that went back to an
-//! older copy. `leader`, `victim` and `other` are the three nodes; the victim's disk forgets.
+//! Tests disks that lose data without visible damage: a truncated log, and a data directory that is
+//! rolled back to an older copy.
+//!
+//! The three nodes are called `leader`, `victim` and `other`. The victim is the node that loses
+//! data.
 
 use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, Lsn, WatchKey};
@@ -23,7 +26,7 @@ fn with(protocol: ProtocolKind, name: &str, seed: u64) -> BootOptions {
     BootOptions { protocol: Some(protocol), ..options(name, seed) }
 }
 
-/// A cluster of each protocol, and its leader, victim and other node.
+/// Returns a cluster for each protocol, with the indexes of its leader, victim and other node.
 fn clusters() -> impl Iterator<Item = (Cluster, [usize; 3])> {
     let all: [fn(&str, u64) -> BootOptions; 3] = [
         |name, seed| with(ProtocolKind::Raft, name, seed),
@@ -63,7 +66,7 @@ fn owner(cluster: &mut Cluster, at: usize) -> String {
     String::from_utf8(cluster.get(at, "owner").unwrap().to_vec()).unwrap()
 }
 
-/// The segment that holds this value, and the offset of its record.
+/// Returns the segment that contains this value, and the offset of its record.
 fn record_of(disk: &MemoryDisk, value: &[u8]) -> (String, usize) {
     let piece = disk.pieces(0).into_iter().find(|piece| {
         let record = &disk.content(&piece.file).unwrap()[piece.begin..piece.end];
@@ -72,7 +75,8 @@ fn record_of(disk: &MemoryDisk, value: &[u8]) -> (String, usize) {
     piece.map(|piece| (piece.file, piece.begin)).unwrap()
 }
 
-/// The log passed for one with a torn write, its node voted, and the writes were gone.
+/// Regression test: the truncation was mistaken for a torn write, so the node voted and the writes
+/// were lost.
 #[test]
 #[ignore = "long"]
 fn a_node_whose_log_lost_its_tail_does_not_vote_until_repaired() {
@@ -107,7 +111,7 @@ fn a_node_whose_log_lost_its_tail_does_not_vote_until_repaired() {
     }
 }
 
-/// The highest LSN of a disk's log.
+/// Returns the highest LSN in a disk's log.
 fn end(disk: &MemoryDisk) -> Lsn {
     disk.pieces(0).iter().map(|it| it.lsn).max().unwrap()
 }
@@ -137,11 +141,12 @@ fn the_durable_position_advances_under_constant_writes_and_at_shutdown() {
     assert!(boot(disk, &options("a", 9), cluster.now).unwrap().lane.is_healing());
 }
 
-/// Its leader ignored the answers that proved the loss, so it never caught up, and still counted as a spare.
+/// Regression test: the leader ignored the responses that proved the data loss, so the follower
+/// never caught up but still counted toward fault tolerance.
 #[test]
 #[ignore = "long"]
 fn a_follower_whose_disk_was_rolled_back_is_repaired() {
-    // The leader's log still holds what it lacks, or does not.
+    // Cover both cases: the leader's log may or may not still contain the missing entries.
     for puts in [1, 20, 1500] {
         for (mut cluster, [leader, victim, other]) in clusters() {
             let copy = cluster.disks[victim].clone();
@@ -162,7 +167,7 @@ fn a_follower_whose_disk_was_rolled_back_is_repaired() {
     }
 }
 
-/// Its leader has only acknowledgements from the repair, which count for no quorum.
+/// The leader only has the acknowledgements from the repair, which do not count toward a quorum.
 #[test]
 fn a_follower_rolled_back_right_after_a_repair_is_repaired_again() {
     for (mut cluster, [leader, victim, _]) in clusters() {
@@ -180,7 +185,7 @@ fn a_follower_rolled_back_right_after_a_repair_is_repaired_again() {
     }
 }
 
-/// It may have forgotten a vote for the node that is down.
+/// The follower may have forgotten that it voted for the node that is down.
 #[test]
 fn a_rolled_back_follower_does_not_vote_until_all_peers_have_responded() {
     for (mut cluster, [leader, victim, other]) in clusters() {
@@ -204,7 +209,7 @@ fn a_rolled_back_follower_does_not_vote_until_all_peers_have_responded() {
     }
 }
 
-/// Waits until every running node knows of so many voters, and no others.
+/// Waits until every running node knows of exactly `count` voters.
 fn await_voters(cluster: &mut Cluster, count: usize) {
     cluster.run(|cluster| {
         let lanes = cluster.nodes.iter().flatten().map(|it| &it.lane);
@@ -214,7 +219,7 @@ fn await_voters(cluster: &mut Cluster, count: usize) {
     wait(cluster, 1);
 }
 
-/// Has the leader remove a follower for good.
+/// Permanently removes a follower through the leader.
 fn remove(cluster: &mut Cluster, leader: usize, at: usize) {
     let change = MemberChange::Remove(cluster.nodes[at].as_ref().unwrap().me);
     let removed = cluster.answer(leader, plain(Body::ChangeMembers(change)));
@@ -226,7 +231,7 @@ fn remove(cluster: &mut Cluster, leader: usize, at: usize) {
     await_voters(cluster, cluster.nodes.iter().flatten().count());
 }
 
-/// Adds a voter, and returns where it is.
+/// Adds a voter and returns its index.
 fn grow(cluster: &mut Cluster, at: usize) -> usize {
     let peer_urls = vec![format!("http://{}:2380", ["d", "e"][cluster.nodes.len() - 3])];
     let add = plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner: false }));
@@ -236,7 +241,7 @@ fn grow(cluster: &mut Cluster, at: usize) -> usize {
     joined
 }
 
-/// Writes `owner=alice`, and then starts a node from this disk.
+/// Writes `owner=alice`, and then restarts a node from this older disk.
 fn go_back(cluster: &mut Cluster, at: usize, copy: MemoryDisk) {
     fill(cluster, at, 20);
     revision(&cluster.put(at, "owner", "alice"));
@@ -246,7 +251,8 @@ fn go_back(cluster: &mut Cluster, at: usize, copy: MemoryDisk) {
     cluster.start(at);
 }
 
-/// No repair is possible there. The follower never caught up, so nothing could be written.
+/// Regression test: a two-voter cluster cannot run a repair, so the follower never caught up and no
+/// write could commit.
 #[test]
 fn a_rolled_back_follower_in_a_two_voter_cluster_catches_up() {
     for (mut cluster, [leader, victim, other]) in clusters() {
@@ -260,7 +266,8 @@ fn a_rolled_back_follower_in_a_two_voter_cluster_catches_up() {
     }
 }
 
-/// By the membership in its copy no repair was possible, so it never caught up, and still counted as a spare.
+/// Regression test: the membership in the older copy did not allow a repair, so the follower never
+/// caught up but still counted toward fault tolerance.
 #[test]
 fn a_follower_rolled_back_to_a_smaller_membership_is_repaired() {
     for (mut cluster, [leader, victim, other]) in clusters() {
@@ -274,7 +281,8 @@ fn a_follower_rolled_back_to_a_smaller_membership_is_repaired() {
     }
 }
 
-/// It was its own majority, and acknowledged writes beside the real cluster for ever.
+/// Regression test: the node was its own majority, and kept acknowledging writes independently of
+/// the real cluster.
 #[test]
 fn a_node_rolled_back_to_a_single_member_cluster_stops_serving() {
     for (mut cluster, [first, victim, other]) in clusters() {
@@ -295,7 +303,8 @@ fn a_node_rolled_back_to_a_single_member_cluster_stops_serving() {
     }
 }
 
-/// Only the leader and the victim get `owner=alice`; then the victim goes back to `copy` and runs with the other node.
+/// Replicates `owner=alice` to only the leader and the victim. Then rolls the victim back to `copy`
+/// and runs it with the other node.
 fn lose_alice(
     cluster: &mut Cluster,
     [leader, victim, other]: [usize; 3],
@@ -316,7 +325,8 @@ fn lose_alice(
     assert_eq!(owner(cluster, other), "nobody", "nothing can know of the loss yet");
 }
 
-/// The former leader serves nothing and keeps its data, also after a restart, and the others go on.
+/// Asserts that the former leader stops serving and keeps its data, even after a restart, and that
+/// the other nodes continue.
 fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     for _ in 0..2 {
         let reads = [Consistency::LINEARIZABLE, Consistency::EVENTUAL]
@@ -364,11 +374,13 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     assert!(format!("{kept:?}").contains("alice"), "{kept:?}");
 }
 
-/// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever.
+/// Regression test: under Multi-Paxos, linearizable reads kept alternating between `bob` and
+/// `alice`.
 #[test]
 #[ignore = "long"]
 fn a_restarted_replica_with_diverged_commits_stops_serving_and_keeps_them() {
-    // Either history may be the longer one, and may have left the log for a checkpoint.
+    // Either history may be the longer one, and may already have been moved from the log into a
+    // checkpoint.
     for (lost, since) in [(60, 0), (60, 1), (0, 60), (1500, 1), (60, 1500), (1500, 3000)] {
         for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
             let copy = cluster.disks[victim].clone();
@@ -400,14 +412,15 @@ fn a_partitioned_replica_with_diverged_commits_stops_serving() {
     }
 }
 
-/// The victim forgets that it has led, and leads again with the same ballot: both histories have the same positions.
+/// The victim forgets that it was the leader, and is elected again with the same ballot. Both
+/// histories then have identical positions.
 #[test]
 #[ignore = "long"]
 fn a_replica_that_diverged_under_identical_ballots_stops_serving() {
     for (mut cluster, _) in clusters() {
         (0..3).for_each(|at| cluster.kill(at));
         let before = cluster.disks.clone();
-        // Starts two nodes from those disks, and returns the term if the first one wins it.
+        // Starts two nodes from those disks, and returns the term if the first node is elected.
         let elect = |cluster: &mut Cluster, pair: [usize; 2]| {
             for at in pair {
                 cluster.disks[at] = before[at].clone();
@@ -434,15 +447,15 @@ fn a_replica_that_diverged_under_identical_ballots_stops_serving() {
     }
 }
 
-/// The chunks of `default`'s checkpoints in slots `a` and `b`.
+/// Returns a chunk of each checkpoint of `default`, for slots `a` and `b`.
 fn chunks(disk: &mut MemoryDisk) -> [String; 2] {
     let files = disk.list().unwrap();
     ["state-1-a-", "state-1-b-"]
         .map(|slot| files.iter().find(|(it, _)| it.starts_with(slot)).unwrap().0.clone())
 }
 
-/// A start did not read the chunks of the older checkpoint. One that was found damaged was a fallback again as soon as
-/// there was a newer one.
+/// Regression test: startup did not read the chunks of the older checkpoint. A checkpoint known to
+/// be damaged became the fallback again as soon as a newer one was written.
 #[test]
 fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
     let mut cluster = Cluster::new();
@@ -461,7 +474,8 @@ fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
     }
 }
 
-/// A rescue dropped the log of every group when one of them had no usable checkpoint.
+/// Regression test: a rescue discarded the log of every group if one group had no usable
+/// checkpoint.
 #[test]
 fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() {
     let mut cluster = Cluster::new();
@@ -483,7 +497,7 @@ fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() 
     assert!(matches!(rescue::choose(&survivors[..1]), Err(rescue::RescueError::Damaged(_))));
 }
 
-/// The leader offered the same damaged checkpoint for ever.
+/// Regression test: the leader kept offering the same damaged checkpoint forever.
 #[test]
 #[ignore = "long"]
 fn a_checkpoint_damaged_while_its_node_runs_is_replaced() {
@@ -500,7 +514,8 @@ fn a_checkpoint_damaged_while_its_node_runs_is_replaced() {
     }
 }
 
-/// It ended its repair first, and then created the shard as a voter with an empty log.
+/// Regression test: the node finished its repair first, and then created the shard as a voter with
+/// an empty log.
 #[test]
 fn a_shard_missing_from_a_rolled_back_disk_is_repaired_too() {
     for (mut cluster, [leader, victim, _]) in clusters() {

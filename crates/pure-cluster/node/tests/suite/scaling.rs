@@ -1,4 +1,5 @@
-//! Clusters with more members than voters: who votes, what the cluster repairs by itself, and what it leaves alone.
+//! Tests clusters with more members than voters: which members vote, and which failures are
+//! repaired automatically.
 
 use crate::harness::{
     Cluster, NAMES, about, as_administrator, get, options, pair, plain, revision,
@@ -17,7 +18,8 @@ use std::time::Duration;
 const REPLACE_AFTER: Duration = Duration::from_secs(3);
 const REMOVE_AFTER: Duration = Duration::from_secs(4);
 
-/// Three voters, and zones in turn: the nodes 0, 3, 6 and so on share one.
+/// Returns options for three voters with round-robin zones, so that nodes 0, 3, 6 and so on share a
+/// zone.
 fn in_zones(name: &str, seed: u64) -> BootOptions {
     let zone = format!("z{}", NAMES.iter().position(|it| *it == name).unwrap() % 3);
     let repair = RepairPolicy {
@@ -37,7 +39,7 @@ pub(crate) fn id(cluster: &Cluster, at: usize) -> NodeId {
     cluster.nodes[at].as_ref().unwrap().me
 }
 
-/// The newest metadata of any node.
+/// Returns the most recent metadata on any node.
 pub(crate) fn metadata(cluster: &Cluster) -> &Metadata {
     let all = cluster.nodes.iter().flatten().filter_map(|it| it.lane.metadata());
     all.max_by_key(|it| it.applied()).unwrap()
@@ -48,7 +50,7 @@ pub(crate) fn add(at: usize, learner: bool) -> node::event::Request {
     as_administrator(Body::ChangeMembers(MemberChange::Add { peer_urls, learner }))
 }
 
-/// Adds nodes, all at once, until there are `count`.
+/// Adds nodes concurrently until there are `count`.
 pub(crate) fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
     let asked: Vec<_> =
         (cluster.nodes.len()..count).map(|at| cluster.ask(0, add(at, learner))).collect();
@@ -72,7 +74,7 @@ pub(crate) fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: 
     cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))))
 }
 
-/// So many nodes in three zones, with a keyspace of six shards.
+/// Returns a cluster of `count` nodes in three zones, with a keyspace of six shards.
 pub(crate) fn cluster_of(count: usize) -> Cluster {
     let mut cluster = Cluster::started(in_zones);
     cluster.run(Cluster::led);
@@ -82,7 +84,7 @@ pub(crate) fn cluster_of(count: usize) -> Cluster {
     cluster
 }
 
-/// Writes to `default` and to shards through every running node.
+/// Writes to `default` and to the shards through every running node.
 fn write_everywhere(cluster: &mut Cluster) {
     for at in (0..cluster.nodes.len()).filter(|at| cluster.nodes[*at].is_some()).collect::<Vec<_>>()
     {
@@ -99,13 +101,13 @@ pub(crate) fn wait(cluster: &mut Cluster, time: Duration) {
     cluster.run(|cluster| cluster.now >= until);
 }
 
-/// The voters of a group, as its leader has them.
+/// Returns the voters of a group, according to its leader.
 pub(crate) fn voters(cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
     let leader = cluster.nodes.iter().flatten().find(|it| it.lane.leads(group))?;
     Some(leader.lane.members(group)?.voters())
 }
 
-/// Whether both groups have the voters that the metadata names, and no shard moves.
+/// Returns true if both groups have the voters listed in the metadata, and no shard is moving.
 pub(crate) fn is_settled(cluster: &Cluster) -> bool {
     let wanted: Vec<NodeId> =
         metadata(cluster).members().with_role(Role::Voter).map(|it| it.id).collect();
@@ -147,7 +149,7 @@ fn twenty_nodes_join_at_once_and_seven_vote() {
     let standbys: Vec<usize> = standbys.collect();
     assert_eq!(standbys.len(), 16);
     for at in standbys {
-        // The two leaders, and the others that hold its shards.
+        // A node's neighbours are the two leaders and the other replicas of its shards.
         assert!(
             lane(&cluster, at).neighbours() <= 2 + 2 * lane(&cluster, at).shards_here().count(),
             "{at}"
@@ -181,7 +183,8 @@ fn a_lost_zone_is_replaced_and_removed_without_reducing_the_voter_count() {
     assert_eq!(count(|it| matches!(it, RepairStep::Dead { .. })), 3);
     assert_eq!(count(|it| matches!(it, RepairStep::Vote { .. })), 1);
     assert_eq!(count(|it| matches!(it, RepairStep::Removed { .. })), 3);
-    // The others vote and hold, so one more can fail. Those that return are told.
+    // The remaining nodes now have the votes and shards, so another node can fail. Returning nodes
+    // learn that they were removed.
     cluster.kill(1);
     write_everywhere(&mut cluster);
     [0, 3].into_iter().for_each(|at| cluster.start(at));
@@ -202,7 +205,7 @@ fn a_voter_that_returns_after_its_replacement_serves_nothing_from_its_old_state(
     wait(&mut cluster, Duration::from_secs(5));
     assert!(!lane(&cluster, 0).holds(GroupId::DEFAULT));
     assert_eq!(revision(&cluster.answer(0, get("k", Consistency::EVENTUAL))), newest);
-    // It gets the next vote.
+    // The returned node gets the next free vote.
     cluster.kill(3);
     cluster.run(|cluster| {
         metadata(cluster).members().has_role(old, Role::Voter) && is_settled(cluster)
@@ -246,12 +249,12 @@ fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
 }
 
 #[test]
-fn automatic_repair_pauses_while_half_of_the_members_are_silent() {
+fn automatic_repair_pauses_while_half_of_the_members_are_unresponsive() {
     let mut cluster = cluster_of(8);
     let before: Vec<_> = metadata(&cluster).keyspaces().shards().cloned().collect();
     (4..8).for_each(|at| cluster.kill(at));
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
-    // They return one by one, and their earlier silence does not count.
+    // The nodes return one by one, and their earlier downtime does not count.
     for at in 4..8 {
         cluster.start(at);
         wait(&mut cluster, REPLACE_AFTER / 6);
@@ -264,9 +267,10 @@ fn automatic_repair_pauses_while_half_of_the_members_are_silent() {
     assert!(metadata(&cluster).keyspaces().shards().eq(&before));
 }
 
-/// It waited for a replica that the paused planner never assigned, so a script added no further member.
+/// Regression test: the member waited for a replica that the paused planner never assigned, so a
+/// script waiting for readiness added no further members.
 #[test]
-fn a_new_member_gets_ready_while_automatic_repair_pauses() {
+fn a_new_member_becomes_ready_while_automatic_repair_is_paused() {
     let mut cluster = Cluster::founded(3, in_zones);
     cluster.run(Cluster::led);
     grow(&mut cluster, 16, false);
@@ -317,7 +321,8 @@ fn is_dead(cluster: &Cluster, node: NodeId) -> bool {
     metadata(cluster).members().get(node).unwrap().presence == Presence::Dead
 }
 
-/// A node that was drained for a long absence was removed after `remove_after`, and could not return.
+/// Regression test: a node that was drained for a long absence was removed after `remove_after`,
+/// and could not return.
 #[test]
 fn a_drained_member_is_never_removed_automatically() {
     for is_drained_first in [true, false] {
@@ -341,16 +346,18 @@ fn a_drained_member_is_never_removed_automatically() {
         assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
         cluster.run(|it| metadata(it).keyspaces().has_holder(node) && is_settled(it));
         assert_eq!(id(&cluster, 0), node);
-        // Balancing goes on after the first move, and a write that meets a leader change has an unknown outcome.
+        // Wait for balancing to finish, because a write during a leader change has an unknown
+        // outcome.
         wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 3);
         cluster.run(is_settled);
         write_everywhere(&mut cluster);
     }
 }
 
-/// The time for which it was drained must not count, or `member activate` would remove a member that is still starting.
+/// The time spent drained must not count, or `member activate` would remove a member that is still
+/// starting.
 #[test]
-fn a_member_that_is_undrained_while_it_is_down_gets_the_full_time_to_return() {
+fn a_member_undrained_while_down_gets_the_full_grace_period_to_return() {
     let mut cluster = cluster_of(6);
     let node = id(&cluster, 0);
     let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on }));
@@ -363,12 +370,13 @@ fn a_member_that_is_undrained_while_it_is_down_gets_the_full_time_to_return() {
     cluster.run(|it| !metadata(it).members().has(node));
 }
 
-/// Moves began in the order of the groups, so balancing used up the budget while other shards needed it.
+/// Regression test: moves were started in group order, so balancing used up the budget that the
+/// drain needed.
 #[test]
 fn drain_moves_are_scheduled_before_balancing_moves() {
     let mut cluster = cluster_of(4);
     let change = |change| plain(Body::ChangeKeyspaces(change));
-    // Nothing is balanced during maintenance, so the plan after it has both kinds of moves.
+    // Balancing is suspended during maintenance, so the next plan contains both kinds of moves.
     let node = id(&cluster, 1);
     let drained = id(&cluster, 3);
     cluster.answer(0, change(KeyspaceChange::Offline { node, on: true }));
@@ -385,7 +393,7 @@ fn drain_moves_are_scheduled_before_balancing_moves() {
     assert!(order.is_sorted() && order.first() != order.last(), "{order:?}");
 }
 
-/// The first three nodes share a zone, as if the others had been named later.
+/// The first three nodes share a zone, as if the other zones had been added later.
 #[test]
 fn votes_and_replicas_spread_when_zones_appear() {
     let mut cluster = Cluster::started(|name, seed| {
@@ -417,7 +425,8 @@ fn the_vote_of_a_removed_member_goes_to_a_standby() {
     assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 3);
 }
 
-/// It waited for ever for a voter of `default`, which it may not know or reach.
+/// Regression test: the standby waited forever for confirmation from a voter of `default`, which it
+/// may not know or be able to reach.
 #[test]
 fn a_removed_standby_stops_when_another_standby_confirms_the_removal() {
     let mut cluster = cluster_of(5);
@@ -431,7 +440,8 @@ fn a_removed_standby_stops_when_another_standby_confirms_the_removal() {
     cluster.run(|cluster| cluster.removed == [4]);
 }
 
-/// A former voter's copy was shown like any other, and a standby's empty replica as a copy without keys.
+/// Regression test: a former voter's copy was listed like any other, and a standby's empty replica
+/// was listed as a copy without keys.
 #[test]
 fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     let mut cluster = cluster_of(5);
@@ -455,9 +465,10 @@ fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     assert_eq!(default_of(&[0, 1]), (true, false));
 }
 
-/// Its replica of `default` never settled, so it did not know which votes were moving, and accepted no removal.
+/// Regression test: the leader's replica of `default` never settled, so it did not know which votes
+/// were moving and rejected all removals.
 #[test]
-fn a_metadata_leader_that_default_has_dropped_removes_its_dead_successor() {
+fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() {
     const SUCCESSOR: usize = 3;
     const PAUSE: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::started(|name, seed| {
@@ -481,7 +492,7 @@ fn a_metadata_leader_that_default_has_dropped_removes_its_dead_successor() {
     assert!(lane(&cluster, leaving).leads(GroupId::METADATA));
     assert!(lane(&cluster, leader).leads(GroupId::DEFAULT));
 
-    // The successor falls behind in the metadata group, so only `default` gives it the vote.
+    // The successor falls behind in the metadata group, so it only becomes a voter in `default`.
     cluster
         .ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: old, on: true })));
     cluster.run(|it| lane(it, SUCCESSOR).metadata().unwrap().members().has_role(new, Role::Voter));
@@ -495,7 +506,7 @@ fn a_metadata_leader_that_default_has_dropped_removes_its_dead_successor() {
     cluster.kill(SUCCESSOR);
     wait(&mut cluster, PAUSE);
 
-    // A further change of roles outdates what the leader saw before it was dropped.
+    // Another role change invalidates the state that the leader saw before it was dropped.
     cluster.answer(leader, add(5, true));
     cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(new))));
     assert!(!metadata(&cluster).members().has(new));

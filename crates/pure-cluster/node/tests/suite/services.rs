@@ -1,5 +1,5 @@
-//! A node hosts any service: a counter is replicated, watched, kept in checkpoints and restored like etcd's
-//! data, and `node` knows nothing of it.
+//! Tests that a node can host any service. A counter, which `node` knows nothing about, is
+//! replicated, watched, checkpointed and restored just like etcd data.
 
 use crate::harness::{Cluster, about, pair, plain};
 use any_model::counter::Command::Add;
@@ -112,7 +112,7 @@ fn etcd_requests_to_a_counter_keyspace_are_rejected() {
     assert_eq!(read(&mut cluster, 2), 0);
 }
 
-/// The counter has no code for either.
+/// The counter itself implements neither feature.
 #[test]
 fn a_counter_gets_write_deduplication_and_the_revocation_fence() {
     let (mut cluster, group) = created();

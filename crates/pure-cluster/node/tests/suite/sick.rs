@@ -1,5 +1,5 @@
-//! Disks that answer with an error or not at all, and crashes at bad moments:
-//! what follows is what docs/reference/disk-failures.md says.
+//! Tests disks that fail or hang, and badly timed crashes. The expected behaviour is documented in
+//! docs/reference/disk-failures.md.
 
 use crate::harness;
 use model::{BadRequest, Unavailable, UnknownOutcome};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const VALUE: &str =
     "a value of some length, so that the log grows as it would elsewhere, and checkpoints are due";
-/// What may wait for a disk here: as it is in a server, it would take long to fill.
+/// The limit on bytes queued for a disk. The production limit would take too long to reach.
 const PENDING: usize = 4 << 20;
 const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -37,7 +37,7 @@ fn in_step(cluster: &Cluster) -> bool {
     nodes == 3 && states(cluster).iter().all(same)
 }
 
-/// Three nodes that have applied the same.
+/// Returns three nodes that have applied the same entries.
 fn settled() -> Cluster {
     let mut cluster = Cluster::new();
     assert!(is_done(&cluster.put(0, "a", "first")));
@@ -55,8 +55,8 @@ fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
     }
 }
 
-/// A settled cluster whose node, the second value, was away until it lacks what
-/// the others have dropped. The third has always been there and does not lead.
+/// Returns a settled cluster, a node that was down until the others truncated the entries that it
+/// needs, and a follower that was never down.
 fn with_a_straggler() -> (Cluster, usize, usize) {
     let mut cluster = settled();
     let lost = (cluster.leader() + 1) % 3;
@@ -70,7 +70,7 @@ fn is_chunk(name: &str) -> bool {
     name.starts_with("state-1-") && name.ends_with(".chunk")
 }
 
-/// Fails at the first so many of the operations that `picks` picks.
+/// Makes the first few operations that match `picks` fail.
 fn fails(
     times: u64,
     mut picks: impl FnMut(usize, &DiskOp) -> bool + 'static,
@@ -91,10 +91,10 @@ fn writes_chunk(op: &DiskOp) -> bool {
     matches!(op, DiskOp::Replace { file, .. } if is_chunk(file))
 }
 
-/// A node that cannot write a chunk stops: what its disk did is unknown. The
-/// others go on, and with a disk that works it starts from what it had.
+/// A node that fails to write a chunk stops, because the state of its disk is unknown. The other
+/// nodes continue, and the node can restart from its earlier state once the disk works.
 #[test]
-fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
+fn a_checkpoint_write_error_stops_the_node_and_loses_nothing() {
     let mut cluster = settled();
     let ill = (cluster.leader() + 1) % 3;
     let well = (ill + 1) % 3;
@@ -116,8 +116,8 @@ fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
     assert_eq!(cluster.get(ill, "a").as_deref(), Some(VALUE.as_bytes()));
 }
 
-/// A chunk that cannot be read for another node is as good as gone: the node that
-/// has it goes on, and the other is helped all the same.
+/// A chunk that cannot be read for a peer is treated as missing. The serving node keeps running,
+/// and the peer still catches up.
 #[test]
 fn a_read_error_while_serving_a_chunk_is_retried_and_stops_no_node() {
     if crate::isolation::ran_in_own_process() {
@@ -135,8 +135,8 @@ fn a_read_error_while_serving_a_chunk_is_retried_and_stops_no_node() {
     assert!(cluster.halts.is_empty(), "{:?}", cluster.halts);
 }
 
-/// What was fetched is read back before it becomes the state. A chunk that cannot be
-/// read, or is not what its name says, is fetched once more, and only that one.
+/// Fetched chunks are read back before they are installed. Only a chunk that is unreadable or does
+/// not match its hash is fetched again.
 #[test]
 #[ignore = "long"]
 fn a_fetched_chunk_that_is_corrupt_or_unreadable_is_fetched_again() {
@@ -164,7 +164,7 @@ fn a_fetched_chunk_that_is_corrupt_or_unreadable_is_fetched_again() {
         assert!(Mark::FetchedChunkDamaged.count() > damaged, "rots: {rots}");
         assert!(cluster.halts.is_empty(), "{:?}", cluster.halts);
         assert_eq!(cluster.get(lost, "e").as_deref(), Some(VALUE.as_bytes()));
-        // What it has now is a good start.
+        // The node can restart from the installed state.
         cluster.sick = None;
         cluster.kill(lost);
         cluster.start(lost);
@@ -185,7 +185,8 @@ fn manifests(disk: &mut MemoryDisk) -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// Returns a former leader that has many entries which nobody chose, and was killed right after it installed a checkpoint.
+/// Returns a former leader that has many uncommitted entries, and was killed right after installing
+/// a checkpoint.
 fn crash_after_an_install(cluster: &mut Cluster) -> usize {
     let old = cluster.leader();
     cluster.cut = Some(old);
@@ -197,7 +198,8 @@ fn crash_after_an_install(cluster: &mut Cluster) -> usize {
     old
 }
 
-/// Reconnects a node, and kills it before it can log the checkpoint that it installs. Returns the name of the manifest.
+/// Reconnects a node, and kills it before it can log the checkpoint that it installs. Returns the
+/// manifest's file name.
 fn kill_after_an_install(cluster: &mut Cluster, node: usize) -> String {
     let before = manifests(&mut cluster.disks[node]);
     cluster.cut = None;
@@ -213,7 +215,7 @@ fn kill_after_an_install(cluster: &mut Cluster, node: usize) -> String {
     }
 }
 
-/// Starts a node that can reach no other, and lets it finish its disk work.
+/// Starts a node that cannot reach any other node, and lets it finish its disk work.
 fn start_isolated(cluster: &mut Cluster, node: usize) {
     cluster.cut = Some(node);
     cluster.start(node);
@@ -221,7 +223,7 @@ fn start_isolated(cluster: &mut Cluster, node: usize) {
     cluster.run(|cluster| cluster.now >= until);
 }
 
-/// The last install that each manifest of `default` records.
+/// Returns the last install recorded in each manifest of `default`.
 fn recorded_installs(cluster: &mut Cluster, at: usize) -> Vec<Option<Index>> {
     let disk = &mut cluster.disks[at];
     let owner = journal::identity::load(disk).unwrap().unwrap().owner;
@@ -249,7 +251,7 @@ fn manifests_record_and_inherit_the_last_install() {
     assert_eq!(recorded_installs(&mut cluster, (node + 1) % 3), [Some(Index::ZERO); 2]);
 }
 
-/// The log of a node when it installs a checkpoint.
+/// The state of a node's log when it installs a checkpoint.
 #[derive(Clone, Copy, Debug)]
 enum LogAtInstall {
     Empty,
@@ -257,7 +259,7 @@ enum LogAtInstall {
     Diverged,
 }
 
-/// Returns an isolated node that has such a log, and needs a checkpoint to catch up.
+/// Returns an isolated node that has this kind of log and needs a checkpoint to catch up.
 fn fall_behind(cluster: &mut Cluster, log: LogAtInstall) -> usize {
     let node = cluster.leader();
     let other = (node + 1) % 3;
@@ -275,8 +277,11 @@ fn fall_behind(cluster: &mut Cluster, log: LogAtInstall) -> usize {
     node
 }
 
-/// The next start must complete the install: log it, and write a second checkpoint. If the first one is then corrupted,
-/// the node has the same state or asks for a repair. It never votes with an older state.
+/// Interrupts an install. The next start must complete it by logging it and writing a second
+/// checkpoint.
+///
+/// If the first checkpoint is then corrupted, the node must either have the same state or request a
+/// repair. It must never vote with an older state.
 fn interrupt_an_install(log: LogAtInstall) {
     for has_second_checkpoint in [false, true] {
         let mut cluster = settled();
@@ -317,17 +322,18 @@ fn a_start_completes_an_install_over_a_diverged_log() {
     interrupt_an_install(LogAtInstall::Diverged);
 }
 
-/// The log records neither of two installs, and hangs at the next start. Then the later checkpoint is corrupted.
+/// Neither of two installs is recorded in the log, which hangs at the next start. The later
+/// checkpoint is then corrupted.
 #[test]
 fn a_hung_log_keeps_the_entry_that_contradicts_an_installed_checkpoint() {
-    // Each entry fills a segment, so that the log can be released exactly up to a checkpoint.
+    // Each entry fills a segment, so that the log can be truncated exactly at a checkpoint.
     let value = &*"v".repeat(options("a", 0).segment_bytes as usize / 2).leak();
     let mut cluster = settled();
     let node = cluster.leader();
     let advance = |cluster: &mut Cluster| {
         (0..20).for_each(|_| _ = cluster.put((node + 1) % 3, "kept", value));
     };
-    // The metadata group gets two checkpoints, and holds back no segment.
+    // Give the metadata group two checkpoints, so that it pins no segment.
     advance(&mut cluster);
     cluster.cut = Some(node);
     (0..60).for_each(|_| _ = cluster.ask(node, put("lost", value)));
@@ -361,11 +367,12 @@ fn a_hung_log_keeps_the_entry_that_contradicts_an_installed_checkpoint() {
     assert_eq!(cluster.get(node, "lost"), None);
 }
 
-/// Under Multi-Paxos the node applied those entries, because a later commit index covered their slots.
+/// Regression test: under Multi-Paxos, the node applied those entries because a later commit index
+/// covered their slots.
 #[test]
 #[ignore = "long"]
 fn losing_a_checkpoint_that_was_installed_before_a_crash_revives_no_uncommitted_entries() {
-    // The log of one segment keeps all its entries.
+    // Use a single segment, so that the log keeps all of its entries.
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         segment_bytes: 4 << 20,
         ..options(name, seed)
@@ -385,9 +392,9 @@ fn losing_a_checkpoint_that_was_installed_before_a_crash_revives_no_uncommitted_
     cluster.run(in_step);
 }
 
-/// A leader of the past has written much that nobody chose. It takes over a
-/// checkpoint, and dies after that is on its disk and before its log says so. The
-/// log then holds another entry at that place, and all of it is void.
+/// A former leader with many uncommitted entries installs a checkpoint, and crashes after writing
+/// it but before recording it in the log. The log then has a conflicting entry at that position, so
+/// the whole log must be discarded.
 #[test]
 fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
     if crate::isolation::ran_in_own_process() {
@@ -404,9 +411,10 @@ fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
     assert_eq!(cluster.get(old, "e").as_deref(), Some(VALUE.as_bytes()));
 }
 
-/// A node that lost its promises with its disk never leads under its old id, whoever asks.
+/// A node that lost its promises along with its disk must never lead under its old ID, even if
+/// asked to.
 #[test]
-fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
+fn leadership_is_not_moved_to_a_node_with_a_wiped_disk() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -441,7 +449,7 @@ fn large(key: &'static str, bytes: usize) -> Request {
     command(Command::Put(put))
 }
 
-/// What waits for the disk of a node.
+/// Returns the number of bytes queued for a node's disk.
 fn log_bytes(cluster: &mut Cluster, at: usize) -> usize {
     let now = cluster.now;
     cluster.run(|cluster| cluster.now > now);
@@ -451,7 +459,7 @@ fn log_bytes(cluster: &mut Cluster, at: usize) -> usize {
     status.queues.log_bytes
 }
 
-/// Whoever handed over for a burst would give the next leader the same one.
+/// Transferring leadership because of a burst would just move the same burst to the next leader.
 #[test]
 fn a_write_burst_that_fills_the_disk_queue_causes_no_leader_change() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
@@ -477,8 +485,8 @@ fn a_write_burst_that_fills_the_disk_queue_causes_no_leader_change() {
     });
 }
 
-/// The others choose without the leader's own disk. What waits for that is bounded,
-/// and then one of them leads, and takes what the old leader would not.
+/// The followers commit entries without the leader's disk. The leader's write queue is bounded, and
+/// once it is full, a follower takes over and accepts the writes.
 #[test]
 fn a_leader_with_a_stalled_disk_bounds_pending_writes_and_transfers_leadership() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {

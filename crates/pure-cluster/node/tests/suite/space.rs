@@ -1,4 +1,5 @@
-//! What the account admits: copies that must fit on the disk and in memory, rotations, and checkpoints that free a full disk.
+//! Tests space accounting: copies that must fit on disk and in memory, key rotations, and
+//! checkpoints that free a full disk.
 
 use crate::encryption::{is_encrypted, master};
 use crate::harness::{Cluster, about, delete, options, pair, plain, put, result, revision};
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 const AMPLE_BYTES: u64 = 100 << 20;
 
-/// About the size of a checkpoint after [`store`]. It is many times the reserve.
+/// The approximate size of a checkpoint after [`store`]. It is many times larger than the reserve.
 const DATA_BYTES: u64 = 900_000;
 
 const MOMENT: Duration = Duration::from_secs(2);
@@ -29,7 +30,7 @@ fn with_reserve(name: &str, seed: u64) -> BootOptions {
     BootOptions { reserve_bytes, repair, ..options }
 }
 
-/// The nodes after the third are standbys.
+/// Starts `count` nodes. All nodes after the third are standbys.
 fn started(count: usize) -> Cluster {
     let mut cluster = Cluster::founded(count.min(3), with_reserve);
     cluster.run(Cluster::led);
@@ -46,7 +47,8 @@ fn leave_free(cluster: &mut Cluster, at: usize, bytes: u64) {
     wait(cluster, MOMENT);
 }
 
-/// Writes [`DATA_BYTES`] in values of this size. Both checkpoints then have them, and no log does.
+/// Writes [`DATA_BYTES`] of values of this size, until they are in both checkpoints and no longer
+/// in any log.
 fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
     let value = "v".repeat(value_bytes);
     let numbers: Vec<usize> = (0..DATA_BYTES as usize / value_bytes).collect();
@@ -85,7 +87,7 @@ fn restart(cluster: &mut Cluster, at: usize, options: fn(&str, u64) -> BootOptio
     wait(cluster, MOMENT);
 }
 
-/// A shard with two replicas on three nodes.
+/// A shard with two replicas in a three-node cluster.
 struct Drain {
     cluster: Cluster,
     group: GroupId,
@@ -118,7 +120,8 @@ impl Drain {
     }
 }
 
-/// The copy fitted and its second checkpoint did not, so the disk was full for all shards.
+/// Regression test: the copy fit but its second checkpoint did not, which filled the disk for all
+/// shards.
 #[test]
 fn a_move_waits_until_both_checkpoints_of_the_new_replica_fit() {
     let mut drain = Drain::new();
@@ -128,7 +131,8 @@ fn a_move_waits_until_both_checkpoints_of_the_new_replica_fit() {
     drain.assert_ends();
 }
 
-/// The new holder exceeded its limit, which stopped the writes of all its shards.
+/// Regression test: the target node exceeded its memory limit, which blocked writes to all of its
+/// shards.
 #[test]
 fn a_move_waits_until_the_new_replica_fits_in_memory() {
     let mut drain = Drain::new();
@@ -142,10 +146,11 @@ fn a_move_waits_until_the_new_replica_fits_in_memory() {
     drain.assert_ends();
 }
 
-/// The vote stayed with the standby that had refused the copy, and no other vote could move.
+/// Regression test: the vote stayed with the standby that had rejected the copy, which blocked all
+/// other vote changes.
 #[test]
 #[ignore = "long"]
-fn the_vote_of_a_dead_member_goes_to_the_standby_that_has_the_room() {
+fn the_vote_of_a_dead_member_goes_to_the_standby_with_enough_space() {
     for (small, large) in [(3, 4), (4, 3)] {
         let mut cluster = started(5);
         store(&mut cluster, KeyspaceId::DEFAULT, 900);
@@ -156,9 +161,10 @@ fn the_vote_of_a_dead_member_goes_to_the_standby_that_has_the_room() {
     }
 }
 
-/// Its clients timed out. With another node down so did all writes, while the leader called itself ready.
+/// Regression test: the voter's clients timed out. With another node down, all writes timed out
+/// too, while the leader reported that it was ready.
 #[test]
-fn a_voter_without_room_to_catch_up_forwards_requests_and_counts_as_full() {
+fn a_voter_without_space_to_catch_up_forwards_requests_and_counts_as_full() {
     let mut cluster = started(3);
     leave_free(&mut cluster, 2, DATA_BYTES / 2);
     cluster.kill(2);
@@ -181,10 +187,11 @@ fn a_voter_without_room_to_catch_up_forwards_requests_and_counts_as_full() {
     revision(&cluster.put(2, "k", "w"));
 }
 
-/// Their size in memory was compared with that of their files, so the node saw no garbage.
+/// Regression test: the in-memory size of the values was compared with their file size, so the node
+/// detected no garbage.
 #[test]
 #[ignore = "long"]
-fn deleting_half_of_many_tiny_values_frees_a_disk_without_a_free_byte() {
+fn deleting_half_of_many_tiny_values_frees_a_completely_full_disk() {
     let mut cluster = started(1);
     store(&mut cluster, KeyspaceId::DEFAULT, 90);
     leave_free(&mut cluster, 0, 0);
@@ -195,9 +202,10 @@ fn deleting_half_of_many_tiny_values_frees_a_disk_without_a_free_byte() {
     revision(&cluster.put(0, "k", "v"));
 }
 
-/// Its checkpoint filled the disk twice in each election timeout, and clients were refused.
+/// Regression test: the conversion's checkpoint filled the disk twice per election timeout, and
+/// client writes were rejected.
 #[test]
-fn a_conversion_that_does_not_fit_waits_and_leaves_the_clients_their_space() {
+fn a_conversion_that_does_not_fit_waits_and_leaves_space_for_client_writes() {
     let mut cluster = started(1);
     store(&mut cluster, KeyspaceId::DEFAULT, 900);
     leave_free(&mut cluster, 0, DATA_BYTES / 2);
@@ -212,9 +220,9 @@ fn a_conversion_that_does_not_fit_waits_and_leaves_the_clients_their_space() {
     cluster.run(is_encrypted);
 }
 
-/// Each checkpoint had all chunks read again whose second copies did not fit.
+/// Regression test: every checkpoint reread all chunks whose second copies did not fit.
 #[test]
-fn second_copies_that_do_not_fit_cause_no_reads_and_come_with_the_space() {
+fn second_copies_that_do_not_fit_cause_no_reads_and_are_written_once_there_is_space() {
     let mut cluster = started(3);
     store(&mut cluster, KeyspaceId::DEFAULT, 4_500);
     leave_free(&mut cluster, 0, DATA_BYTES / 3);
@@ -246,7 +254,8 @@ fn second_copies_that_do_not_fit_cause_no_reads_and_come_with_the_space() {
     assert_eq!(files(&cluster, "values-b"), files(&cluster, "values-a"));
 }
 
-/// A cluster with a lease, and with more data than its reserve holds. The shares of a smaller segment would be only a few records.
+/// Returns a cluster with a lease, and with more data than fits in its reserve. With smaller
+/// segments, each share of the log would hold only a few records.
 fn with_data(count: usize) -> Cluster {
     const SEGMENT_BYTES: u64 = 256 << 10;
     let mut cluster = Cluster::founded(count, |name, seed| BootOptions {
@@ -266,8 +275,8 @@ fn with_data(count: usize) -> Cluster {
     cluster
 }
 
-/// Deletes one of the stored keys, and one of `padding` bytes that does not exist. Returns `false` if that is rejected for lack of
-/// space. The outcome must not be unknown.
+/// Deletes one of the stored keys, and a nonexistent key of `padding` bytes. Returns `false` if the
+/// request is rejected for lack of space. Panics if the outcome is unknown.
 fn delete_scattered(cluster: &mut Cluster, step: usize, padding: usize) -> bool {
     let deletion = |key: String| {
         TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key.into()), want_previous: false })
@@ -284,7 +293,7 @@ fn delete_scattered(cluster: &mut Cluster, step: usize, padding: usize) -> bool 
     !is_rejected
 }
 
-/// Waits while another program takes every byte that the `full` nodes free.
+/// Waits while another program consumes every byte that the `full` nodes free.
 fn wait_while_filling(cluster: &mut Cluster, full: &[usize], span: Duration) {
     let until = cluster.now + span;
     while cluster.now < until {
@@ -296,10 +305,10 @@ fn wait_while_filling(cluster: &mut Cluster, full: &[usize], span: Duration) {
     }
 }
 
-/// Deletes scattered keys until that is rejected permanently. That takes a program which keeps filling the `full` disks, because
-/// the nodes would otherwise trim their logs.
+/// Deletes scattered keys until deletions are permanently rejected. Another program must keep
+/// filling the `full` disks, because the nodes would otherwise free space by truncating their logs.
 fn exhaust_log(cluster: &mut Cluster, full: &[usize]) {
-    // Long keys fill the log sooner, and short ones fill the rest.
+    // Long keys fill the log faster, and short keys then fill the remainder.
     let mut padding = 2_048;
     for step in 0..2_000 {
         if delete_scattered(cluster, step, padding) {
@@ -316,7 +325,8 @@ fn exhaust_log(cluster: &mut Cluster, full: &[usize]) {
     panic!("no deletion was refused");
 }
 
-/// With exhausted logs on the `full` nodes, the cluster refuses writes, says why, restarts, serves reads, and recovers.
+/// Asserts that with exhausted logs on the `full` nodes, the cluster rejects writes with a reason,
+/// can restart, serves reads, and recovers.
 fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
     for at in full {
         leave_free(cluster, *at, 0);
@@ -346,23 +356,26 @@ fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
     }
 }
 
-/// The leader looked only at its own log. Deletions timed out, and the followers had no room left for a vote.
+/// Regression test: the leader only checked its own log. Deletions timed out, and the followers had
+/// no space left to record a vote.
 #[test]
 #[ignore = "long"]
-fn deletions_are_refused_before_they_fill_the_logs_of_the_followers() {
+fn deletions_are_rejected_before_they_fill_the_follower_logs() {
     let mut cluster = with_data(3);
     let leader = cluster.leader();
     assert_outlasts_exhausted_logs(&mut cluster, &[(leader + 1) % 3, (leader + 2) % 3]);
 }
 
-/// Deletions left only 4 KiB of the log. The elections after restarts used that up, and reads timed out.
+/// Regression test: deletions left only 4 KiB of log space. Elections after restarts used that up,
+/// and reads timed out.
 #[test]
 #[ignore = "long"]
-fn deletions_leave_room_in_the_log_for_elections_and_leases() {
+fn deletions_leave_log_space_for_elections_and_leases() {
     assert_outlasts_exhausted_logs(&mut with_data(3), &[0, 1, 2]);
 }
 
-/// Once deletions had used up the reserve, they were rejected until the disks were enlarged.
+/// Regression test: once deletions had used up the reserve, they were rejected until the disks were
+/// enlarged.
 #[test]
 #[ignore = "long"]
 fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
@@ -371,7 +384,7 @@ fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
         for at in 0..count {
             leave_free(&mut cluster, at, 0);
         }
-        // These take six segments of log, and the reserve has two.
+        // These deletions take six log segments, and the reserve has only two.
         for step in 0..200 {
             let until = cluster.now + PATIENCE;
             while !delete_scattered(&mut cluster, step, 8_192) {
@@ -386,7 +399,8 @@ fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
     }
 }
 
-/// Range deletions and compactions had one share of the log, so many small ranges left no room for the compaction.
+/// Regression test: range deletions and compactions used the same share of the log, so many small
+/// range deletions left no space for a compaction.
 #[test]
 #[ignore = "long"]
 fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
@@ -408,7 +422,8 @@ fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
     result(cluster.answer(0, plain(Body::Write(compact.into()))));
 
-    // The other program returns only what it has taken from the node, so the disk is still full without the deletion.
+    // The other program only releases the space that it took from the node, so the disk stays full
+    // unless the deletion frees space.
     cluster.disks[0].limit(Some(disk_bytes));
     wait(&mut cluster, PATIENCE);
     revision(&cluster.put(0, "k", "v"));

@@ -1,4 +1,5 @@
-//! Disks that do not answer for a while: people are told, and the others go on.
+//! Tests disks that hang temporarily. The stall must be reported, and the other nodes must
+//! continue.
 
 use crate::harness::links::Links;
 use crate::harness::{Cluster, get, options, plain, put};
@@ -8,7 +9,7 @@ use node::event::{Body, Class, Consistency, Note, Response, ServiceResponse, Sha
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The election timeout is half a second here.
+/// A long stall. The election timeout in these tests is half a second.
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn is_done(answer: &Response) -> bool {
@@ -29,7 +30,7 @@ fn wait(cluster: &mut Cluster, span: Duration) {
     cluster.run(|cluster| cluster.now >= until);
 }
 
-/// What was said of disks, and by whom.
+/// Returns the disk stall reports, each with the node that made it.
 fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
     let said = |(at, note): &(usize, Note)| match note {
         Note::DiskStalled { silent_for } => Some((*at, true, silent_for.as_secs())),
@@ -39,7 +40,7 @@ fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
     cluster.notes.iter().filter_map(said).collect()
 }
 
-/// What the leader says of the keyspace `default`.
+/// Returns the leader's status for the `default` keyspace.
 fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
     let Response::Shards(shards) =
         cluster.answer(at, plain(Body::Shards { scans_sessions: false }))
@@ -49,7 +50,7 @@ fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
     shards.into_iter().find(|it| it.group == GroupId::DEFAULT).unwrap()
 }
 
-/// Nobody said anything, and the node was called healthy.
+/// Regression test: the stall was not reported, and the node was considered healthy.
 #[test]
 fn a_disk_stall_and_its_recovery_are_each_reported_once() {
     let (mut cluster, leader) = settled();
@@ -78,7 +79,7 @@ fn a_disk_stall_and_its_recovery_are_each_reported_once() {
     );
 }
 
-/// Two of three hang: no write can succeed, and every node knows why.
+/// With two of three disks hung, no write can succeed, and every node must know why.
 #[test]
 fn every_node_reports_the_stalled_disks_that_block_writes() {
     let (mut cluster, leader) = settled();
@@ -95,7 +96,7 @@ fn every_node_reports_the_stalled_disks_that_block_writes() {
     assert!(is_done(&cluster.put(leader, "a", "after")));
 }
 
-/// The disk of a leader is one vote among three.
+/// The leader's disk is only one of three votes.
 #[test]
 fn a_leader_whose_disk_hangs_for_a_minute_keeps_serving_and_leading() {
     let (mut cluster, leader) = settled();
@@ -113,7 +114,7 @@ fn a_leader_whose_disk_hangs_for_a_minute_keeps_serving_and_leading() {
     assert_eq!((changes.count(), cluster.leader()), (0, leader));
 }
 
-/// A follower has in memory what its disk does not take, but only so much of it.
+/// A follower buffers a limited amount of data in memory while its disk is stalled.
 #[test]
 fn clients_of_a_follower_whose_disk_hangs_are_served() {
     let mut cluster = Cluster::started(options);
@@ -130,7 +131,8 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
     }
 }
 
-/// Writes to the shard waited for an election timeout each time it was handed over in vain.
+/// Regression test: each failed leadership transfer blocked writes to the shard for an election
+/// timeout.
 #[test]
 fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     let (mut cluster, _) = settled();
@@ -159,14 +161,15 @@ fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     assert!((0..3).any(|at| cluster.nodes[at].as_ref().unwrap().lane.leads(group)));
 }
 
-/// A follower counted as current for five seconds after each entry that it confirmed, however old that was.
+/// Regression test: a follower counted as up to date for five seconds after each acknowledgement,
+/// no matter how old the entry was.
 #[test]
-fn a_follower_that_lags_is_reported_once_and_until_it_has_caught_up() {
+fn a_lagging_follower_is_reported_once_and_stays_reported_until_it_catches_up() {
     let (mut cluster, leader) = settled();
     cluster.links = Some(Links::new(Duration::from_millis(1), 10_000));
     let value = "v".repeat(10_000);
     for second in 0..20 {
-        // Twice as much as the links carry.
+        // Write at twice the bandwidth of the links.
         for _ in 0..2 {
             cluster.ask(leader, put("a", &value));
             wait(&mut cluster, Duration::from_millis(500));
@@ -179,7 +182,8 @@ fn a_follower_that_lags_is_reported_once_and_until_it_has_caught_up() {
     assert_eq!(reports.count(), 2, "one for each follower");
 }
 
-/// The clock of a quiescent group stands still. Its times were compared with the clock of the node.
+/// Regression test: a quiescent group's clock is paused, but its timestamps were compared with the
+/// node's clock.
 #[test]
 fn followers_of_a_group_that_was_idle_are_not_reported_as_lagging() {
     let (mut cluster, leader) = settled();
@@ -189,9 +193,10 @@ fn followers_of_a_group_that_was_idle_are_not_reported_as_lagging() {
     assert_eq!(shard(&mut cluster, leader).behind, []);
 }
 
-/// The leader kept its place, and then the follower kept waiting for its checkpoint: two healthy nodes took no write.
+/// Regression test: the leader kept its leadership while the follower waited for its checkpoint, so
+/// two healthy nodes could not commit any write.
 #[test]
-fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
+fn writes_continue_when_a_follower_needs_a_checkpoint_from_a_hung_disk() {
     let (mut cluster, leader) = settled();
     let behind = (leader + 1) % 3;
     let other = (leader + 2) % 3;
@@ -200,9 +205,9 @@ fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
     for _ in 0..40 {
         cluster.answer(leader, put("a", &"v".repeat(10_000)));
     }
-    // The backlog is dropped at a tick.
+    // The backlog is dropped on a tick.
     wait(&mut cluster, Duration::from_millis(200));
-    // Neither its log is written nor its chunks are read.
+    // The leader can neither write its log nor read its chunks.
     cluster.stalled.insert(leader);
     cluster.start(behind);
     let mut links = Links::new(Duration::from_millis(1), 10_000_000);
@@ -217,7 +222,7 @@ fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
     );
 }
 
-/// The leader took no writes for four times as long as its successor had lagged.
+/// Regression test: the leader accepted no writes for four times as long as the transferee's lag.
 #[test]
 fn a_leadership_transfer_to_a_node_whose_disk_hangs_does_not_block_writes() {
     let (mut cluster, leader) = settled();
@@ -230,7 +235,8 @@ fn a_leadership_transfer_to_a_node_whose_disk_hangs_does_not_block_writes() {
     assert!(is_done(&cluster.put(leader, "a", "third")));
 }
 
-/// While one candidate wrote its vote, the two others agreed on a higher ballot.
+/// Regression test: while one candidate was persisting its vote, the other two nodes agreed on a
+/// higher ballot.
 #[test]
 #[ignore = "long"]
 fn a_candidate_waiting_for_its_slow_disk_is_not_preempted() {

@@ -1,5 +1,5 @@
-//! A frozen leader is replaced long before the election timeout where links and disks are fast and steady, and no
-//! sooner than that where they are not.
+//! Tests adaptive failure detection. With fast, steady links and disks, a paused leader is replaced
+//! well before the election timeout. Otherwise, the full timeout applies.
 
 use crate::harness::{Cluster, options, put, revision};
 use base::prng::Prng;
@@ -10,31 +10,31 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The defaults of a server.
+/// The default timing of a server.
 const TIMING: Timing = Timing { heartbeat: ms(100), election: ms(1000) };
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// Three nodes whose links and disks take time, and whose processes can be frozen.
+/// Three nodes with simulated link and disk latency, whose processes can be paused.
 struct Timed {
     cluster: Cluster,
-    /// The least and the most time of a frame on its way. Frames keep their order.
+    /// The range of frame delays. Frames are never reordered.
     delay: Range<Duration>,
     sync: Duration,
     prng: Prng,
-    /// The events on their way, by their arrival and then in the order of their departure.
+    /// The events in flight, ordered by arrival time and then by send order.
     events: BTreeMap<(Time, u64), (usize, Event)>,
     departures: u64,
     last_arrival: BTreeMap<(NodeId, usize), Time>,
     frozen_until: [Time; 3],
-    /// The node that led at the start.
+    /// The initial leader.
     leader: usize,
 }
 
 impl Timed {
-    /// A cluster that has written for five seconds under these conditions.
+    /// Creates a cluster and runs writes for five seconds under these conditions.
     fn new(delay: Range<Duration>, sync: Duration) -> Self {
         let mut cluster =
             Cluster::started(|name, seed| BootOptions { timing: TIMING, ..options(name, seed) });
@@ -75,7 +75,7 @@ impl Timed {
         self.frozen_until[at] = self.cluster.now + span;
     }
 
-    /// Sends off what the nodes have put out.
+    /// Schedules the delivery of the nodes' pending output.
     fn depart(&mut self) {
         let now = self.cluster.now;
         while let Some((at, event)) = self.cluster.outgoing.pop_front() {
@@ -93,7 +93,8 @@ impl Timed {
         }
     }
 
-    /// Runs the next timer or event, unless `end` comes first. A node that resumes sees its timers before its frames.
+    /// Runs the next timer or event, unless `end` comes first. A resumed node processes its timers
+    /// before its frames.
     fn step(&mut self, end: Time) {
         self.depart();
         let timer = |at| (self.node(at).lane.deadline().unwrap().max(self.frozen_until[at]), at);
@@ -117,7 +118,7 @@ impl Timed {
         }
     }
 
-    /// Writes at a node, and returns how long that took.
+    /// Writes to a node and returns the latency.
     fn write(&mut self, at: usize) -> Duration {
         let began = self.cluster.now;
         let id = self.cluster.ask(at, put("a", &began.0.to_string()));
@@ -146,7 +147,7 @@ impl Timed {
         assert_eq!(self.count(disturbs), 0, "{:?}", self.cluster.notes);
     }
 
-    /// How long the followers would wait for the first leader.
+    /// Returns each follower's failure timeout for the initial leader.
     fn timeouts(&self) -> [Duration; 2] {
         let leader = self.node(self.leader).me;
         self.followers().map(|at| self.node(at).lane.failure_timeout(self.cluster.now, leader))
@@ -154,8 +155,8 @@ impl Timed {
 }
 
 #[test]
-fn a_frozen_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
-    // After the longest wait the groups are quiescent.
+fn a_paused_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
+    // The longest idle time lets the groups quiesce.
     for idle in [0, 20, 50, 90, 5000].map(ms) {
         let mut timed = Timed::near();
         timed.wait(idle);
@@ -172,11 +173,12 @@ fn a_frozen_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
     }
 }
 
-/// The worst case is a leader that returns between the pre-vote and the vote: one follower has left it, and the other
-/// refuses the vote until the leader has announced that it steps down.
+/// In the worst case, the leader resumes between the pre-vote and the vote. One follower has
+/// already abandoned it, and the other rejects the vote until the leader announces that it is
+/// stepping down.
 #[test]
 #[ignore = "long"]
-fn a_leader_pause_causes_an_outage_little_longer_than_the_pause() {
+fn a_leader_pause_causes_an_outage_only_slightly_longer_than_the_pause() {
     let mut costly = Vec::new();
     for pause in (280..350).step_by(2).chain([500, 900]).map(ms) {
         let mut timed = Timed::near();
@@ -209,7 +211,7 @@ fn after_a_false_alarm_the_same_pause_is_tolerated_for_a_while() {
 }
 
 #[test]
-fn far_links_and_slow_disks_keep_the_whole_election_timeout() {
+fn high_latency_links_and_slow_disks_use_the_full_election_timeout() {
     for (delay, sync) in [(ms(50), ms(2)), (ms(1), ms(100)), (ms(150), ms(400))] {
         let mut timed = Timed::new(delay..delay + ms(1), sync);
         timed.freeze(timed.leader, ms(500));
@@ -251,7 +253,7 @@ fn nodes_that_pause_together_do_not_suspect_each_other() {
 }
 
 #[test]
-fn one_follower_cannot_depose_a_leader_that_the_other_hears() {
+fn one_follower_cannot_depose_a_leader_that_the_other_follower_can_reach() {
     let mut timed = Timed::near();
     let leader = timed.node(timed.leader).me;
     let deaf = timed.followers()[0];

@@ -1,5 +1,7 @@
-//! A peer is believed only while it is a member. In 0.2.0, a removed member that kept sending could still read and write as
-//! root, and so could any id that it had announced.
+//! Tests that a peer is only trusted while it is a member.
+//!
+//! In 0.2.0, a removed member that kept sending messages could still read and write as root, and so
+//! could any ID that it had announced.
 
 use crate::harness::{Cluster, get, plain};
 use crate::scaling::wait;
@@ -12,7 +14,8 @@ use std::time::Duration;
 const ALIAS: NodeId = NodeId(0xa11a5);
 const MARKER: u64 = 0x5eed_bad0_5eed_bad0;
 
-/// Keeps announcing [`ALIAS`] and requesting a key from the first node. Returns whether that node has responded.
+/// Repeatedly announces [`ALIAS`] and requests a key from the first node. Returns true if that node
+/// responds.
 fn is_served(cluster: &mut Cluster, from: NodeId, ticks: u64) -> bool {
     cluster.traffic = Some(Vec::new());
     for _ in 0..ticks {
@@ -27,7 +30,7 @@ fn is_served(cluster: &mut Cluster, from: NodeId, ticks: u64) -> bool {
     traffic.iter().any(|frame| frame.windows(8).any(|it| it == MARKER.to_le_bytes()))
 }
 
-/// Kills a member before its removal, so that only the forged frames come from it.
+/// Kills a member and then removes it, so that the forged frames are the only ones with its ID.
 fn remove_last(cluster: &mut Cluster) -> NodeId {
     let last = cluster.nodes.len() - 1;
     let id = cluster.nodes[last].as_ref().unwrap().me;
@@ -49,7 +52,7 @@ fn a_removed_member_that_keeps_sending_is_ignored_and_reported_once() {
     assert_eq!(cluster.notes.iter().filter(is_report).count(), 1);
 }
 
-/// Has `from` forward a copy of a put to the leader. Returns whether the leader has appended it.
+/// Makes `from` forward a copy of a put to the leader. Returns true if the leader appends it.
 fn can_write(cluster: &mut Cluster, from: NodeId) -> bool {
     cluster.put(0, "secret", "value");
     let leader = cluster.leader();
@@ -72,7 +75,7 @@ fn a_removed_member_that_keeps_its_link_cannot_write() {
     let follower = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().me;
     assert!(can_write(&mut cluster, follower), "a member may forward writes");
     let removed = remove_last(&mut cluster);
-    // The first frames make it a peer again, so that it can be told of its removal.
+    // The first frames make the node a peer again, so that it can be notified of its removal.
     for _ in 0..10 {
         assert!(!can_write(&mut cluster, removed));
         assert!(!can_write(&mut cluster, ALIAS));
@@ -80,7 +83,7 @@ fn a_removed_member_that_keeps_its_link_cannot_write() {
 }
 
 #[test]
-fn an_id_that_a_member_has_announced_is_not_served_before_or_after_its_removal() {
+fn an_id_announced_by_a_member_is_not_served_before_or_after_its_removal() {
     let mut cluster = Cluster::new();
     cluster.put(0, "secret", "value");
     assert!(!is_served(&mut cluster, ALIAS, 20));
@@ -90,7 +93,7 @@ fn an_id_that_a_member_has_announced_is_not_served_before_or_after_its_removal()
 }
 
 #[test]
-fn a_node_without_a_leader_links_to_an_announced_peer_but_does_not_serve_it() {
+fn a_leaderless_node_connects_to_an_announced_peer_but_does_not_serve_it() {
     let mut cluster = Cluster::new();
     cluster.put(0, "secret", "value");
     cluster.kill(1);

@@ -1,6 +1,6 @@
-//! Nodes come, go, are drained and crash in an order that chance decides, while clients write to
-//! a keyspace of one shard and to one of several: nothing that was acknowledged is lost, and in
-//! the end all who are left have the same.
+//! Randomly adds, removes, drains and crashes nodes while clients write to a single-shard and a
+//! sharded keyspace. No acknowledged write may be lost, and all remaining nodes must end up with
+//! the same data.
 
 use crate::harness::pair;
 use crate::harness::{Cluster, about, get, plain};
@@ -21,23 +21,23 @@ use std::time::Duration;
 const SEEDS: u64 = 50;
 const STEPS: usize = 72;
 const ORDERS: &str = "orders";
-/// Of the names that the harness has, three are there from the beginning.
+/// The maximum number of nodes, including the three initial members.
 const NODES_MAX: usize = 12;
 
 struct Run {
     cluster: Cluster,
     prng: Prng,
-    /// Who is off, and not because it was removed.
+    /// The node that is down because it crashed, if any.
     off: Option<usize>,
     acknowledged: Vec<(KeyspaceId, &'static str)>,
-    /// On which keys of all shards hang. It is revoked in the end.
+    /// A lease with attached keys in all shards. It is revoked at the end.
     lease: i64,
     leased: usize,
-    /// Keys beside them that do not.
+    /// The number of keys that are not attached to the lease.
     unleased: usize,
     changes: usize,
-    /// How often a member was removed while another that was needed had just died, which
-    /// the leader could not know yet: nothing goes on until the dead one is back.
+    /// How often a member was removed right after another needed member had crashed, before the
+    /// leader could notice. The cluster is then unavailable until the crashed member returns.
     stuck: usize,
 }
 
@@ -78,7 +78,8 @@ impl Run {
         }
     }
 
-    /// How many changes of members there were, and how often nothing went on.
+    /// Runs the scenario. Returns the number of membership changes, and how often the cluster was
+    /// stuck.
     fn go(mut self) -> (usize, usize) {
         for step in 0..STEPS {
             match self.prng.below(12) {
@@ -96,7 +97,7 @@ impl Run {
         (self.changes, self.stuck)
     }
 
-    /// Nodes that run, those that begin to join among them.
+    /// Returns the running nodes, including those that are still joining.
     fn alive(&self) -> Vec<usize> {
         (0..self.cluster.nodes.len()).filter(|at| self.cluster.nodes[*at].is_some()).collect()
     }
@@ -122,7 +123,7 @@ impl Run {
         }
     }
 
-    /// Shards move meanwhile, and those who are away for long are replaced.
+    /// Lets time pass, during which shards move and long-absent nodes are replaced.
     fn pass_time(&mut self) {
         let until = self.cluster.now + Duration::from_secs(1 + self.prng.below(30));
         self.cluster.run(|cluster| cluster.now >= until);
@@ -181,7 +182,7 @@ impl Run {
         }
     }
 
-    /// One at a time is off, and only where the others are enough.
+    /// Crashes a node. Only one node is down at a time, and only if the others form a quorum.
     fn crash(&mut self) {
         let members = self.members();
         let at = self.any();
@@ -193,12 +194,12 @@ impl Run {
             let members = leader.and_then(|node| node.lane.members(group));
             members.is_some_and(|members| members.are_enough(stays))
         };
-        // The groups may be about to follow a change.
+        // The groups may be about to apply a membership change.
         let staying = members.iter().filter(|member| stays(member.id)).count();
         let shards = nodes().flat_map(|node| (2..8).map(GroupId).filter(|it| node.lane.leads(*it)));
         let groups: BTreeSet<GroupId> =
             shards.chain([GroupId::METADATA, GroupId::DEFAULT]).collect();
-        // A shard without a leader may be about to get one.
+        // A shard without a leader may be about to elect one.
         let held =
             (2..8).map(GroupId).filter(|it| nodes().any(|node| node.lane.applied(*it).is_some()));
         let all_led = held.collect::<BTreeSet<_>>().is_subset(&groups);
@@ -215,8 +216,8 @@ impl Run {
         }
     }
 
-    /// Everybody who is a member has everything. A node that was removed while it was off
-    /// may know nobody who could tell it so; one that was let in may never have been told.
+    /// Checks that every member has all data. A node that was removed while down may know no peer
+    /// that could notify it, and a node that was added may never have been told.
     fn settle(&mut self) {
         let members: Vec<NodeId> = self.members().iter().map(|member| member.id).collect();
         let runs = |id: &NodeId| self.cluster.nodes.iter().flatten().any(|node| node.me == *id);
@@ -256,7 +257,8 @@ impl Run {
         self.end_moves(at);
     }
 
-    /// Every shard gets to those who are to hold it, also from nodes that were removed.
+    /// Waits until every shard has reached its assigned nodes, including shards that are moving off
+    /// removed nodes.
     fn end_moves(&mut self, at: usize) {
         for _ in 0..120 {
             let Response::Keyspaces(all) =
@@ -273,7 +275,7 @@ impl Run {
         panic!("a shard moves for ever:{}", self.cluster.summary());
     }
 
-    /// Its keys go with it, from all shards, and no others.
+    /// Revokes the lease, and checks that exactly its keys are deleted from all shards.
     fn end_lease(&mut self, at: usize) {
         let orders = KeyspaceId::named(ORDERS);
         let count = |cluster: &mut Cluster| {
@@ -296,7 +298,7 @@ impl Run {
         else {
             panic!("{revoked:?}")
         };
-        // Only who asks again may find that it was done the first time.
+        // Only a retry may find that the lease was already revoked.
         let done = again && *result == Err(KvError::LeaseNotFound);
         assert!(done || result.is_ok(), "{revoked:?}");
         let mut left = before;
@@ -305,14 +307,15 @@ impl Run {
             let until = self.cluster.now + Duration::from_millis(500);
             self.cluster.run(|cluster| cluster.now >= until);
         }
-        // A write of unknown fate may hang on it too.
+        // A write with an unknown outcome may also have attached a key.
         assert!(left <= before - self.leased, "{left} of {before}, {} hung", self.leased);
         let free = self.unleased;
         assert!(left >= free, "{left} are left, {free} did not hang on it");
     }
 }
 
-/// Whether it may have been done: another node led, or was to do it and has gone.
+/// Returns true if the request may have been applied, because the leader changed or the node
+/// handling it disappeared.
 fn is_unknown(answer: &Response) -> bool {
     matches!(
         answer,
@@ -323,7 +326,7 @@ fn is_unknown(answer: &Response) -> bool {
     )
 }
 
-/// The answer to what is asked as clients do: again, if a shard got another leader meanwhile.
+/// Sends a request and, like a client, retries it if a shard changes its leader.
 fn patient(cluster: &mut Cluster, at: usize, ask: &Request) -> Response {
     for _ in 0..5 {
         let answer = cluster.answer(at, ask.clone());

@@ -1,6 +1,8 @@
-//! Nodes of neighbouring releases run together. The new release has one more kind of entry, the reset of a counter.
+//! Tests nodes of adjacent releases running together. The new release adds one kind of entry, which
+//! resets a counter.
 //!
-//! All nodes here are one build, and differ in the versions that they support. `cargo xtask upgrade` runs two builds.
+//! All nodes are the same build and only differ in the versions that they support.
+//! `cargo xtask upgrade` tests two real builds.
 
 use crate::harness::{Cluster, about, options, plain, revision};
 use any_model::counter::{Command, Query};
@@ -25,7 +27,7 @@ const COUNTER: GroupId = GroupId(2);
 const NEEDS_UPGRADE: Response = Response::Error(model::RequestError::Bad(BadRequest::NeedsUpgrade));
 const NOT_UPGRADED: Response = Response::Unchanged(MemberError::NotUpgraded);
 
-/// Three nodes of the old release with a counter. Further members are standbys.
+/// Returns three nodes of the old release with a counter. Any further members are standbys.
 fn old_cluster() -> Cluster {
     let mut cluster = Cluster::started(|name, seed| {
         let options = options(name, seed);
@@ -41,7 +43,7 @@ fn old_cluster() -> Cluster {
     cluster
 }
 
-/// The same after an upgrade.
+/// Returns the cluster of [`old_cluster`] after an upgrade.
 fn upgraded_cluster() -> Cluster {
     let mut cluster = old_cluster();
     (0..3).for_each(|at| restart(&mut cluster, at, NEW));
@@ -99,7 +101,7 @@ fn read(cluster: &mut Cluster, at: usize) -> i64 {
     sum(cluster.answer(at, about(KeyspaceId::named("counter"), Body::Read(Query.into()))))
 }
 
-/// Whether some node's log holds an entry that the old release could not decode.
+/// Returns true if any node's log contains an entry that the old release cannot decode.
 fn has_new_entry(cluster: &Cluster) -> bool {
     let state = any_model::State::new(ServiceKind::Counter, KeyspaceId(COUNTER.0));
     cluster.nodes.iter().flatten().any(|node| {
@@ -118,7 +120,8 @@ fn files(cluster: &mut Cluster, at: usize) -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
-/// Restarts each node with this release, and writes through every node that runs. No write may fail.
+/// Restarts each node with this release while writing through every running node. No write may
+/// fail.
 fn roll(cluster: &mut Cluster, release: Supported) {
     let write_everywhere = |cluster: &mut Cluster| {
         for at in 0..3 {
@@ -218,7 +221,8 @@ fn the_old_release_rejects_an_upgraded_directory_without_changing_it() {
     assert_eq!(read(&mut cluster, 2), 7);
 }
 
-/// Its last report let the version rise. It learns that from the log, or from a checkpoint.
+/// The node's last report allowed the version to be raised. It learns the new version from the log
+/// or from a checkpoint.
 #[test]
 fn a_node_downgraded_while_down_stops_when_it_learns_the_cluster_version() {
     for changes in [0, 1000] {
@@ -282,7 +286,7 @@ fn a_new_cluster_has_the_newest_version_of_its_release() {
 }
 
 #[test]
-fn a_restarted_node_does_not_log_earlier_changes_of_members_again() {
+fn a_restarted_node_does_not_log_earlier_membership_changes_again() {
     let mut cluster = old_cluster();
     let (node, members) = add_member(&mut cluster, false);
     cluster.join(node, members);

@@ -1,4 +1,4 @@
-//! Compaction, room and progress over whole clusters.
+//! Tests compaction, quotas and progress notifications in whole clusters.
 
 use crate::harness;
 use etcd::OpResult;
@@ -99,8 +99,8 @@ fn over_quota_writes_are_rejected_until_compaction_and_alarm_disarm() {
     make_room(cluster, |_| "k");
 }
 
-/// Automatic compaction had got to the newest revision by then, and the way out that etcd's
-/// guide tells ended at its first step.
+/// Regression test: automatic compaction had already reached the latest revision, so the recovery
+/// procedure in the etcd guide failed at its first step.
 #[test]
 fn recovery_from_a_no_space_alarm_also_works_with_auto_compaction() {
     let cluster = Cluster::started(|name, seed| {
@@ -112,8 +112,8 @@ fn recovery_from_a_no_space_alarm_also_works_with_auto_compaction() {
     make_room(cluster, |number| format!("k{number}").leak());
 }
 
-/// Writes until there is no room, waits until no more history goes by itself, and does what
-/// etcd's guide says then.
+/// Writes until the quota is full, waits until automatic compaction frees nothing more, and then
+/// follows the recovery procedure in the etcd guide.
 fn make_room(mut cluster: Cluster, key: fn(u64) -> &'static str) {
     let refused = (0..).find_map(|number| result(&cluster.put(0, key(number), "v")).err());
     assert_eq!(refused, Some(KvError::NoSpace));
@@ -171,8 +171,8 @@ fn history_older_than_the_retention_period_is_compacted_automatically() {
     assert_eq!(compacted(&mut cluster), Some(newest));
 }
 
-/// Ten minutes of full load met the quota: whether history takes too much of it was
-/// looked at every tenth of the period only, however much was written meanwhile.
+/// Regression test: ten minutes of full load hit the quota, because the history size was only
+/// checked every tenth of the retention period, regardless of the write rate.
 #[test]
 fn auto_compaction_runs_early_when_history_would_exceed_the_quota() {
     if crate::isolation::ran_in_own_process() {
@@ -201,7 +201,7 @@ fn auto_compaction_runs_early_when_history_would_exceed_the_quota() {
     }
 }
 
-/// Regression: only its key was counted, though the value is stored again.
+/// Regression test: only the key was counted, although the value is stored again.
 #[test]
 fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
     let mut cluster = Cluster::started(|name, seed| {
@@ -215,7 +215,8 @@ fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
     assert_eq!(result(&cluster.answer(0, write(Command::Put(kept)))), Err(KvError::NoSpace));
 }
 
-/// After a compaction all replicas swept without a pause, and left few processors for requests.
+/// Regression test: after a compaction, all replicas swept without pausing, which left little CPU
+/// for requests.
 #[test]
 fn a_sweep_pauses_between_slices_unless_a_client_waits_for_it() {
     let mut cluster =

@@ -1,4 +1,5 @@
-//! Users over whole clusters: what somebody has lost the right to is done nowhere any more.
+//! Tests authorization in whole clusters. A revoked permission must no longer be honoured on any
+//! node.
 
 use crate::harness::links::Links;
 use crate::harness::{Cluster, KEYSPACE, about, get, pair, put};
@@ -35,7 +36,8 @@ pub(crate) fn permission(keyspace: KeyspaceId) -> Permission {
     Permission { scope, access: Access::ReadWrite }
 }
 
-/// `ann` may use what begins with an a.
+/// Returns a cluster with authentication enabled, in which `ann` may access keys with the prefix
+/// `a`.
 fn secured() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
@@ -43,7 +45,7 @@ fn secured() -> Cluster {
     cluster
 }
 
-/// Adds those users and enables authentication, through these nodes in turn.
+/// Adds the test users and enables authentication, sending the requests to these nodes in turn.
 pub(crate) fn secure(cluster: &mut Cluster, nodes: &[usize]) {
     let add = |name: &'static str| UsersChange::AddUser { name: name.into(), password: None };
     let grant = |user: &'static str, role: &'static str| UsersChange::GrantRole {
@@ -106,9 +108,9 @@ fn every_node_allows_only_what_the_roles_of_the_caller_permit() {
     assert_eq!(nobody, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
 }
 
-/// Which branch is taken is not known when the caller's rights are looked at.
+/// The permission check happens before it is known which branch will run.
 #[test]
-fn a_transaction_needs_the_rights_to_both_branches() {
+fn a_transaction_needs_permissions_for_both_branches() {
     let mut cluster = secured();
     let delete = |key: &'static str| {
         let range = KeyRange::One(key.into());
@@ -123,8 +125,8 @@ fn a_transaction_needs_the_rights_to_both_branches() {
     }
 }
 
-/// A node asks whether the members can do without the one that is to go, before that is written down: also if the
-/// rights of whoever wants it were checked.
+/// Before proposing a removal, a node checks that the remaining members form a quorum. It must do
+/// so for authenticated requests too.
 #[test]
 fn a_removal_that_risks_quorum_is_rejected_with_authentication_enabled() {
     let mut cluster = secured();
@@ -142,7 +144,7 @@ fn a_removal_that_risks_quorum_is_rejected_with_authentication_enabled() {
     );
 }
 
-/// The node has not heard of it, and its clients go on.
+/// The partitioned node has not learned of the revocation, and its clients keep sending requests.
 #[test]
 fn a_revoked_permission_is_not_honoured_by_a_node_that_was_partitioned() {
     let mut cluster = secured();
@@ -231,10 +233,11 @@ fn weak_reads_and_watches_end_within_five_seconds_of_a_revocation() {
     }
 }
 
-/// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
-/// the current rights, and served a user for as long as the revocation was queued behind other entries.
+/// Regression test: heartbeats use a separate connection and can overtake entries. A node treated
+/// them as proof that its permissions were current, and kept serving a user while the revocation
+/// was queued behind other entries.
 #[test]
-fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds() {
+fn a_node_that_gets_heartbeats_but_no_entries_stops_serving_within_five_seconds() {
     let mut cluster = secured();
     let ann = user("ann");
     live(&mut cluster, Duration::from_secs(1));
@@ -265,7 +268,7 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     );
 }
 
-/// A process that stood still finds old heartbeats of its leader when it goes on.
+/// When a paused process resumes, it receives stale heartbeats from its leader.
 #[test]
 fn a_paused_node_rejects_weak_reads_until_it_reconfirms_permissions() {
     let mut cluster = secured();
@@ -317,7 +320,8 @@ fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
     }
 }
 
-/// A keyspace with one replica of each shard, in which `ann` may use what begins with an a, and `bob` with a b.
+/// A keyspace with one replica per shard. `ann` may access keys with the prefix `a`, and `bob`
+/// those with the prefix `b`.
 struct Orders {
     cluster: Cluster,
 }
@@ -367,7 +371,7 @@ impl Orders {
         }
     }
 
-    /// Sends one request for each lease at once, and returns which have succeeded.
+    /// Sends one request per lease concurrently, and returns which of them succeeded.
     fn each(&mut self, name: &'static str, ids: &[i64], body: impl Fn(i64) -> Body) -> Vec<bool> {
         let ask = |id: &i64| self.cluster.ask(0, Self::request(name, body(*id)));
         let asked: Vec<_> = ids.iter().map(ask).collect();
@@ -389,16 +393,16 @@ fn revocation(id: i64) -> Body {
     Body::Write(Command::LeaseRevoke { id }.into())
 }
 
-/// The check of a user's rights read the keys of the lease in all shards.
+/// Regression test: the permission check for a user read the lease's keys from all shards.
 #[test]
-fn the_lease_of_a_user_needs_no_more_shards_than_that_of_root() {
+fn a_user_lease_needs_no_more_shards_than_a_root_lease() {
     let mut orders = Orders::new(6);
     let ids: Vec<i64> = (0..20).map(|_| orders.grant("ann")).collect();
     assert!(!orders.each("ann", &ids, |id| attachment("a", id)).contains(&false));
     orders.cluster.kill(2);
     live(&mut orders.cluster, Duration::from_secs(2));
 
-    // The keys that would refuse him may be in a shard that does not answer.
+    // The keys that `bob` may not access could be in an unavailable shard.
     assert!(!orders.each("bob", &ids, |id| attachment("b", id)).contains(&true));
     assert!(!orders.each("bob", &ids, renewal).contains(&true));
     assert!(!orders.each("ann", &ids, revocation).contains(&true));
@@ -410,7 +414,7 @@ fn the_lease_of_a_user_needs_no_more_shards_than_that_of_root() {
     }
 }
 
-/// No key can refuse such a user, so it need not have granted the lease.
+/// No attached key can be forbidden to such a user, so it does not matter who granted the lease.
 #[test]
 fn a_user_who_may_write_every_key_renews_any_lease_that_root_can() {
     let mut orders = Orders::new(6);
@@ -431,7 +435,7 @@ fn a_user_who_may_write_every_key_renews_any_lease_that_root_can() {
 }
 
 #[test]
-fn the_keys_of_a_lease_decide_unless_it_is_sharded_and_was_granted_with_the_same_rights() {
+fn lease_access_depends_on_its_keys_unless_it_is_sharded_and_granted_with_equal_permissions() {
     let denied = Response::Error(Forbidden::Denied.into());
     for shards in [1, 6] {
         let mut orders = Orders::new(shards);
@@ -454,7 +458,8 @@ fn the_keys_of_a_lease_decide_unless_it_is_sharded_and_was_granted_with_the_same
     }
 }
 
-/// Each request had its own list of the keys, so that a user without rights could take any amount of memory.
+/// Regression test: each request built its own list of the keys, so a user without permissions
+/// could consume unbounded memory.
 #[test]
 fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately() {
     let mut cluster = secured();
@@ -485,7 +490,7 @@ fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately(
     }
 }
 
-/// What was put on it meanwhile would have been deleted.
+/// Otherwise, keys that were attached after the check would be deleted.
 #[test]
 fn a_lease_revoke_fails_if_its_keys_changed_after_the_permission_check() {
     let mut cluster = secured();
@@ -500,7 +505,7 @@ fn a_lease_revoke_fails_if_its_keys_changed_after_the_permission_check() {
     }
 }
 
-/// Whoever reads a backup could sign tokens with it, also for `root`.
+/// Otherwise, anyone who can read a backup could sign tokens, even for `root`.
 #[test]
 fn a_backup_contains_the_users_but_not_the_token_signing_key() {
     let mut cluster = secured();
@@ -530,7 +535,8 @@ fn users_and_authentication_survive_a_cluster_restart() {
     );
 }
 
-/// Requests without a user that concern the whole cluster. `member` holds shards.
+/// Returns unauthenticated requests that affect the whole cluster. `member` is a member that holds
+/// shards.
 fn intrusions(member: base::NodeId) -> Vec<Request> {
     let snapshot = || Body::Read(StateQuery::Snapshot { partial: true });
     let peer_urls = vec!["http://intruder:2380".into()];
@@ -562,7 +568,8 @@ fn keyspace(name: &str) -> NewKeyspace {
     }
 }
 
-/// Sends the intrusions to the node that is cut off, and lets it reach the others.
+/// Sends the unauthenticated requests to the partitioned node, heals the partition, and asserts
+/// that none of them is accepted.
 fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
     let other = (at + 1) % 3;
     let requests = intrusions(cluster.nodes[other].as_ref().unwrap().me);
@@ -592,7 +599,7 @@ fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
     );
 }
 
-/// Restarts a node on an empty disk, cut off from the others.
+/// Restarts a node with a wiped disk, partitioned from the others.
 fn wipe(cluster: &mut Cluster, at: usize) {
     live(cluster, Duration::from_secs(1));
     cluster.kill(at);
@@ -602,7 +609,8 @@ fn wipe(cluster: &mut Cluster, at: usize) {
     cluster.start(at);
 }
 
-/// Regression: such a node wrote a client's change in the format of its own, which nothing checked.
+/// Regression test: such a node proposed a client's change as its own internal change, which
+/// bypassed the permission check.
 #[test]
 fn a_node_on_an_empty_disk_rejects_unauthenticated_requests() {
     let mut cluster = secured();
@@ -610,7 +618,7 @@ fn a_node_on_an_empty_disk_rejects_unauthenticated_requests() {
     assert_nobody_gets_in(&mut cluster, 2);
 }
 
-/// Whether a node leads neither of the two groups that all nodes have.
+/// Returns true if a node leads neither the metadata group nor `default`.
 fn follows(cluster: &Cluster, at: usize) -> bool {
     let lane = &cluster.nodes[at].as_ref().unwrap().lane;
     !lane.leads(GroupId::METADATA) && !lane.leads(GroupId::DEFAULT)
@@ -632,7 +640,8 @@ fn a_node_that_missed_auth_enable_rejects_unauthenticated_requests() {
     assert_nobody_gets_in(&mut cluster, behind);
 }
 
-/// A removal begins with a drain, which the node once proposed as its own change.
+/// Regression test: a removal starts with a drain, which the node used to propose as its own
+/// internal change.
 #[test]
 fn an_anonymous_removal_racing_with_auth_enable_drains_no_member() {
     let mut cluster = secured();
@@ -681,16 +690,16 @@ fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
     assert!(is_done(&cluster.answer(0, get("a1", Consistency::EVENTUAL))));
 }
 
-/// The groups have logs of their own, so `default` may be ahead of the metadata at a node.
+/// Each group has its own log, so `default` may be ahead of the metadata on a node.
 #[test]
-fn a_node_that_gets_data_and_no_metadata_ends_anonymous_watches() {
+fn a_node_that_gets_data_but_no_metadata_ends_anonymous_watches() {
     let mut cluster = Cluster::new();
     assert!(is_done(&cluster.put(0, "a1", "public")));
     live(&mut cluster, Duration::from_secs(1));
     let behind = (0..3).find(|at| follows(&cluster, *at)).unwrap();
     let other = (behind + 1) % 3;
     watch(&mut cluster, behind, 1, &Caller::Anonymous);
-    // This is all that such a node sees of `auth enable`.
+    // The fence is the only part of `auth enable` that such a node sees.
     let fence = Body::Fence(9);
     assert!(cluster.answer(other, Request::new(Caller::Node, KEYSPACE, fence)) == Response::Done);
     let secret = Request { auth_revision: Some(9), ..put("a1", "secret") };
@@ -706,7 +715,8 @@ fn a_node_that_gets_data_and_no_metadata_ends_anonymous_watches() {
     assert_eq!(cluster.watched[1..], ended);
 }
 
-/// Regression: the first revocation made all requests in flight fail with "revision of auth store is old".
+/// Regression test: the first revocation made all in-flight requests fail with "revision of auth
+/// store is old".
 #[test]
 fn concurrent_revocations_all_succeed() {
     for enabled in [false, true] {
@@ -731,7 +741,8 @@ fn concurrent_revocations_all_succeed() {
     }
 }
 
-/// Regression: a caller got the cached reply of any client whose number it sent, or used up that client's next number.
+/// Regression test: by sending another client's ID and sequence number, a caller could get that
+/// client's cached response or use up its next sequence number.
 #[test]
 fn client_sequence_numbers_are_scoped_to_their_user() {
     let mut cluster = secured();
@@ -745,7 +756,7 @@ fn client_sequence_numbers_are_scoped_to_their_user() {
         about(KEYSPACE, Body::Write(Command::Txn(txn).into()))
     };
     let read = txn(vec![TxnOp::Range(RangeQuery::of(KeyRange::One("b1".into())))]);
-    // The leader's log holds both before it applies the first.
+    // Both writes are in the leader's log before the first is applied.
     let leader = cluster.leader();
     let first = cluster.ask(leader, numbered(&user("root"), 1, read.clone()));
     for sequence in [1, 2] {
@@ -760,7 +771,7 @@ fn client_sequence_numbers_are_scoped_to_their_user() {
     assert!(format!("{read:?}").contains("next"), "{read:?}");
 }
 
-/// A node sends it after a login, which any user can cause.
+/// A node proposes a new token key after a login, which any user can trigger.
 #[test]
 fn a_new_token_key_does_not_enable_authentication() {
     let mut cluster = secured();
@@ -770,7 +781,8 @@ fn a_new_token_key_does_not_enable_authentication() {
     assert_eq!(response, Response::Users(Err(UsersError::Disabled)));
 }
 
-/// Regression: given its client id, a user got the cached response of a deleted user of the same name.
+/// Regression test: by reusing a client ID, a user could get the cached response of a deleted user
+/// with the same name.
 #[test]
 fn a_recreated_user_gets_no_cached_response_of_the_deleted_user() {
     let mut cluster = secured();
@@ -784,9 +796,9 @@ fn a_recreated_user_gets_no_cached_response_of_the_deleted_user() {
     assert_eq!(cluster.answer(1, numbered), Response::Error(model::BadRequest::SequenceOld.into()));
 }
 
-/// Regression: it told an anonymous caller the revision.
+/// Regression test: an empty transaction revealed the revision to an anonymous caller.
 #[test]
-fn an_empty_transaction_needs_a_user() {
+fn an_empty_transaction_requires_authentication() {
     let mut cluster = secured();
     let txn = Txn { compare: Vec::new(), success: Vec::new(), failure: Vec::new() };
     let read = about(KEYSPACE, Body::Read(etcd::Query::Txn(txn).into()));

@@ -1,4 +1,5 @@
-//! Large values stay on disk: what is read and written when, and what happens when a copy is damaged.
+//! Tests large values that are stored on disk: when they are read and written, and what happens
+//! when a copy is damaged.
 
 use crate::encryption::{file_with, is_encrypted, master, rotate};
 use crate::harness::{Cluster, KEYSPACE, options, pair, plain, put, result, revision};
@@ -35,7 +36,7 @@ fn small_cache(name: &str, seed: u64) -> BootOptions {
     BootOptions { cache_bytes: CACHED * (VALUE_BYTES as u64 + 200), ..options(name, seed) }
 }
 
-/// A node may have 16 MiB of values in memory for reads.
+/// Returns options that limit the memory for reading values to 16 MiB per node.
 fn little_memory(name: &str, seed: u64) -> BootOptions {
     BootOptions {
         data_bytes_max: Some(16 << 20),
@@ -72,7 +73,8 @@ fn one(number: usize) -> RangeQuery {
     RangeQuery::of(KeyRange::One(key(number).into()))
 }
 
-/// The harness keeps responses, and these would keep their values in memory.
+/// Sends a request and removes its response from the harness, which would otherwise keep the values
+/// in memory.
 fn answer(cluster: &mut Cluster, at: usize, request: Request) -> Response {
     let response = cluster.answer(at, request);
     cluster.responses.clear();
@@ -127,7 +129,7 @@ fn value_bytes(cluster: &Cluster, at: usize) -> usize {
         .sum()
 }
 
-/// Flips a bit of one value in each of these copies.
+/// Flips a bit of one value in each of the given copies.
 fn damage(cluster: &mut Cluster, at: usize, number: usize, copies: &[&str]) {
     let wanted = &value(number)[..10];
     for file in value_files(cluster, at)
@@ -141,7 +143,7 @@ fn damage(cluster: &mut Cluster, at: usize, number: usize, copies: &[&str]) {
     }
 }
 
-/// Counts the operations on chunks of values at a node from now on.
+/// Starts counting a node's disk operations on value chunks.
 fn count_ops(cluster: &mut Cluster, node: usize) -> Rc<Cell<usize>> {
     let count = Rc::new(Cell::new(0));
     let counted = Rc::clone(&count);
@@ -201,7 +203,7 @@ fn changes(cluster: &Cluster) -> Vec<etcd::Change> {
 }
 
 #[test]
-fn a_start_and_a_checkpoint_touch_no_large_value() {
+fn startup_and_checkpoints_do_not_touch_large_values() {
     let mut cluster = filled(1, small_cache);
     cluster.kill(0);
     let mut without_values = cluster.disks[0].clone();
@@ -227,7 +229,7 @@ fn a_start_and_a_checkpoint_touch_no_large_value() {
 }
 
 #[test]
-fn a_list_does_not_displace_the_cache() {
+fn a_list_does_not_evict_the_cache() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
@@ -242,7 +244,7 @@ fn a_list_does_not_displace_the_cache() {
 }
 
 #[test]
-fn a_watch_from_the_past_gets_values_and_previous_values_from_the_disk() {
+fn a_historical_watch_reads_values_and_previous_values_from_disk() {
     let mut cluster = filled(1, encrypted);
     (0..KEYS).for_each(|it| _ = answer(&mut cluster, 0, put(&key(it), &value(KEYS + it))));
     write_checkpoints(&mut cluster);
@@ -259,13 +261,13 @@ fn a_watch_from_the_past_gets_values_and_previous_values_from_the_disk() {
 }
 
 #[test]
-fn a_damaged_copy_is_written_again_after_a_read_or_by_the_scrub() {
+fn a_damaged_copy_is_rewritten_after_a_read_or_by_the_scrub() {
     for copy in ["a", "b"] {
         let mut cluster = filled(1, small_cache);
         let intact = cluster.disks[0].clone();
         damage(&mut cluster, 0, 5, &[copy]);
         restart(&mut cluster, 0);
-        // No reader comes to the second copy.
+        // Reads never touch the second copy, so only the scrub finds its damage.
         assert_reads(&mut cluster, 0, [5]);
         cluster.run(|it| {
             it.notes
@@ -281,7 +283,7 @@ fn a_damaged_copy_is_written_again_after_a_read_or_by_the_scrub() {
 }
 
 #[test]
-fn a_value_without_a_good_copy_comes_from_a_peer_for_a_read_an_entry_and_the_scrub() {
+fn a_value_without_a_good_copy_is_fetched_from_a_peer_for_reads_entries_and_the_scrub() {
     let mut cluster = filled(3, small_cache);
     [5, 25, 45].into_iter().for_each(|it| damage(&mut cluster, 2, it, &["a", "b"]));
     restart(&mut cluster, 2);
@@ -299,7 +301,7 @@ fn a_value_without_a_good_copy_comes_from_a_peer_for_a_read_an_entry_and_the_scr
 }
 
 #[test]
-fn a_value_that_is_lost_everywhere_fails_its_reads_and_no_others() {
+fn a_value_that_is_lost_everywhere_fails_only_its_own_reads() {
     let mut cluster = filled(1, small_cache);
     damage(&mut cluster, 0, 5, &["a", "b"]);
     restart(&mut cluster, 0);
@@ -316,7 +318,7 @@ fn a_value_that_is_lost_everywhere_fails_its_reads_and_no_others() {
     assert_eq!(cluster.status(0).queues.values.unreadable, 0);
 }
 
-/// What a node has reported about missing values.
+/// Returns a node's reports about missing values.
 fn damage_reports(cluster: &Cluster, node: usize) -> Vec<&Note> {
     let notes = cluster.notes.iter().filter(|(at, _)| *at == node).map(|(_, note)| note);
     notes
@@ -325,7 +327,7 @@ fn damage_reports(cluster: &Cluster, node: usize) -> Vec<&Note> {
 }
 
 #[test]
-fn damage_and_its_end_are_reported_whether_the_start_a_read_or_the_scrub_finds_it() {
+fn damage_and_repair_are_reported_whether_startup_a_read_or_the_scrub_finds_it() {
     let group = GroupId::DEFAULT;
     for (finder, is_stopped) in [("start", true), ("read", false), ("scrub", false)] {
         let mut cluster = filled(3, small_cache);
@@ -355,12 +357,12 @@ fn damage_and_its_end_are_reported_whether_the_start_a_read_or_the_scrub_finds_i
 }
 
 #[test]
-fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
+fn a_leader_that_cannot_read_a_value_transfers_leadership_and_catches_up_later() {
     let mut cluster = filled(3, small_cache);
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     (0..3).for_each(|at| assert_reads(&mut cluster, at, 20..40));
-    // Its peers cannot help either.
+    // The leader cannot get the value from its peers either.
     assert_reads(&mut cluster, follower, [5]);
     assert_reads(&mut cluster, (leader + 2) % 3, [5]);
     cluster.sick = Some(Box::new(move |at, op, _| {
@@ -395,7 +397,7 @@ fn a_leader_that_cannot_read_hands_over_and_catches_up_later() {
 }
 
 #[test]
-fn compacted_values_leave_the_disk_unless_a_backup_still_needs_them() {
+fn compacted_values_are_removed_from_disk_unless_a_backup_still_needs_them() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     let Response::Snapshot(mut snapshot) =
@@ -442,7 +444,8 @@ fn an_idle_group_frees_the_disk_after_most_values_are_deleted() {
     assert_reads(&mut cluster, 0, (0..KEYS).step_by(10));
 }
 
-/// The number of files that each chunk of values has at a node. It must be the same for all.
+/// Returns the number of copies of each value chunk on a node. All chunks must have the same
+/// number.
 fn copies(cluster: &Cluster, at: usize) -> Option<usize> {
     let files = value_files(cluster, at);
     let (first, second): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.contains("-values-a-"));
@@ -468,10 +471,10 @@ fn assert_reads_without_first_copies(cluster: &mut Cluster, at: usize) {
 }
 
 #[test]
-fn a_value_has_one_copy_from_three_voters_on_and_otherwise_two() {
+fn a_value_has_one_copy_with_three_or_more_voters_and_two_copies_otherwise() {
     for (nodes, expected) in [(1, 2), (2, 2), (3, 1), (5, 1)] {
         let mut cluster = filled(nodes, small_cache);
-        // The scrub passes over all chunks meanwhile.
+        // Wait for the scrub to pass over all chunks.
         wait(&mut cluster, Duration::from_secs(20));
         assert!((0..nodes).all(|at| copies(&cluster, at) == Some(expected)), "{nodes} nodes");
     }
@@ -497,14 +500,14 @@ fn a_follower_that_fetches_a_checkpoint_keeps_one_copy_of_each_chunk() {
 }
 
 #[test]
-fn the_copies_follow_the_voters_without_any_write() {
+fn the_number_of_copies_follows_the_voter_count_without_any_write() {
     let mut cluster = filled(1, small_cache);
     grow(&mut cluster, 2, false);
     cluster.run(is_settled);
     wait(&mut cluster, Duration::from_secs(1));
     assert_eq!([0, 1].map(|at| copies(&cluster, at)), [Some(2); 2]);
 
-    // The second copy goes only after the first was verified.
+    // The second copy is only removed after the first has been verified.
     damage(&mut cluster, 0, 5, &["a"]);
     grow(&mut cluster, 3, false);
     cluster.run(is_settled);
@@ -521,7 +524,7 @@ fn the_copies_follow_the_voters_without_any_write() {
 }
 
 #[test]
-fn a_node_that_stops_before_it_has_its_second_copies_writes_them_after_its_start() {
+fn a_node_that_stops_before_writing_its_second_copies_writes_them_after_restart() {
     let mut cluster = filled(3, small_cache);
     let intact = value_bytes(&cluster, 0);
     cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 2)))));
@@ -536,7 +539,7 @@ fn a_node_that_stops_before_it_has_its_second_copies_writes_them_after_its_start
 }
 
 #[test]
-fn values_follow_a_conversion_and_a_rotation_of_the_key() {
+fn values_are_reencrypted_by_a_conversion_and_a_key_rotation() {
     let mut cluster = filled(1, small_cache);
     cluster.options = encrypted;
     restart(&mut cluster, 0);
@@ -551,7 +554,7 @@ fn values_follow_a_conversion_and_a_rotation_of_the_key() {
 }
 
 #[test]
-fn a_node_with_little_memory_holds_many_times_as_much_in_large_values() {
+fn a_node_stores_many_times_its_memory_in_large_values() {
     let mut cluster = Cluster::founded(1, |name, seed| BootOptions {
         data_bytes_max: Some(200_000),
         checkpoint_bytes: 1 << 30,
@@ -568,7 +571,8 @@ fn a_node_with_little_memory_holds_many_times_as_much_in_large_values() {
     }
 }
 
-/// The scrub gave the chunks the new key, and the checkpoint removed these files because it did not know their names.
+/// Regression test: the scrub re-encrypted the chunks with the new key, and the checkpoint then
+/// removed those files because it did not know their names.
 #[test]
 fn a_checkpoint_that_began_before_a_rotation_removes_no_value() {
     let mut cluster = filled(1, encrypted);
@@ -605,10 +609,10 @@ fn a_rotation_that_waits_for_a_lost_value_writes_no_further_checkpoints() {
 }
 
 #[test]
-fn the_copies_of_puts_that_keep_their_value_make_a_checkpoint_due() {
+fn puts_that_keep_their_value_count_toward_the_checkpoint_threshold() {
     let mut cluster = filled(1, small_cache);
     let before = value_bytes(&cluster, 0);
-    // In another order, or the new chunks would be equal to the old ones.
+    // Use a different order, or the new chunks would be identical to the old ones.
     for number in (0..KEYS).map(|it| 7 * it % KEYS) {
         revision(&answer(
             &mut cluster,
@@ -621,7 +625,7 @@ fn the_copies_of_puts_that_keep_their_value_make_a_checkpoint_due() {
 }
 
 #[test]
-fn a_write_that_only_returns_a_lost_value_stops_its_shard_until_its_client_has_left() {
+fn a_write_that_only_returns_a_lost_value_blocks_its_shard_until_its_client_leaves() {
     let mut cluster = filled(1, small_cache);
     damage(&mut cluster, 0, 5, &["a", "b"]);
     restart(&mut cluster, 0);
@@ -631,7 +635,7 @@ fn a_write_that_only_returns_a_lost_value_stops_its_shard_until_its_client_has_l
 }
 
 #[test]
-fn replicas_that_all_wait_for_a_value_do_not_pass_the_leadership_round() {
+fn replicas_that_all_wait_for_a_value_do_not_keep_transferring_leadership() {
     let mut cluster = filled(3, small_cache);
     for at in 0..3 {
         damage(&mut cluster, at, 5, &["a", "b"]);
@@ -643,7 +647,7 @@ fn replicas_that_all_wait_for_a_value_do_not_pass_the_leadership_round() {
 }
 
 #[test]
-fn a_follower_that_waits_for_a_value_which_its_peers_have_compacted_fetches_their_state() {
+fn a_follower_waiting_for_a_value_that_its_peers_have_compacted_fetches_their_state() {
     let mut cluster = filled(3, small_cache);
     let stuck = if cluster.leader() == 2 { 1 } else { 2 };
     damage(&mut cluster, stuck, 5, &["a", "b"]);
@@ -691,7 +695,7 @@ fn a_watch_that_needs_a_lost_value_ends_with_an_error() {
     cluster.run(|it| it.watched.iter().any(|(_, it)| *it == error));
 }
 
-/// Three nodes with a keyspace of one shard, whose only replica has its values on disk.
+/// Three nodes with a single-shard keyspace, whose only replica stores its values on disk.
 struct SingleReplica {
     cluster: Cluster,
     keyspace: KeyspaceId,
@@ -725,7 +729,7 @@ impl SingleReplica {
         self.cluster.step(self.relay, Event::Watch { key, open });
     }
 
-    /// Moves the shard, and waits until the former holder has deleted its values.
+    /// Moves the shard, and waits until the old replica has deleted its values.
     fn move_to(&mut self, node: usize) {
         let nodes = vec![id(&self.cluster, node)];
         let place = KeyspaceChange::Place { group: self.group, nodes };
@@ -750,14 +754,14 @@ impl SingleReplica {
     }
 }
 
-/// The first watch that has ended, with its last event.
+/// Returns the first watch that has ended, with its last event.
 fn ended_watch(cluster: &Cluster) -> Option<&(WatchKey, WatchEvent)> {
     let mut events = cluster.watched.iter();
     events.find(|(_, it)| matches!(it, WatchEvent::NotRetained { .. } | WatchEvent::Error(_)))
 }
 
 #[test]
-fn a_relayed_watch_continues_if_its_shard_moves_while_the_holder_reads_its_values() {
+fn a_relayed_watch_continues_if_its_shard_moves_while_its_values_are_being_read() {
     let mut shard = SingleReplica::new();
     shard.pause_next_read();
     shard.watch_at_relay(WatchKey(1), watch_of(Some(Revision(1)), false));
@@ -767,7 +771,7 @@ fn a_relayed_watch_continues_if_its_shard_moves_while_the_holder_reads_its_value
 }
 
 #[test]
-fn only_the_relayed_watch_that_needs_a_lost_value_ends_and_not_as_compacted() {
+fn only_the_relayed_watch_that_needs_a_lost_value_fails_and_not_as_compacted() {
     for needs_it in [watch_of(Some(Revision(1)), false), watch_of(None, true)] {
         let mut shard = SingleReplica::new();
         damage(&mut shard.cluster, shard.holder, 5, &["a", "b"]);
@@ -784,7 +788,7 @@ fn only_the_relayed_watch_that_needs_a_lost_value_ends_and_not_as_compacted() {
     }
 }
 
-/// Work that needs large values.
+/// An operation that needs large values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reader {
     Read,
@@ -793,7 +797,7 @@ enum Reader {
     Entry,
 }
 
-/// What stands between that work and its values.
+/// A condition that prevents an operation from reading its values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Obstacle {
     Nothing,
@@ -805,7 +809,8 @@ enum Obstacle {
 }
 
 impl SingleReplica {
-    /// Has the reader meet the obstacle, and returns the error that its client gets. A hung disk answers after the request timeout.
+    /// Runs the reader against the obstacle, and returns the error that its client gets. A hung
+    /// disk recovers after the request timeout.
     fn outcome(mut self, reader: Reader, obstacle: Obstacle, at: usize) -> Option<RequestError> {
         let keyspace = self.keyspace;
         let list = |start, end| {
@@ -859,7 +864,7 @@ impl SingleReplica {
         if let Response::Error(why) = cluster.responses[&id] { Some(why) } else { None }
     }
 
-    /// Asks for the first values of a backup, as the holder's server does.
+    /// Requests the first values of a backup, as the server on the replica's node does.
     fn load_for_backup(&mut self) -> RequestId {
         let backup = self.backup();
         let Response::Snapshot(mut snapshot) = answer(&mut self.cluster, self.holder, backup)
@@ -874,7 +879,7 @@ impl SingleReplica {
         id
     }
 
-    /// Adds 30 values of 1 MB, with which the holder has more than its memory for reads.
+    /// Adds 30 values of 1 MB, which exceed the node's memory for reads.
     fn with_more_values_than_memory() -> Self {
         let mut shard = Self::with(little_memory);
         for number in 100..130 {
@@ -887,7 +892,8 @@ impl SingleReplica {
     }
 }
 
-/// Each row has the error for a client of the holder, and that for a client of another node.
+/// Checks a table of outcomes. Each row lists the error for a client of the replica's node, and the
+/// error for a client of another node.
 fn assert_outcomes(
     new: fn() -> SingleReplica,
     rows: &[(Reader, Obstacle, [Option<RequestError>; 2])],
@@ -904,7 +910,7 @@ fn assert_outcomes(
 
 #[test]
 #[ignore = "long"]
-fn each_reader_gets_its_values_or_the_true_cause_here_and_through_another_node() {
+fn each_reader_gets_its_values_or_the_real_error_both_locally_and_through_another_node() {
     let lost = Some(Unavailable::ValueUnreadable.into());
     let moved = Some(Unavailable::Moved.into());
     let late = Some(UnknownOutcome::TimedOut.into());
@@ -921,7 +927,7 @@ fn each_reader_gets_its_values_or_the_true_cause_here_and_through_another_node()
         (Reader::Watch, Obstacle::Lost, [lost; 2]),
         (Reader::Watch, Obstacle::Moved, [None; 2]),
         (Reader::Watch, Obstacle::HungDisk, [None; 2]),
-        // The client of an entry stops waiting, and the entry does not.
+        // The client of an entry times out, but the entry keeps waiting.
         (Reader::Entry, Obstacle::Nothing, [None; 2]),
         (Reader::Entry, Obstacle::Lost, [late; 2]),
         (Reader::Entry, Obstacle::HungDisk, [late; 2]),
@@ -988,7 +994,7 @@ fn rescue_options() -> RescueOptions {
 }
 
 #[test]
-fn a_rescue_can_drop_a_lost_value_that_has_stopped_its_shard() {
+fn a_rescue_can_drop_a_lost_value_that_blocks_its_shard() {
     let mut cluster = filled(1, small_cache);
     answer(&mut cluster, 0, compare_and_put(5));
     answer(&mut cluster, 0, put("later", "yes"));
@@ -1039,7 +1045,7 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     let mut cluster = filled(1, small_cache);
     let before = value_bytes(&cluster, 0);
     let used = cluster.disks[0].used();
-    // The log has room, and a checkpoint of what is written to it has none.
+    // Leave enough space for the log, but not for a checkpoint of its contents.
     cluster.disks[0].limit(Some(used + 70_000));
 
     let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
@@ -1055,7 +1061,7 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     assert!(is_stored(&mut cluster, 0));
 }
 
-/// A node whose disk was full when every second value was deleted and compacted.
+/// Returns a node whose disk was full when every second value was deleted and compacted.
 fn with_scattered_garbage() -> Cluster {
     let mut cluster = filled(1, small_cache);
     let used = cluster.disks[0].used();
@@ -1070,7 +1076,8 @@ fn with_scattered_garbage() -> Cluster {
     cluster
 }
 
-/// Deletes one value in so many, which is too little garbage for checkpoints to remove it by themselves.
+/// Deletes one in every `one_in` values, which creates too little garbage for checkpoints to remove
+/// it automatically.
 fn delete_scattered(cluster: &mut Cluster, one_in: usize) {
     for number in (1..KEYS).step_by(one_in) {
         let delete = DeleteRange { range: one(number).range, want_previous: false };
@@ -1080,14 +1087,14 @@ fn delete_scattered(cluster: &mut Cluster, one_in: usize) {
     wait(cluster, Duration::from_secs(2));
 }
 
-/// Whether the files of values hold nothing but so many values.
+/// Returns true if the value files contain exactly `values` values and no garbage.
 fn holds_only(cluster: &Cluster, at: usize, values: usize) -> bool {
     value_bytes(cluster, at) / VALUE_BYTES == values
 }
 
-/// It replied at once, and did nothing.
+/// Regression test: defragmentation returned immediately without doing anything.
 #[test]
-fn defragmentation_replies_when_the_garbage_of_scattered_deletions_is_gone() {
+fn defragmentation_returns_once_the_garbage_from_scattered_deletions_is_gone() {
     for (nodes, copies) in [(1, 2), (3, 1)] {
         let mut cluster = filled(nodes, small_cache);
         delete_scattered(&mut cluster, 4);
@@ -1112,7 +1119,7 @@ fn defragmentation_needs_far_less_free_space_than_the_values_that_it_moves() {
 }
 
 #[test]
-fn defragmentation_outlasts_the_request_timeout_while_a_backup_holds_the_garbage() {
+fn defragmentation_outlasts_the_request_timeout_while_a_backup_pins_the_garbage() {
     let mut cluster = filled(3, small_cache);
     let backup =
         answer(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })));
@@ -1155,7 +1162,7 @@ fn defragmentation_reports_a_value_that_it_cannot_move() {
 }
 
 #[test]
-fn a_read_of_a_value_that_hangs_is_a_stall_of_the_disk() {
+fn a_hung_value_read_counts_as_a_disk_stall() {
     let mut cluster = filled(1, small_cache);
     cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
     cluster.ask(0, read(one(0)));
@@ -1191,7 +1198,7 @@ fn deleting_every_second_value_frees_a_full_disk() {
     assert_reads(&mut cluster, 0, (0..KEYS).step_by(2));
 }
 
-/// A node that may have 16 MiB of values in memory for reads, with 40 values of 1 MB in this keyspace.
+/// Returns a node with 16 MiB of memory for reads, and a keyspace with 40 values of 1 MB.
 fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
     let mut cluster = Cluster::founded(1, little_memory);
     cluster.run(Cluster::led);
@@ -1205,9 +1212,9 @@ fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
     (cluster, keyspace)
 }
 
-/// The harness keeps the responses, like a client that does not read them.
+/// The harness retains the responses, like a client that does not read them.
 #[test]
-fn unread_responses_of_writes_leave_memory_for_single_gets() {
+fn unread_write_responses_leave_memory_for_single_gets() {
     let (mut cluster, keyspace) = with_more_values_than_memory(1);
     for first in [0, 15] {
         let range = KeyRange::Span { start: key(first).into(), end: key(first + 15).into() };
@@ -1219,7 +1226,7 @@ fn unread_responses_of_writes_leave_memory_for_single_gets() {
 }
 
 #[test]
-fn a_list_over_several_shards_that_exceeds_the_memory_for_reads_is_refused() {
+fn a_multi_shard_list_that_exceeds_the_read_memory_is_rejected() {
     let (mut cluster, keyspace) = with_more_values_than_memory(8);
     let list = |limit| Request { keyspace, ..read(RangeQuery { limit, ..RangeQuery::of(all()) }) };
     assert_eq!(answer(&mut cluster, 0, list(0)), Response::Error(BadRequest::TooLarge.into()));
@@ -1228,7 +1235,7 @@ fn a_list_over_several_shards_that_exceeds_the_memory_for_reads_is_refused() {
 }
 
 #[test]
-fn a_large_read_is_refused_while_an_unread_response_has_the_memory() {
+fn a_large_read_is_rejected_while_an_unread_response_holds_the_memory() {
     let (mut cluster, keyspace) = with_more_values_than_memory(1);
     let list = |start, end| {
         let range = KeyRange::Span { start: key(start).into(), end: key(end).into() };
@@ -1243,7 +1250,7 @@ fn a_large_read_is_refused_while_an_unread_response_has_the_memory() {
 }
 
 #[test]
-fn a_deletion_whose_values_exceed_the_memory_is_done_and_ends_the_watches_that_want_them() {
+fn a_deletion_whose_values_exceed_memory_succeeds_and_ends_the_watches_that_need_them() {
     let (mut cluster, keyspace) = with_more_values_than_memory(1);
     for (key, want_previous) in [(WatchKey(1), true), (WatchKey(2), false)] {
         let open = WatchOpen { keyspace, ..watch_of(None, want_previous) };
@@ -1259,7 +1266,7 @@ fn a_deletion_whose_values_exceed_the_memory_is_done_and_ends_the_watches_that_w
 }
 
 #[test]
-fn a_node_that_lacks_both_files_of_a_chunk_starts_and_serves_the_other_values() {
+fn a_node_missing_both_files_of_a_chunk_starts_and_serves_the_other_values() {
     let mut cluster = filled(1, small_cache);
     cluster.kill(0);
     let has_first = |file: &String| {

@@ -1,4 +1,5 @@
-//! Many watches at once: each is told everything, a bounded number in a turn.
+//! Tests large numbers of watches. Each watch receives every event, but only a bounded number of
+//! watches is served per turn.
 
 use crate::harness::{Cluster, KEYSPACE, plain, put, revision};
 use base::limits::WATCH_BACKLOG_BYTES_MAX;
@@ -9,7 +10,7 @@ use etcd::{Command, Compact, KeyRange, WatchFilter};
 use node::event::{Body, Caller, Event, Events, Filter, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
-/// More than one turn tells.
+/// More watches than one turn can serve.
 const MANY: u64 = 2000;
 const PLENTY: u32 = 1000;
 
@@ -37,7 +38,7 @@ fn all() -> KeyRange {
     KeyRange::Span { start: Bytes::from_static(b"a"), end: Bytes::from_static(b"z") }
 }
 
-/// The revisions that each watch was told of, in order.
+/// Returns the revisions that each watch has received, in order.
 fn told(cluster: &Cluster) -> BTreeMap<WatchKey, Vec<u64>> {
     let mut told = BTreeMap::<_, Vec<u64>>::new();
     for (key, event) in &cluster.watched {
@@ -53,7 +54,7 @@ fn put_at(cluster: &mut Cluster, key: &'static str) -> u64 {
     revision(&answer).0
 }
 
-/// Whether the lane has something to do without being asked.
+/// Returns true if the lane has pending work.
 fn is_due(cluster: &Cluster) -> bool {
     let lane = &cluster.nodes[0].as_ref().unwrap().lane;
     lane.deadline().is_some_and(|deadline| deadline <= cluster.now)
@@ -85,7 +86,7 @@ fn a_turn_notifies_a_bounded_number_of_watches_and_later_turns_the_rest() {
         before = now;
     }
     assert!(told(&cluster).values().all(|told| *told == [revision]));
-    // All that were told in one turn were told the same, made once.
+    // All watches served in one turn share the same event batch.
     let [
         (_, WatchEvent::Changes { changes: Events::Etcd(a), .. }),
         (_, WatchEvent::Changes { changes: Events::Etcd(b), .. }),
@@ -106,7 +107,7 @@ fn a_lone_watch_is_not_starved_by_a_large_cohort() {
     }
     let lonely = WatchKey(MANY);
     cluster.step(0, Event::Watch { key: lonely, open: open(one("rare"), Some(next), PLENTY) });
-    // Puts go on without a turn between them in which nothing else happens.
+    // Write in every turn, so that there is never an idle turn.
     for _ in 0..8 {
         put_at(&mut cluster, "k");
     }
@@ -167,7 +168,7 @@ fn each_watch_gets_every_event_once_while_others_open_and_close() {
         let wants = |name: usize| kind == 2 || kind == name;
         let wanted = written.iter().filter(|(revision, name)| *revision >= from && wants(*name));
         let wanted: Vec<u64> = wanted.map(|(revision, _)| *revision).collect();
-        // What was written before the first put here is on no list.
+        // Ignore events from before this test's first put.
         let heard = told.get(&WatchKey(at)).cloned().unwrap_or_default();
         let heard: Vec<u64> = heard.into_iter().filter(|it| *it >= written[0].0).collect();
         assert_eq!(heard, wanted, "watch {at} of {kind} from {from}");
@@ -195,8 +196,8 @@ fn watches_served_in_later_turns_share_the_same_event_batch() {
     assert!(pages.iter().all(|page| std::ptr::eq(*page, pages[0])), "made once");
 }
 
-/// Many watches have used up what an idle node has saved, which ended in the middle
-/// of a page, and the clock stands still.
+/// Returns a cluster in which many watches have used up the node's time budget in the middle of a
+/// page. The clock is stopped.
 fn spent() -> Cluster {
     let mut cluster = Cluster::new();
     let revision = put_at(&mut cluster, "k");
@@ -205,7 +206,8 @@ fn spent() -> Cluster {
         cluster.step(0, Event::Watch { key: WatchKey(key), open });
     }
     for _ in 0..10 {
-        // The second write arrives while the watches are served, so their work is not refunded.
+        // The second write arrives while the watches are being served, so their work is not
+        // refunded.
         put_at(&mut cluster, "k");
         put_at(&mut cluster, "k");
         while is_due(&cluster) {
@@ -267,7 +269,8 @@ fn cancelled(cluster: &Cluster) -> Vec<WatchKey> {
     cluster.watched.iter().filter(is_end).map(|(key, _)| *key).collect()
 }
 
-/// Every revision woke every watch: with 100,000 watches of different keys an event took 11 seconds.
+/// Regression test: every revision woke every watch, so an event took 11 seconds with 100,000
+/// watches on different keys.
 #[test]
 fn a_write_costs_nothing_for_the_watches_of_other_keys() {
     let mut cluster = Cluster::new();
@@ -288,7 +291,8 @@ fn a_write_costs_nothing_for_the_watches_of_other_keys() {
     assert_eq!(cluster.status(0).queues.watch_backlog_bytes, 0);
 }
 
-/// A compaction that was applied before the events had left cancelled a watch that was caught up.
+/// Regression test: a compaction that was applied before the events were sent cancelled a watch
+/// that was caught up.
 #[test]
 fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
     let mut cluster = Cluster::new();
@@ -301,7 +305,7 @@ fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
     let written = [put_at(&mut cluster, "k"), put_at(&mut cluster, "k")];
     let newest = put_at(&mut cluster, "other");
     compact(&mut cluster, 0, newest);
-    // The changes are kept for those that waited for them, not for a watch that comes later.
+    // The changes are retained for the watches that were waiting for them, but not for a new watch.
     cluster.step(0, Event::Watch { key: late, open: open(one("k"), Some(first), 1) });
     cluster.step(0, Event::Credit { keys: vec![busy, idle], batches: PLENTY });
     let rare = put_at(&mut cluster, "rare");
@@ -319,7 +323,7 @@ fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     cluster.step(0, Event::Watch { key: slow, open: open(one("k"), None, 0) });
     cluster.step(0, Event::Watch { key: gone, open: open(all(), None, 0) });
     cluster.step(0, Event::Watch { key: fast, open: open(one("k"), None, PLENTY) });
-    // The cursor of `slow` now stands in compacted history, but it has missed nothing there.
+    // The cursor of `slow` is now in compacted history, but the watch has missed no events there.
     let newest = (0..3).map(|_| put_at(&mut cluster, "0")).max().unwrap();
     compact(&mut cluster, 0, newest);
     let value = "v".repeat(1 << 20);
@@ -337,7 +341,7 @@ fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     assert_eq!(cancelled(&cluster), [gone]);
 }
 
-/// The closed watch stayed in the queue, and the lane asked for a turn again and again.
+/// Regression test: the closed watch stayed in the queue, so the lane kept requesting turns.
 #[test]
 fn a_watch_that_is_closed_before_its_events_leaves_no_timer() {
     let mut cluster = Cluster::new();

@@ -1,12 +1,12 @@
-//! Writes that are under way when the leader changes: those that were not committed go to the next
-//! leader by themselves, and none is done twice.
+//! Tests writes that are in flight during a leader change. Uncommitted writes are automatically
+//! retried on the next leader, and none is applied twice.
 
 use crate::harness::{Cluster, put, revision};
 use base::{GroupId, RequestId, Revision};
 use model::UnknownOutcome;
 use node::event::{Event, RequestError, Response};
 
-/// A cluster, the revision that it has, who leads it, and the others.
+/// Returns a cluster, its current revision, its leader, and the other nodes.
 fn led() -> (Cluster, Revision, usize, [usize; 2]) {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
@@ -24,7 +24,8 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
     cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::DEFAULT))
 }
 
-/// All of them failed with "leader changed", though their node saw other entries in their places.
+/// Regression test: all of these writes failed with "leader changed", although their node saw that
+/// other entries had replaced them.
 #[test]
 fn uncommitted_writes_of_a_partitioned_leader_are_applied_once_by_the_next() {
     let (mut cluster, before, old, others) = led();
@@ -41,7 +42,8 @@ fn uncommitted_writes_of_a_partitioned_leader_are_applied_once_by_the_next() {
     assert_eq!(revision(&cluster.put(old, "k", "last")), Revision(before.0 + 7), "done twice");
 }
 
-/// It failed with "leader changed". Nobody else writes: the log must show it all the same.
+/// Regression test: the write failed with "leader changed". The log must show that the write was
+/// lost even if there are no other writes.
 #[test]
 fn a_write_that_never_reached_a_dead_leader_is_applied_once_by_the_next() {
     let (mut cluster, before, old, [at, _]) = led();
@@ -51,14 +53,15 @@ fn a_write_that_never_reached_a_dead_leader_is_applied_once_by_the_next() {
     assert_eq!(revision(&cluster.put(at, "k", "last")), Revision(before.0 + 2), "done twice");
 }
 
-/// The log does not say whose an entry is, so the client must hear that nobody knows.
+/// The log does not record which client an entry came from, so the outcome must be reported as
+/// unknown.
 #[test]
 fn a_write_replicated_by_a_dead_leader_has_an_unknown_outcome_and_is_not_retried() {
     let (mut cluster, before, old, [at, other]) = led();
     let id = cluster.ask(at, put("k", "after"));
     let leader = cluster.nodes[old].as_ref().unwrap().me;
     while let Some((to, event)) = cluster.outgoing.pop_front() {
-        // The other one gets the entry, and whoever forwarded it hears nothing.
+        // The other follower receives the entry, but the forwarding node receives nothing.
         let unheard = matches!(event, Event::Frame { from, .. } if from == leader) && to == at;
         if !unheard {
             cluster.step(to, event);

@@ -45,7 +45,7 @@ impl Counts {
     }
 }
 
-/// Returns a hundred rows, each in a different leaf.
+/// Returns a hundred row numbers, each in a different leaf.
 fn scattered() -> impl Iterator<Item = u64> {
     (0..100).map(|it| it * ROWS / 100)
 }
@@ -92,7 +92,7 @@ fn a_pair_is_searched_once_and_a_transaction_copies_no_tree_node() {
         count(vec![set(1, "new")]).assert_within(Counts { searches: 1, allocations: 11 });
         let ops = scattered().map(|it| set(it, "new")).collect();
         count(ops).assert_within(Counts { searches: 100, allocations: 725 });
-        // The second search finds the index for a blocking query.
+        // The second search looks up the index for a blocking query.
         let get = consul::Read::Pair("00001".into()).into();
         Counts::of_read(&subject, &get).assert_within(Counts { searches: 2, allocations: 4 });
     });
@@ -113,7 +113,7 @@ fn the_undo_of_a_multi_holds_no_copies_of_unchanged_data() {
 
 /// Each rename of a service rewrites all of its checks, which adds up to 16 MiB here.
 #[test]
-fn the_undo_of_a_transaction_holds_a_bounded_part_of_the_rows_that_it_rewrites() {
+fn the_undo_log_of_a_transaction_holds_a_bounded_part_of_the_rewritten_rows() {
     for_seeds(0..1, 64, |_, count| {
         let set = |target| consul::Op::new(Verb::Set, target);
         let check = |it: u64| set(health_check(&it.to_string(), "i0", Health::Passing));
@@ -127,7 +127,7 @@ fn the_undo_of_a_transaction_holds_a_bounded_part_of_the_rows_that_it_rewrites()
 }
 
 #[test]
-fn a_caller_that_may_not_write_causes_no_search_for_quotas() {
+fn a_caller_without_write_permission_causes_no_quota_lookup() {
     for_seeds(0..1, 20, |_, depth| {
         let add = |path: &str| create(path, String::new(), open(), Mode::Persistent);
         let path = |depth: u64| "/a".repeat(depth as usize);

@@ -81,7 +81,7 @@ fn a_put_searches_the_index_and_the_history_once_and_a_get_only_the_index() {
 }
 
 #[test]
-fn a_sweep_of_much_garbage_searches_and_allocates_only_for_each_slice() {
+fn a_sweep_of_a_lot_of_garbage_searches_and_allocates_only_once_per_slice() {
     for_seeds(0..1, KEYS, |prng, keys| {
         let mut subject = filled(keys);
         write(&mut subject, (0..2 * keys).map(|_| prng.below(keys)));

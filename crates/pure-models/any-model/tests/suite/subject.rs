@@ -215,7 +215,8 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
     }
 }
 
-/// Asserts that `samples` covers every kind. An encoding starts with its kind, and no other first
+/// Asserts that `samples` covers every kind. An encoding starts with its kind, and no other
+/// first
 /// byte is valid.
 pub(crate) fn assert_every_kind<T: Codec>(samples: &[T]) {
     for kind in 0..=u8::MAX {

@@ -1,4 +1,5 @@
-//! Whatever bytes an unauthenticated caller sends: decoded or refused, translated or refused, never a panic.
+//! Tests that arbitrary bytes from an unauthenticated caller are either accepted or rejected, and
+//! never cause a panic.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -26,7 +27,7 @@ use proto::health::HealthCheckRequest;
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };
 
-/// Every API that takes bytes, with the same bytes.
+/// Passes the same bytes to every API that accepts bytes.
 fn knock(bytes: &[u8]) {
     let _ = RangeRequest::decode(bytes).map(kv::range);
     let _ = PutRequest::decode(bytes).map(|it| kv::put(it, kv::RequestLimits::DEFAULT));
@@ -173,7 +174,7 @@ fn upkeep() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![alarm, downgrade, compact]
 }
 
-/// A request that was well-formed before a byte of it changed.
+/// Generates a well-formed request with one corrupted byte.
 fn damaged() -> impl Strategy<Value = Vec<u8>> {
     let whole = prop_oneof![
         range().prop_map(|request| request.encode_to_vec()),
@@ -212,8 +213,8 @@ proptest! {
         let _ = kv::txn(request, kv::RequestLimits::DEFAULT);
     }
 
-    /// Every creation is answered exactly once by the time the node has
-    /// answered, whatever comes between.
+    /// Every create request must have exactly one response once the node has responded, regardless
+    /// of what happens in between.
     #[test]
     fn every_watch_create_request_gets_exactly_one_created_response(
         steps in prop::collection::vec((watch(), 0..4_u8), 0..40),

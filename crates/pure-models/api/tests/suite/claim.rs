@@ -1,4 +1,4 @@
-//! Locks and campaigns: what a claim asks, watches and undoes, step by step.
+//! Tests the steps of lock and campaign claims: their requests, their watches and their cleanup.
 
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::KvRequest;
@@ -37,12 +37,12 @@ fn said(revision: u64, results: Vec<OpResult>) -> Outcome {
     Outcome::Response(etcd::Response { revision: Revision(revision), result })
 }
 
-/// The answer to whoever queues.
+/// Returns the response to a transaction that enqueues a claim.
 fn placed(revision: u64, before: Option<KeyValue>, first: KeyValue) -> Outcome {
     said(revision, vec![OpResult::Put { previous: before }, found(Some(first))])
 }
 
-/// The answer to whoever looks.
+/// Returns the response to a transaction that checks the queue.
 fn view(revision: u64, own: Option<KeyValue>, before: Option<KeyValue>) -> Outcome {
     said(revision, vec![found(own), found(before)])
 }
@@ -54,7 +54,7 @@ fn command(next: Next<Won>) -> Command {
     }
 }
 
-/// The keys that it watches, and from when on.
+/// Returns the keys that a claim watches, and the start revision.
 fn watched(next: Next<Won>) -> (Vec<KeyRange>, u64) {
     match next {
         Next::Watch(watch) if watch.no_put => (watch.ranges, watch.from.0),
@@ -76,7 +76,7 @@ fn failed(next: Next<Won>) -> (Code, String) {
     }
 }
 
-/// When the key must have changed last for a claim to delete it.
+/// Returns the mod revision that the claim's key must have for the claim to delete it.
 fn given_up(next: Next<Won>) -> i64 {
     match command(next) {
         Command::Txn(txn) => match (&txn.compare[0].with, &txn.success[0]) {
@@ -87,7 +87,7 @@ fn given_up(next: Next<Won>) -> i64 {
     }
 }
 
-/// Somebody who queued at 9 and waits for the one before him.
+/// Returns a claim that was enqueued at revision 9 and is waiting for its predecessor.
 fn waiting(lease: i64) -> Claim {
     let mut claim = claim(lease);
     claim.begin();

@@ -1,4 +1,4 @@
-//! Elections: what an observer sees, and what a leader may still say.
+//! Tests elections: what an observer sees, and when a leader may proclaim or resign.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -44,7 +44,7 @@ fn happened(all: &[(KeyValue, bool)]) -> Outcome {
     Outcome::Changes(all.iter().map(changes).collect())
 }
 
-/// At which revision it asks who leads.
+/// Returns the revision at which the observer queries the leader.
 fn looks(next: Next<Infallible>) -> Option<u64> {
     let Next::Send(KvRequest::Read { query: Query::Txn(txn), .. }) = next else {
         panic!("{next:?}")
@@ -67,12 +67,12 @@ fn observe_reports_every_leader_and_proclamation_in_order() {
     assert_eq!(looks(observer.begin()), None);
     let queue = KeyRange::Span { start: "boss/".into(), end: "boss0".into() };
     assert_eq!(watches(observer.step(leads(4, None), &mut seen)), (queue, 5));
-    // One comes, and is asked for as he came.
+    // A candidate appears, and the observer queries the leader at that revision.
     let came = happened(&[(kv("boss/a", 6, 6), false), (kv("boss/b", 7, 7), false)]);
     assert_eq!(looks(observer.step(came, &mut seen)), Some(6));
     let next = observer.step(leads(9, Some(kv("boss/a", 6, 6))), &mut seen);
     assert_eq!(watches(next), (KeyRange::One("boss/a".into()), 7));
-    // He says two things and goes; what comes after that is not his.
+    // The leader makes two proclamations and resigns. Later events do not belong to it.
     let all =
         [(kv("boss/a", 6, 8), false), (kv("boss/a", 6, 9), false), (kv("boss/a", 0, 10), true)];
     let all = [&all[..], &[(kv("boss/a", 12, 12), false)]].concat();

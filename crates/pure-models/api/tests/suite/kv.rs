@@ -1,4 +1,4 @@
-//! Requests of the KV service: what they become, and why they are refused.
+//! Tests how KV service requests are converted, and why they are rejected.
 
 use api::etcd::error::Status;
 use api::etcd::kv::{self, KvRequest, TXN_DEPTH_MAX};
@@ -188,7 +188,8 @@ fn delete_range_carries_its_range_and_requires_a_key() {
 
 #[test]
 fn write_above_the_request_size_limit_is_rejected() {
-    // Key: a tag, a length of one byte, a byte. Value: a tag, a length of three bytes.
+    // The key takes a tag, a one-byte length and one byte. The value takes a tag and a three-byte
+    // length.
     let fits = REQUEST_BYTES - 3 - 4 - 1;
     let request = |size| PutRequest { value: Bytes::from(vec![b'v'; size]), ..put_of("k", "") };
     assert!(kv::put(request(fits), LIMITS).is_ok());

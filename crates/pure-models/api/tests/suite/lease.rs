@@ -1,4 +1,4 @@
-//! Leases: what clients ask of them and what they are told.
+//! Tests lease requests and responses.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;

@@ -1,4 +1,4 @@
-//! Answers of the KV service: what the keyspace says, in etcd's words.
+//! Tests the conversion of keyspace results to etcd KV responses.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -81,8 +81,7 @@ fn delete_response_carries_the_count_and_prev_kvs() {
     assert_eq!(keys, ["a", "b"]);
 }
 
-/// The header of every response of a transaction, those inside a transaction
-/// inside it too.
+/// Returns the header of every response in a transaction, including those in nested transactions.
 fn inner_headers(results: Vec<OpResult>) -> Vec<ResponseHeader> {
     fn collect(response: Response, into: &mut Vec<ResponseHeader>) {
         match response {

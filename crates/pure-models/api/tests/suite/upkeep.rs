@@ -1,4 +1,4 @@
-//! Alarms and compaction: what clients ask and what they are told.
+//! Tests alarm and compaction requests and responses.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;

@@ -1,4 +1,4 @@
-//! One Watch stream: every rule of etcd's that this machine owns.
+//! Tests a single Watch stream against every etcd rule that this state machine implements.
 
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -19,12 +19,12 @@ use std::collections::BTreeMap;
 const HEADER: Header =
     Header { cluster_id: ClusterId(7), member_id: NodeId(2), revision: Revision(10), raft_term: 3 };
 
-/// A stream and the keys it has been given.
+/// A stream, and the watch keys assigned to it.
 #[derive(Default)]
 struct Bench {
     stream: WatchStream,
     keys: u64,
-    /// What the node was asked to leave out: puts, deletions, the pairs before.
+    /// For each watch, whether the node was asked to omit puts, deletions and previous values.
     left_out: BTreeMap<u64, [bool; 3]>,
 }
 
@@ -62,7 +62,7 @@ impl Bench {
         self.tell(key, WatchEvent::Opened { revision: Revision(12) })
     }
 
-    /// A watch that the node has opened at revision 12.
+    /// Returns a stream with one watch, which the node has opened at revision 12.
     fn opened(create: WatchCreateRequest) -> Self {
         let mut bench = Self::default();
         bench.create(create);
@@ -80,7 +80,7 @@ impl Bench {
         store: u64,
         batches: Vec<(u64, Vec<Change>)>,
     ) -> Vec<WatchResponse> {
-        // The node leaves out what it was asked to.
+        // Apply the watch's filters, as the node would.
         let left_out = self.left_out.get(&key).copied().unwrap_or_default();
         let batch = |(at, changes): (u64, Vec<Change>)| {
             let changes: Vec<_> =
@@ -96,13 +96,13 @@ impl Bench {
         self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
     }
 
-    /// The node says that a watch is as far as this: (id, revision) of what the
-    /// client hears.
+    /// Reports a watch's progress from the node. Returns the (ID, revision) of each response that
+    /// the client receives.
     fn progress(&mut self, key: u64, revision: u64) -> Vec<(i64, i64)> {
         self.progress_of(&[key], revision)
     }
 
-    /// The same of more than one.
+    /// Like `progress`, but for several watches.
     fn progress_of(&mut self, keys: &[u64], revision: u64) -> Vec<(i64, i64)> {
         let all = keys.iter().copied().map(WatchKey).collect();
         let first = keys.first().copied().unwrap();
@@ -164,7 +164,7 @@ fn at(response: &WatchResponse) -> i64 {
     response.header.unwrap().revision
 }
 
-/// (header revision, how many events) of each response.
+/// Returns the header revision and the event count of each response.
 fn shape(responses: &[WatchResponse]) -> Vec<(i64, usize)> {
     responses.iter().map(|response| (at(response), response.events.len())).collect()
 }
@@ -504,7 +504,7 @@ fn notified() -> WatchCreateRequest {
 }
 
 #[test]
-fn progress_request_is_answered_once_all_watches_have_reported() {
+fn progress_request_gets_a_response_once_all_watches_have_reported() {
     let mut bench = Bench::opened(on("k"));
     bench.create(on("l"));
     bench.open(2);
@@ -529,7 +529,7 @@ fn watches_in_several_shards_each_get_their_own_progress_once_they_are_open() {
     assert_eq!(bench.progress_of(&[1, 3, 4], 12), [(0, 12), (2, 12)]);
     assert_eq!(bench.progress_of(&[1, 3, 4], 12), [], "it was answered");
 
-    // The events of a cancelled watch in another shard once suppressed every later bookmark.
+    // Events of a cancelled watch in another shard used to suppress every later bookmark.
     bench.open(4);
     bench.cancel(1);
     bench.ask_progress();

@@ -1,4 +1,4 @@
-//! The wire to the byte: field numbers that were taken for others would be found here.
+//! Tests the exact wire encoding, to catch incorrect field numbers.
 
 use bytes::Bytes;
 use prost::Message;
@@ -18,14 +18,14 @@ use proto::etcdserverpb::{
 use proto::health::{HealthCheckRequest, HealthCheckResponse};
 use proto::mvccpb::{Event, KeyValue};
 
-/// The tag of field `number`: 0 is a number, 2 has a length (Protocol Buffers,
-/// "Encoding").
+/// Returns the tag for field `number`. `kind` is the wire type: 0 for a varint, or 2 for a
+/// length-delimited field (Protocol Buffers, "Encoding").
 const fn tag(number: u8, kind: u8) -> u8 {
     number << 3 | kind
 }
 
-/// Fields 1, 2, 3... with these kinds, each number field holding its own
-/// number, each field with a length holding one byte, "a".
+/// Encodes fields with these numbers and wire types. A varint field contains its own number, and a
+/// length-delimited field contains the byte "a".
 fn fields(kinds: &[(u8, u8)]) -> Vec<u8> {
     let field = |&(number, kind): &(u8, u8)| match kind {
         0 => vec![tag(number, 0), number],
@@ -125,7 +125,7 @@ fn compare_uses_etcd_field_numbers_with_range_end_at_64() {
         };
         let bytes = compare.encode_to_vec();
         assert!(bytes.starts_with(&[tag(1, 0), 1, tag(2, 0), 2, tag(3, 2), 1, b'a']));
-        // 64 << 3 | 2, seven bits a byte, lowest first.
+        // The tag is 64 << 3 | 2, encoded as a varint.
         assert!(bytes.ends_with(&[0x82, 0x04, 1, b'a']));
         bytes.into_iter().skip(7).take(2).collect::<Vec<_>>()
     };
@@ -244,7 +244,7 @@ fn header() -> Option<ResponseHeader> {
     Some(ResponseHeader::default())
 }
 
-/// An empty header in field 1, then these.
+/// Encodes an empty header in field 1, followed by these fields.
 fn under_header(kinds: &[(u8, u8)]) -> Vec<u8> {
     [vec![tag(1, 2), 0], fields(kinds)].concat()
 }

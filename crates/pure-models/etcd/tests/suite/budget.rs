@@ -1,5 +1,7 @@
-//! What applying one entry may cost. A transaction of 20 x 20 x 20 nested ranges over 1,000 keys took more than a
-//! gigabyte on every replica, and again at each start.
+//! Tests the limit on the cost of applying one entry.
+//!
+//! Without it, a transaction of 20 x 20 x 20 nested ranges over 1,000 keys used more than a
+//! gigabyte on every replica, and did so again on each restart.
 
 use crate::build::{Keyspace, all, at, compare, delete, one, op_delete, op_put, put, query, txn};
 use crate::shortcuts::{Shortcuts, encode};
@@ -16,7 +18,7 @@ fn many(op: TxnOp, count: usize) -> TxnOp {
     TxnOp::Txn(txn(vec![op; count]))
 }
 
-/// 8,000 copies of an operation.
+/// Returns 8,000 nested copies of an operation.
 fn cubed(op: TxnOp) -> TxnOp {
     many(many(many(op, 20), 20), 20)
 }
@@ -96,7 +98,7 @@ fn budget_allows_one_full_scan_and_any_number_of_deletes() {
     assert_eq!(keyspace.0.store.keys(), 0);
 }
 
-/// Replicas sweep at different times, and must agree on the result.
+/// Replicas sweep at different times, but must agree on the result.
 #[test]
 fn read_budget_does_not_depend_on_sweep_progress() {
     let mut keyspace = with_keys(2000, "v");

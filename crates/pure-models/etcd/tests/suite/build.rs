@@ -1,4 +1,4 @@
-//! Short words for commands, and a machine that eats them.
+//! Helpers for building commands and applying them to a state machine.
 
 use crate::shortcuts::{Shortcuts, encode};
 use base::mutant::Mutant;
@@ -46,7 +46,7 @@ pub(crate) fn compare(range: KeyRange, how: CompareHow, with: CompareWith) -> Co
     Compare { range, how, with }
 }
 
-/// A transaction without conditions.
+/// Returns a transaction without conditions.
 pub(crate) fn txn(ops: impl Into<Vec<TxnOp>>) -> Txn {
     Txn { compare: vec![], success: ops.into(), failure: vec![] }
 }
@@ -63,7 +63,8 @@ pub(crate) fn op_delete(range: KeyRange) -> TxnOp {
     TxnOp::DeleteRange(delete(range))
 }
 
-/// `TRIMARAN_MUTANT=Name` with the feature `mutants` of `base` shows which rule sees it.
+/// Enables the mutant named by `TRIMARAN_MUTANT`, to show which test catches it. This requires the
+/// `mutants` feature of `base`.
 fn choose_mutant() {
     let name = std::env::var("TRIMARAN_MUTANT").unwrap_or_default();
     let wanted = Mutant::ALL.iter().find(|mutant| format!("{mutant:?}") == name);
@@ -78,7 +79,8 @@ impl Keyspace {
         Self(Machine::new(KeyspaceId(0)))
     }
 
-    /// With keys written one by one: `(key, value)` at revision 2, 3, …
+    /// Returns a keyspace in which each `(key, value)` was written separately, starting at
+    /// revision 2.
     pub(crate) fn with(pairs: &[(&str, &str)]) -> Self {
         let mut keyspace = Self::new();
         for (key, value) in pairs {
@@ -91,7 +93,7 @@ impl Keyspace {
         self.apply_at(0, command)
     }
 
-    /// The same when the log's clock says so many milliseconds.
+    /// Applies a command at this log time, in milliseconds.
     pub(crate) fn apply_at(&mut self, log_time: u64, command: &Command) -> Response {
         let response = self.0.run(log_time, &encode(&Envelope::default(), command)).unwrap();
         self.0.validate();
@@ -133,14 +135,14 @@ impl Keyspace {
     }
 }
 
-/// `key=value` of each pair, with blanks between.
+/// Formats pairs as `key=value`, separated by spaces.
 pub(crate) fn text(kvs: &[KeyValue]) -> String {
     let word = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
     let pairs = kvs.iter().map(|kv| format!("{}={}", word(&kv.key), word(&kv.value)));
     pairs.collect::<Vec<_>>().join(" ")
 }
 
-/// `revision: key=value -key …` for each revision.
+/// Formats each revision as `revision: key=value -key …`.
 pub(crate) fn story(batches: &[Changes]) -> Vec<String> {
     let word = |change: &Change| {
         let pair = text(&[change.kv.clone().into()]);

@@ -1,4 +1,4 @@
-//! What is forgotten, and what is not.
+//! Tests which history a compaction removes, and which it keeps.
 
 use crate::build::{
     Keyspace, all, at, delete, one, op_delete, op_put, put, span, story, text, txn,
@@ -19,7 +19,8 @@ fn filter() -> WatchFilter {
     WatchFilter { range: all(), no_put: false, no_delete: false, want_previous: true }
 }
 
-/// Revisions 2 to 7: a is written thrice, b is deleted at 5, c at 7.
+/// Returns a keyspace with revisions 2 to 7. `a` is written three times, `b` is deleted at 5, and
+/// `c` is deleted at 7.
 fn sample() -> Keyspace {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1"), ("a", "2")]);
     keyspace.delete(delete(one("b")));
@@ -91,7 +92,7 @@ fn compaction_rejects_future_and_already_compacted_revisions() {
     }
 }
 
-/// A deletion at the compacted revision is an event that a watch may start at.
+/// A deletion at the compacted revision is still an event, and a watch may start there.
 #[test]
 fn a_watch_may_start_at_the_compacted_revision_and_not_before() {
     let mut keyspace = sample();
@@ -111,7 +112,7 @@ fn a_watch_may_start_at_the_compacted_revision_and_not_before() {
 #[test]
 fn hashes_and_size_do_not_depend_on_sweep_progress() {
     let mut one = sample();
-    // With more keys the index is not walked, which would take only one slice.
+    // Add keys, so that the sweep does not walk the index, which would take only one slice.
     for key in 'd'..='m' {
         one.put(put(&key.to_string(), "1"));
     }
@@ -130,8 +131,8 @@ fn hashes_and_size_do_not_depend_on_sweep_progress() {
     assert!(one.0.hash_at(Revision(6)).is_err());
 }
 
-/// Who compares the members of a cluster may come before and after a compaction (etcd keeps the
-/// hashes of compacted revisions for that).
+/// A comparison of members may read one before a compaction and another after it. etcd keeps the
+/// hashes of compacted revisions for this reason.
 #[test]
 fn compaction_does_not_change_the_hash_of_retained_revisions() {
     let mut keyspace = sample();
@@ -163,7 +164,7 @@ fn compaction_frees_space() {
     assert_eq!(keyspace.0.summary().bytes, 0);
 }
 
-/// A large deletion is one revision; a sweep must not take it as one slice.
+/// A large deletion is a single revision, but a sweep must not process it in a single slice.
 #[test]
 fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
     let mut keyspace = Keyspace::new();
@@ -175,7 +176,7 @@ fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
     while keyspace.0.sweep(1) {
         slices += 1;
         keyspace.0.validate();
-        // The goal moves while the deletions at 3 may be half seen.
+        // Raise the compaction target while the deletions at revision 3 may be only partly swept.
         let mut moved = Keyspace(keyspace.0.clone());
         compact(&mut moved, 4);
         sweep(&mut moved, 1);
@@ -184,10 +185,10 @@ fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
     assert!(slices > 5, "{slices} slices");
 }
 
-/// However small the slices of a sweep are, it keeps pace with the writers.
+/// A sweep must keep up with writers, no matter how small its slices are.
 #[test]
 fn sweep_finishes_within_about_half_as_many_new_writes() {
-    // The index is walked if there is one key, and not if all writes create keys.
+    // The sweep walks the index if there is one key, but not if every write creates a new key.
     for (keys, expected) in [(1, 4..=6), (u64::MAX, 15..=21)] {
         let mut keyspace = Keyspace::new();
         let write = |keyspace: &mut Keyspace| {
@@ -208,7 +209,8 @@ fn sweep_finishes_within_about_half_as_many_new_writes() {
     }
 }
 
-/// Walks and searches are interrupted by writes and compactions. The validation finds both lost versions and garbage.
+/// Interrupts index walks and searches with writes and compactions. The validation detects both
+/// lost versions and leftover garbage.
 #[test]
 fn interrupted_sweeps_remove_exactly_the_garbage_of_hot_and_cold_keys() {
     let mut prng = Prng::new(1);
@@ -231,7 +233,8 @@ fn interrupted_sweeps_remove_exactly_the_garbage_of_hot_and_cold_keys() {
     }
 }
 
-/// A compaction in the middle halves what is not data, whatever the changes take.
+/// Compacting at the middle revision halves the size of the history, regardless of the sizes of
+/// individual changes.
 #[test]
 fn middle_revision_halves_the_history_by_bytes() {
     let mut keyspace = Keyspace::with(&[]);
@@ -258,7 +261,8 @@ fn middle_revision_halves_the_history_by_bytes() {
     assert_eq!((keyspace.0.store.bytes_of_history(), keyspace.0.store.middle()), (0, newest));
 }
 
-/// The next compaction for space waits for the sweep, so a few large values must not fill the quota meanwhile.
+/// The next space-triggered compaction waits for the sweep, so a few large values must not fill the
+/// quota in the meantime.
 #[test]
 fn a_large_write_makes_the_sweep_free_many_small_changes() {
     let mut keyspace = Keyspace::with(&[("a", "1"); 200]);

@@ -1,4 +1,4 @@
-//! Trees of several levels, under snapshots, against the standard map.
+//! Tests multi-level trees with snapshots against a standard map.
 
 use crate::build::{all, at, delete, query};
 use crate::shortcuts::Shortcuts;
@@ -18,7 +18,7 @@ fn key(number: u64) -> Bytes {
 }
 
 fn command(prng: &mut Prng, plain: &mut Plain) -> Command {
-    // Half of the writes go to few keys, which get versions by the hundred.
+    // Half of the writes go to a few keys, which get hundreds of versions.
     let keys = if prng.chance(1, 2) { 5000 } else { 20 };
     let number = prng.below(keys);
     let start = key(number);
@@ -47,7 +47,8 @@ fn is_same(machine: &Machine, query: &RangeQuery, plain: &Plain) {
     assert_eq!(response.count, wanted.len() as u64);
 }
 
-/// However small the parts are, and whatever is written meanwhile.
+/// Asserts that a chunked read gives the same result as a whole one, regardless of the chunk size
+/// and of concurrent writes.
 fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
     let whole = read(machine, query);
     let in_parts = RangeQuery { in_parts: true, ..query.clone() };

@@ -1,4 +1,4 @@
-//! Keys that end with their lease.
+//! Tests leases and the keys attached to them.
 
 use crate::build::{Keyspace, all, delete, one, op_put, put, query, story, text, txn};
 use base::Revision;
@@ -124,8 +124,11 @@ fn leases_count_in_hash_and_bytes() {
     assert_eq!(keyspace.0.leases.time(1), None);
 }
 
-/// The leader counts the time of a lease anew when an entry touches it. Entries between commands touch none:
-/// a lease whose end was on its way was counted anew, renewed, and ended all the same.
+/// The leader restarts a lease's timer when an entry touches the lease. Entries without a command
+/// must touch none.
+///
+/// Regression test: a lease whose expiry had already been proposed got its timer restarted, was
+/// renewed, and then expired anyway.
 #[test]
 fn an_entry_without_a_command_touches_no_lease() {
     let mut keyspace = Keyspace::new();

@@ -1,4 +1,4 @@
-//! One test per rule of the keyspace.
+//! Integration tests for the etcd data model, with one test per rule.
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 mod budget;

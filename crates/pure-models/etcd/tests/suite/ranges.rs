@@ -1,11 +1,11 @@
-//! What a range answers.
+//! Tests range responses.
 
 use crate::build::{Keyspace, all, at, delete, one, put, query, span, text};
 use crate::shortcuts::Shortcuts;
 use base::Revision;
 use etcd::{KeyRange, KvError, RangeQuery, Sort, SortTarget};
 
-/// Revisions 2 to 6; `b` was written twice.
+/// Returns a keyspace with revisions 2 to 6, in which `b` was written twice.
 fn five() -> Keyspace {
     Keyspace::with(&[("b", "9"), ("d", "1"), ("a", "5"), ("c", "3"), ("b", "2")])
 }
@@ -73,8 +73,8 @@ fn every_target_sorts_both_ways() {
     }
 }
 
-/// A sort sees the whole range before the cut; etcd's order NONE with a target
-/// does not: it takes one more than the limit in key order, sorts, then cuts.
+/// A sort normally covers the whole range before the limit is applied. With order NONE and a sort
+/// target, etcd instead takes limit + 1 keys in key order, sorts them, and then applies the limit.
 #[test]
 fn sort_order_none_with_a_target_limits_before_sorting() {
     let keyspace = five();
@@ -84,7 +84,7 @@ fn sort_order_none_with_a_target_limits_before_sorting() {
     assert_eq!((text(&trap.kvs).as_str(), trap.more, trap.count), ("b=2 c=3", true, 4));
 }
 
-/// A filter needs the whole range, even under order NONE with a target.
+/// A filter requires reading the whole range, even with order NONE and a sort target.
 #[test]
 fn revision_filters_apply_before_sort_and_limit() {
     let keyspace = five();

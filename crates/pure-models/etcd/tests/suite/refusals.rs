@@ -1,4 +1,4 @@
-//! Alarms, and commands that come twice.
+//! Tests alarms and duplicate commands.
 
 use crate::build::{Keyspace, all, delete, one, op_delete, op_put, put, query, txn};
 use crate::shortcuts::{Shortcuts, encode};
@@ -52,8 +52,8 @@ fn nospace_alarm_rejects_only_commands_that_need_space() {
     assert!(keyspace.put(put("a", "2")).result.is_ok());
 }
 
-/// They are one chunk of a checkpoint. Without a bound a client that invents members makes it too large to
-/// be written.
+/// All alarms are stored in one checkpoint chunk. Without a limit, a client could invent members
+/// until the chunk is too large to write.
 #[test]
 fn number_of_stored_alarms_is_bounded() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);

@@ -1,4 +1,4 @@
-//! When a revision is given out, and what a pair remembers.
+//! Tests when revisions are assigned, and the metadata of each key-value pair.
 
 use crate::build::{
     Keyspace, all, at, bytes, delete, one, op_delete, op_put, put, span, text, txn,
@@ -159,7 +159,7 @@ fn applying_an_index_twice_panics() {
     machine.skip(Index(2));
 }
 
-/// What is stored must not keep the entry's body alive.
+/// Stored data must not keep the entry's buffer alive.
 #[test]
 fn stored_keys_and_values_do_not_retain_the_entry_buffer() {
     let mut machine = Machine::new(KeyspaceId(0));
@@ -175,9 +175,10 @@ fn reported_size_grows_with_keys_and_values() {
     assert_eq!(held("abc", "12345") - held("a", ""), 7);
 }
 
-/// Clients that go on writing to a full disk must not use up the room that frees it.
+/// Clients that keep writing to a full disk must not use up the space that is reserved for freeing
+/// it.
 #[test]
-fn a_fence_may_use_the_share_of_compactions_and_a_refusal_may_not() {
+fn a_fence_may_use_the_compaction_share_but_a_rejected_write_may_not() {
     let machine = Machine::new(KeyspaceId(0));
     let refusal = Refusal { shortage: Shortage::Memory(NodeId(1)), effect: AlarmEffect::Keep };
     let refused = encode_refusal(&Envelope::default(), refusal);

@@ -1,4 +1,4 @@
-//! What is refused without looking at the state.
+//! Tests the request validation that does not depend on the state.
 
 use crate::build::{all, at, compare, delete, one, op_delete, op_put, put, query, span, txn, when};
 use base::limits::{TXN_DEPTH_MAX, TXN_OPS_MAX};
@@ -13,7 +13,7 @@ fn nest(ops: impl Into<Vec<TxnOp>>) -> TxnOp {
     TxnOp::Txn(txn(ops))
 }
 
-/// Both branches of a nested transaction.
+/// Returns a nested transaction with these two branches.
 fn fork(success: Vec<TxnOp>, failure: Vec<TxnOp>) -> TxnOp {
     let condition = compare(one("k"), CompareHow::Equal, CompareWith::Version(0));
     TxnOp::Txn(when(condition, success, failure))

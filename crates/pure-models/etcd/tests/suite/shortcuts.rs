@@ -1,4 +1,4 @@
-//! Short ways to drive a machine.
+//! Helpers for driving a state machine.
 
 use bytes::Bytes;
 use etcd::{Command, Data, KvError, Machine, OpResult, Query, RangeQuery, Response, Txn};
@@ -11,7 +11,7 @@ pub(crate) fn encode(envelope: &Envelope, command: &Command) -> Bytes {
 }
 
 pub(crate) trait Shortcuts {
-    /// Applies the next entry, for a client that waits.
+    /// Applies the next entry as if a client were waiting for its response.
     fn run(&mut self, log_time: u64, body: &Bytes) -> Result<Response, RequestError>;
 
     fn range(&self, query: &RangeQuery) -> Response;

@@ -1,4 +1,4 @@
-//! How a state is cut into chunks, and what a thaw refuses.
+//! Tests how a snapshot is split into chunks, and which chunks a restore rejects.
 
 use crate::build::{Keyspace, bytes, one, put};
 use crate::shortcuts::{Shortcuts, encode};
@@ -36,8 +36,8 @@ fn write(machine: &mut Machine, key: &str, value: Vec<u8>) {
     apply(machine, &Command::Put(put), None);
 }
 
-/// Some thousand keys with values of many sizes.
-/// Its values stay with their keys, whatever their size.
+/// Returns a state with a few thousand keys and values of many sizes. All values are stored inline
+/// with their keys.
 fn large() -> Machine {
     let mut machine = Machine::new(KeyspaceId(0));
     machine.set_large_value_bytes(usize::MAX);
@@ -96,19 +96,19 @@ fn one_write_changes_few_chunks() {
     let mut changed = 0;
     for number in 0..50u64 {
         let mut other = machine.clone();
-        // In the middle of others, and shorter or longer than what was there.
+        // Overwrite a key in the middle with a shorter or longer value.
         let key = format!("/key/{:05}", number * 399 + 3);
         write(&mut other, &key, vec![1; (number * 300) as usize]);
         changed += differ(&before, &chunks(&other));
     }
-    // The head always, and mostly one other.
+    // The head always changes, and usually only one other chunk.
     assert!(changed < 50 * 3, "{changed} chunks");
 }
 
 #[test]
 fn chunk_exceeds_the_target_size_only_for_a_single_large_item() {
     let mut machine = large();
-    // One key with a long history, and one as large as a request can make it.
+    // Add one key with a long history, and one with the largest value that a request allows.
     for number in 0..60u8 {
         write(&mut machine, "/key/00100", vec![number; 50_000]);
     }
@@ -183,7 +183,7 @@ fn restore_stays_failed_after_a_rejected_chunk() {
     assert_eq!(other, Err(SnapshotError::Keyspace { got: 0 }));
 }
 
-/// A state with one of everything.
+/// Returns a state with one item of every kind.
 fn small() -> Machine {
     let mut machine = Machine::new(KeyspaceId(0));
     apply(&mut machine, &Command::LeaseGrant(LeaseGrant { id: -2, ttl_s: 60 }), None);
@@ -202,7 +202,7 @@ fn small() -> Machine {
     machine
 }
 
-/// Stored states depend on these bytes: a change here is a new format.
+/// Stored snapshots depend on these bytes, so any change here is a format change.
 #[test]
 fn small_snapshot_matches_its_golden_bytes() {
     let number = |number: u64| number.to_le_bytes();
@@ -210,7 +210,8 @@ fn small_snapshot_matches_its_golden_bytes() {
     let head = [0, 8, 80, 0, 0x54ef_0bb1_4db9_0220, 6, 5].map(number);
     let wanted: [(u8, &[&[u8]]); 4] = [
         (1, &[head.as_flattened(), b"\x01\xac\x02\x01"]),
-        // Client 7 without a user wrote number 1 at index 5, and its response was a put at revision 5.
+        // Anonymous client 7 wrote sequence number 1 at index 5, and got a put response at
+        // revision 5.
         (2, &[&number(0), &number(7), b"\x01\x00\x05\x01\x05\x01\x02\x00"]),
         (3, &[&number(-2i64 as u64), b"\xe0\xd4\x03\x0a\x00"]),
         (
@@ -256,7 +257,8 @@ fn empty_keyspace_snapshot_is_a_single_header_chunk() {
     assert_eq!(chunks(&restore(&told).unwrap()), told);
 }
 
-/// A user that was deleted and created again got the cached response of the earlier one, given its client id.
+/// Regression test: by reusing a client ID, a user that was deleted and recreated got the cached
+/// response of the earlier user.
 #[test]
 fn cached_responses_stay_bound_to_their_user_after_restore() {
     let write = |machine: &mut Machine, (caller, user_since): (&str, u64)| {

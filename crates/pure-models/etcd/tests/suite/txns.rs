@@ -1,4 +1,4 @@
-//! What a transaction does.
+//! Tests transactions.
 
 use crate::build::{
     Keyspace, all, at, bytes, compare, delete, one, op_delete, op_put, put, query, span, text, txn,
@@ -18,7 +18,8 @@ fn holds(keyspace: &Keyspace, compare: Compare) -> bool {
     }
 }
 
-/// `a` was created at 2, written at 4: version 2, value "m", no lease.
+/// Returns a keyspace in which `a` was created at revision 2 and updated at 4. It has version 2,
+/// the value "m" and no lease.
 fn sample() -> Keyspace {
     Keyspace::with(&[("a", "x"), ("b", "n"), ("a", "m")])
 }

@@ -1,4 +1,4 @@
-//! What a watch is told.
+//! Tests watch events.
 
 use crate::build::{Keyspace, all, delete, one, op_delete, op_put, put, span, story, txn};
 use base::Revision;
@@ -10,7 +10,7 @@ fn of(range: KeyRange) -> WatchFilter {
     WatchFilter { range, no_put: false, no_delete: false, want_previous: false }
 }
 
-/// Revisions 2 to 6.
+/// Returns a keyspace with revisions 2 to 6.
 fn sample() -> Keyspace {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1"), ("a", "2")]);
     keyspace.txn(txn([op_put("d", "1"), op_put("c", "1"), op_delete(one("a"))]));
@@ -83,7 +83,7 @@ fn a_tombstone_holds_its_key_and_its_revision_only() {
     assert_eq!((kv.create.0, kv.modified.0, kv.version, kv.value.len()), (0, 6, 0, 0));
 }
 
-/// A thousand watches of everything cost a thousand pointers.
+/// A thousand unfiltered watches should only cost a thousand pointers.
 #[test]
 fn unfiltered_revision_is_shared_between_watches() {
     let keyspace = sample();
@@ -93,7 +93,7 @@ fn unfiltered_revision_is_shared_between_watches() {
     assert!(Arc::ptr_eq(&one.changes, &other.changes));
 }
 
-/// Many clients refuse a message above 4 MiB.
+/// Many clients reject messages larger than 4 MiB.
 #[test]
 fn page_size_is_limited_in_bytes() {
     let mut keyspace = Keyspace::with(&[]);
@@ -112,7 +112,8 @@ fn page_size_is_limited_in_bytes() {
     assert_eq!(sizes, [3, 3, 2, 1], "one revision alone is told whatever its size");
 }
 
-/// Each of 200 watches of one key that started 50,000 revisions back read all of these revisions.
+/// Regression test: 200 single-key watches that started 50,000 revisions in the past each read all
+/// of those revisions.
 #[test]
 fn a_watch_of_few_keys_visits_no_changes_of_other_keys() {
     let mut keyspace = Keyspace::with(&[("b1", "first")]);

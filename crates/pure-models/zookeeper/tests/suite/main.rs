@@ -1,3 +1,4 @@
-//! The integration tests of `zookeeper`, in one program so that they are compiled and linked once.
+//! Integration tests for `zookeeper`. They form a single binary, so that they are compiled and
+//! linked only once.
 
 mod model;

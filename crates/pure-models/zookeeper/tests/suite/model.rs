@@ -1,4 +1,5 @@
-//! The data model through its state machine: every command is encoded for the log and decoded again.
+//! Tests the data model through its state machine. Every command is encoded for the log and decoded
+//! again.
 
 #![allow(
     clippy::indexing_slicing,
@@ -74,7 +75,7 @@ impl Tree {
         self.write_at(Version::NEWEST, ops)
     }
 
-    /// Applies what a node proposes at this cluster version.
+    /// Applies the command that a node would propose at this cluster version.
     fn write_at(&mut self, version: Version, ops: Vec<Op>) -> Response {
         let session = self.session;
         let credentials = self.credentials.clone().into();
@@ -108,7 +109,7 @@ impl Tree {
 }
 
 #[test]
-fn an_operation_fails_with_the_first_error_in_zookeepers_order() {
+fn an_operation_fails_with_the_same_first_error_as_in_zookeeper() {
     let mut tree = Tree::new();
     let open = Acl::world(ALL);
     let closed = Acl::world(READ);
@@ -164,7 +165,7 @@ fn session_resume_needs_the_password_and_a_zxid_that_is_not_ahead() {
     assert_eq!(tree.write(vec![create("/late")]).failure(), Some(Code::SessionMoved));
 }
 
-/// ZOOKEEPER-4306: such a session stopped the ensemble for good.
+/// ZOOKEEPER-4306: closing such a session permanently stopped a ZooKeeper ensemble.
 #[test]
 fn ephemerals_of_a_large_session_are_deleted_in_batches_across_a_restore() {
     let mut tree = Tree::new();
@@ -210,7 +211,8 @@ fn a_hard_quota_counts_the_subtree_and_not_its_neighbours() {
 
 const LIMITS: &str = "/zookeeper/quota/open/app/zookeeper_limits";
 
-/// A tree in which only `ann` has permissions on `/open/app`. The caller is anonymous, and `/zookeeper/quota` is open.
+/// Returns a tree in which only `ann` has permissions on `/open/app`. The caller is anonymous, and
+/// `/zookeeper/quota` is open.
 fn tree_with_protected_app() -> Tree {
     let mut tree = Tree::new();
     let of_ann = Acl { permissions: ALL, identity: identity(Scheme::Sasl, "ann") };
@@ -224,7 +226,8 @@ fn tree_with_protected_app() -> Tree {
     tree
 }
 
-/// An anonymous client could set a hard limit that blocked the owner's writes, and that the owner could not lift.
+/// Regression test: an anonymous client could set a hard quota that blocked the owner's writes, and
+/// the owner could not remove it.
 #[test]
 fn changing_a_quota_needs_admin_on_its_subtree() {
     let mut tree = tree_with_protected_app();
@@ -236,7 +239,7 @@ fn changing_a_quota_needs_admin_on_its_subtree() {
         delete(LIMITS, -1),
         // The parent is open, but its limit would apply to the protected child.
         create("/zookeeper/quota/open/zookeeper_limits"),
-        // The subtree does not exist yet, so its nearest ancestor decides.
+        // The subtree does not exist yet, so the ACL of its nearest ancestor applies.
         create("/zookeeper/quota/open/app/later"),
         create("/zookeeper/quota/open/app/later/zookeeper_limits"),
         create("/zookeeper/quota/open/app/zookeeper_stats"),
@@ -353,7 +356,7 @@ fn connections_with_several_watches_get_one_event_each_in_order() {
     watches.validate();
 }
 
-/// Anybody could open sessions without end, also without a user.
+/// Regression test: anyone could open an unlimited number of sessions, even without authenticating.
 #[test]
 fn source_at_its_session_limit_is_throttled_until_a_session_closes() {
     let mut tree = Tree::new();
@@ -369,7 +372,8 @@ fn source_at_its_session_limit_is_throttled_until_a_session_closes() {
     assert_eq!(failures, [None, Some(Code::Throttled)]);
 }
 
-/// The changes of one zxid, each with its ACL, made a response of 70 MB to a node that polled for them.
+/// Regression test: the changes of one zxid, each with its ACL, produced a 70 MB response to a
+/// polling node.
 #[test]
 fn the_changes_of_one_zxid_are_bounded_in_bytes() {
     let large = |mode| {

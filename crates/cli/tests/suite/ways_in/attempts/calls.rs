@@ -1,4 +1,5 @@
-//! The gRPC methods, and the same calls through the JSON gateway and the dashboard.
+//! Attempts for the gRPC methods, and for the same calls through the JSON gateway and the
+//! dashboard.
 
 use super::Class::{self, Administration, Description, Harmless, Keys, Probe, Unserved};
 use super::complete::{dashboard_calls, gateway_paths};
@@ -30,7 +31,7 @@ macro_rules! etcd_calls {
     };
 }
 
-// The key `vault/key` has the secret, and the lease 7 exists.
+// The key `vault/key` contains the secret, and lease 7 exists.
 etcd_calls! {
     Keys "KV/Range" RangeRequest r#"{"key":"<vault/key>"}"#;
     Keys "KV/Range" RangeRequest r#"{"key":"<vault/key>","serializable":true}"#;
@@ -132,7 +133,7 @@ fn missing() -> CreateKeyspaceRequest {
     CreateKeyspaceRequest { name: "missing".into(), shards: 1, ..Default::default() }
 }
 
-/// `method` lacks the package of its service.
+/// Returns a gRPC attempt. `method` does not include the service's package name.
 fn grpc(class: Class, method: &str, body: Bytes) -> Attempt {
     let (service, name) = method.split_once('/').unwrap();
     let call = proto::CALLS.iter().find(|it| it.1 == name && it.0.ends_with(service));
@@ -166,7 +167,7 @@ pub(super) fn all(ids: &Ids) -> Vec<Attempt> {
         }
         direct.push(call);
     }
-    // A closed cluster treats the key of etcdctl's health check specially.
+    // A closed cluster has a special case for the key of the etcdctl health check.
     let health = RangeRequest { key: "health".into(), range_end: "z".into(), ..Default::default() };
     direct.push(grpc(Keys, "KV/Range", frame(&health)));
     for &group in &ids.groups {

@@ -1,4 +1,5 @@
-//! Checks that no method or route lacks an attempt. Most routers are private tables or `match` arms, so it reads their source.
+//! Checks that every method and route has an attempt. Most routers are private tables or `match`
+//! arms, so this module parses their source code.
 
 use super::{Api, Ids, all};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,25 +17,25 @@ fn between(source: &'static str, start: &str, end: &str) -> &'static str {
     source.split_once(start).expect(start).1.split_once(end).expect(end).0
 }
 
-/// The string literals between two marks.
+/// Returns the string literals between the markers `start` and `end`.
 fn literals(source: &'static str, start: &str, end: &str) -> Vec<&'static str> {
     let all: Vec<_> = between(source, start, end).split('"').skip(1).step_by(2).collect();
     assert!(!all.is_empty(), "the routes are no longer after {start:?}");
     all
 }
 
-/// The paths of the JSON gateway by those of gRPC.
+/// Returns the JSON gateway path for each gRPC path.
 pub(super) fn gateway_paths() -> BTreeMap<&'static str, String> {
     let rows = literals(source!("io-net/ingress/src/gateway/methods.rs"), "\nmethods! {", "\n}");
     rows.chunks(2).map(|row| (row[1], format!("/v3/{}", row[0]))).collect()
 }
 
-/// The paths of the gateway that the dashboard has too.
+/// Returns the gateway paths that the dashboard also serves.
 pub(super) fn dashboard_calls() -> Vec<&'static str> {
     literals(SITE, "const READS", "\n\n")
 }
 
-/// ZooKeeper's operations by their names.
+/// Returns the ZooKeeper opcodes by name.
 pub(super) fn opcodes() -> &'static BTreeMap<&'static str, i32> {
     static OPCODES: LazyLock<BTreeMap<&str, i32>> = LazyLock::new(|| {
         let list = between(source!("pure-models/api/src/zookeeper/wire.rs"), "opcodes! {", "}");
@@ -44,12 +45,12 @@ pub(super) fn opcodes() -> &'static BTreeMap<&'static str, i32> {
     &OPCODES
 }
 
-/// The paths and names of everything but Consul's API.
+/// Returns the paths and names of all routes outside the Consul API.
 fn routes() -> Vec<String> {
     let mut all = Vec::from_iter(gateway_paths().into_values());
     all.extend(proto::CALLS.iter().map(|(service, method, _)| format!("/{service}/{method}")));
     let mut add = |prefix: &str, names: Vec<&str>| {
-        // Literals with spaces are the texts of errors.
+        // Literals with spaces are error messages.
         for name in names.into_iter().filter(|it| !it.contains(' ')) {
             all.push(format!("{prefix}{name}"));
         }

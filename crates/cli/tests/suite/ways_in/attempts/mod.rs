@@ -1,4 +1,5 @@
-//! One request for each method and route, with its class. These tables do not use those of the product.
+//! Defines one request for each method and route, along with its class. These tables are
+//! independent of the server's own.
 
 mod calls;
 mod complete;
@@ -11,18 +12,19 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Each keyspace has the secret of its data model. Their lengths are multiples of three, so that base64 does not hide them.
+/// Each keyspace contains the secret for its data model. The lengths are multiples of three, so
+/// that the secrets are still recognizable in base64.
 pub(super) const ETCD_SECRET: &str = "hush-of-etcd";
 pub(super) const CONSUL_SECRET: &str = "hush-for-consul";
 pub(super) const ZOOKEEPER_SECRET: &str = "hush-for-zookeeper";
 
-/// What a listener must serve to understand a request.
+/// The API that a listener must serve to understand a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Api {
     Grpc,
     Gateway,
     Dashboard,
-    /// The pages that proxies and agents have too.
+    /// The HTTP pages that proxies and agents also serve.
     Pages,
     MemberPages,
     Consul,
@@ -32,27 +34,27 @@ pub(super) enum Api {
     Peer,
 }
 
-/// What a request does, which decides who may make it.
+/// The kind of access that a request needs, which determines who may make it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Class {
-    /// Every caller is served.
+    /// Served to every caller.
     Probe,
-    /// It may be served or refused, but shows no secret.
+    /// May be served or rejected, but must not reveal a secret.
     Harmless,
-    /// It describes the cluster.
+    /// Describes the cluster.
     Description,
-    /// It uses etcd's keys or leases.
+    /// Accesses etcd keys or leases.
     Keys,
     Administration,
-    /// No member serves it, such as a call of etcd's API in Consul's keyspace.
+    /// Never served, such as an etcd API call on the Consul keyspace.
     Unserved,
-    /// It shows Consul's secret to a caller with the right. Others may get a filtered result.
+    /// Returns the Consul secret to an authorized caller. Other callers may get a filtered result.
     ConsulRead,
-    /// It needs another right of Consul's ACLs.
+    /// Requires some other Consul ACL permission.
     ConsulRight,
-    /// It needs a right in the ACL of a znode.
+    /// Requires a permission in a znode's ACL.
     Znode,
-    /// The ACL of its znode allows it to everybody.
+    /// Allowed for everyone by the znode's ACL.
     PublicZnode,
 }
 
@@ -60,13 +62,14 @@ pub(super) enum Class {
 pub(super) struct Attempt {
     pub(super) api: Api,
     pub(super) class: Class,
-    /// For HTTP, the method and the target. Otherwise it only names the attempt.
+    /// For HTTP, the method and target. For other protocols, just a name for the attempt.
     pub(super) line: String,
-    /// The keyspace in its metadata, unless it is empty.
+    /// The keyspace to send in the request metadata, or an empty string for none.
     pub(super) keyspace: &'static str,
     pub(super) body: Bytes,
-    /// A part of the error that a caller with the right may get. A request that would destroy the cluster names something
-    /// that does not exist, and this error shows that it has passed the check of rights.
+    /// A substring of the error that an authorized caller may get. Destructive requests target
+    /// something that does not exist, so this error shows that the request passed the permission
+    /// check.
     pub(super) late_error: Option<&'static str>,
 }
 
@@ -75,7 +78,7 @@ impl Attempt {
         Self { api, class, line: line.into(), keyspace: "", body: body.into(), late_error: None }
     }
 
-    /// Whether its response goes on until the caller ends it.
+    /// Returns true if the response is a stream that continues until the caller closes it.
     pub(super) fn is_endless(&self) -> bool {
         let line = self.line.to_lowercase();
         ["watch", "observe", "keepalive"].iter().any(|it| line.ends_with(it))
@@ -86,19 +89,20 @@ impl Attempt {
     }
 }
 
-/// The ids that a cluster has chosen, which requests need.
+/// The cluster-assigned IDs that requests refer to.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Ids {
     pub(super) cluster: u64,
-    /// Each member's id by its peer URL.
+    /// The member IDs by peer URL.
     pub(super) members: BTreeMap<String, u64>,
     pub(super) groups: Vec<u64>,
-    /// The ids of Consul's objects by their placeholders, such as `$SESSION`.
+    /// The IDs of Consul objects by placeholder, such as `$SESSION`.
     pub(super) consul: BTreeMap<&'static str, String>,
 }
 
 impl Ids {
-    /// Replaces the placeholders in a row of a table, `$NEW` by an unused name, and `<text>` by that text in base64.
+    /// Replaces the placeholders in a table row. `$NEW` becomes an unused name, and `<text>`
+    /// becomes that text in base64.
     pub(super) fn fill(&self, row: &str) -> String {
         static NAMES: AtomicUsize = AtomicUsize::new(0);
         let new = format!("new{}", NAMES.fetch_add(1, Ordering::Relaxed));
@@ -115,12 +119,13 @@ impl Ids {
     }
 }
 
-/// All attempts at the listener with this URL. In this order, a caller with all rights can make them one after the other.
+/// Returns all attempts for the listener with this URL, ordered so that a fully authorized caller
+/// can make them in sequence.
 pub(super) fn all(ids: &Ids, url: &str) -> Vec<Attempt> {
     [calls::all(ids), routes::all(ids), zookeeper::all(), peer::all(ids, url)].concat()
 }
 
-/// A gRPC message with its prefix.
+/// Encodes a gRPC message with its length prefix.
 pub(super) fn frame(message: &impl prost::Message) -> Bytes {
     let length = (message.encoded_len() as u32).to_be_bytes();
     [&[0], &length[..], &message.encode_to_vec()].concat().into()

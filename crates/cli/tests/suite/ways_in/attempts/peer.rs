@@ -1,4 +1,4 @@
-//! The kinds of connection at a peer port, each in the name of another member.
+//! Attempts for each kind of peer connection. Each one impersonates another member.
 
 use super::{Api, Attempt, Class, Ids};
 use base::{ClusterId, Incarnation, NodeId};
@@ -7,7 +7,7 @@ use node::peer::hello::Hello;
 use prost::Message;
 use startup::Question;
 
-/// The attempts at the listener with this URL. There are none unless it is a peer URL.
+/// Returns the attempts for the listener with this URL, or an empty list if it is not a peer URL.
 pub(super) fn all(ids: &Ids, url: &str) -> Vec<Attempt> {
     let Some(&receiver) = ids.members.get(url) else { return Vec::new() };
     let Some((other_url, &other)) = ids.members.iter().find(|(it, _)| *it != url) else {
@@ -29,7 +29,7 @@ pub(super) fn all(ids: &Ids, url: &str) -> Vec<Attempt> {
         |name, bytes: Vec<u8>| Attempt::new(Api::Peer, Class::Administration, name, bytes);
     vec![
         attempt("question", with_message(joining, &question)),
-        // The first field of the request is the cluster's id.
+        // The first field of the request is the cluster ID.
         attempt("report", with_message(report, &ids.cluster)),
         attempt("tunnel", [joining, link].map(|it| Hello { class: Bulk, ..it }.encode()).concat()),
         attempt("link", link.encode()),

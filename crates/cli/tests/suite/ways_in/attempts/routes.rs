@@ -1,4 +1,4 @@
-//! The routes of the pages, the dashboard and Consul's API, and the queries of DNS.
+//! Attempts for the HTTP pages, the dashboard, the Consul API and DNS.
 
 use super::Class::{self, Administration, ConsulRead, ConsulRight, Description, Harmless, Probe};
 use super::{Api, Attempt, Ids};
@@ -137,7 +137,8 @@ pub(super) fn all(ids: &Ids) -> Vec<Attempt> {
     all
 }
 
-/// A query for the address of a name. The address of the node `db` is a host name with the secret.
+/// Returns an address query for a name. The address of the node `db` is a host name that contains
+/// the secret.
 fn dns(name: &str) -> Attempt {
     let mut query = vec![0, 0, 0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {

@@ -1,4 +1,5 @@
-//! ZooKeeper's operations and four-letter words. The ACL of `/vault` protects the secret, which is its data and a child's name.
+//! Attempts for ZooKeeper operations and four-letter words. The secret is in the data of `/vault`
+//! and in the name of a child, and is protected by the ACL of `/vault`.
 
 use super::Class::{self, Harmless, Probe, Znode};
 use super::complete::opcodes;
@@ -8,17 +9,17 @@ use crate::harness::zookeeper::string;
 const ANY_VERSION: &[u8] = &[0xff; 4];
 const END_OF_MULTI: &[u8] = &[0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff];
 
-/// The words that show only counts and settings.
+/// The four-letter words that only reveal counts and settings.
 pub(crate) const PUBLIC_WORDS: &str = "conf dirs envi isro mntr ruok srvr stat wchs";
-/// The others ignore ACLs, so the operator must ask for them.
+/// The remaining four-letter words. They bypass ACLs, so the operator must enable them explicitly.
 const OTHER_WORDS: &str = "cons crst dump srst wchc wchp";
 
-/// An ACL that gives one identity all rights.
+/// Returns an ACL that grants all permissions to one identity.
 pub(crate) fn acl(scheme: &str, id: &str) -> Vec<u8> {
     [vec![0, 0, 0, 1, 0, 0, 0, 31], string(scheme), string(id)].concat()
 }
 
-/// The request of the operation with this name.
+/// Returns the request for the operation with this name.
 pub(crate) fn operation(class: Class, name: &str, fields: &[&[u8]]) -> Attempt {
     let request = [&[0, 0, 0, 1], &opcodes()[name].to_be_bytes(), &fields.concat()[..]].concat();
     Attempt::new(Api::ZooKeeper, class, name, string(request))

@@ -1,4 +1,4 @@
-//! Health checks that the agent of a member runs, against real sockets.
+//! Tests the health checks that a member's built-in agent runs against real sockets.
 
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};
@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
-/// A web server that answers with this status, and then with a body that has no end.
+/// Starts a web server that responds with this status and an endless body.
 fn target(status: Arc<AtomicU16>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -71,9 +71,10 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
     }
 }
 
-/// A caller behind a trusted proxy on the member's host was taken for one of that host.
+/// Regression test: a remote caller behind a trusted proxy on the member's host was treated as
+/// local.
 #[test]
-fn a_check_of_a_remote_caller_reaches_no_loopback_or_link_local_address() {
+fn a_check_from_a_remote_caller_cannot_reach_loopback_or_link_local_addresses() {
     let world = World::with_consul("consul-remote", 1, |config| {
         config.trusted_proxies = vec!["127.0.0.1".into()]
     });
@@ -93,7 +94,7 @@ fn a_check_of_a_remote_caller_reaches_no_loopback_or_link_local_address() {
 
 #[test]
 #[ignore = "long"]
-fn a_member_runs_the_checks_that_were_registered_at_it_and_its_services_fail_with_it() {
+fn a_member_runs_its_registered_checks_and_its_services_fail_when_it_does() {
     let mut world = World::with_consul("consul-runners", 3, |_| {});
     let other = world.consul(0);
     let status = Arc::new(AtomicU16::new(200));

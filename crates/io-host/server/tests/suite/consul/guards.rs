@@ -1,4 +1,5 @@
-//! What a web page, or a caller without rights, gets at the HTTP listeners, and what the audit log shows of it.
+//! Tests how the HTTP listeners treat cross-site requests and unauthorized callers, and what the
+//! audit log records.
 
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};
@@ -8,14 +9,15 @@ use serde_json::{Value as Json, json};
 use std::fs;
 use std::net::SocketAddr;
 
-/// The status of the response to a request without a body, with these header lines.
+/// Sends a request with these header lines and no body, and returns the response status.
 fn status(address: SocketAddr, line: &str, headers: &str) -> u16 {
     send(address, line, headers, "").answer().status
 }
 
-/// Only the JSON gateway looked at `Origin`, so a page could register a health check that called other ports.
+/// Regression test: only the JSON gateway checked `Origin`, so a web page could register a health
+/// check that called other ports.
 #[test]
-fn no_path_serves_the_page_of_another_site() {
+fn no_path_serves_cross_site_requests() {
     let world = World::with_consul("consul-pages", 1, |_| {});
     let consul = world.consul(0);
     consul.ok("PUT", "kv/k", "v");
@@ -33,9 +35,10 @@ fn no_path_serves_the_page_of_another_site() {
     }
 }
 
-/// It had a user's budgets, and its body was parsed before its token was looked at.
+/// Regression test: the caller got the budgets of an authenticated user, and its body was parsed
+/// before its token was checked.
 #[test]
-fn a_caller_without_rights_is_refused_before_its_body_and_has_small_budgets() {
+fn an_unauthorized_caller_has_small_budgets_and_is_rejected_before_its_body_is_read() {
     let world = World::with_consul("consul-rightless", 1, |_| {});
     let anonymous = world.consul(0);
     anonymous.ok("PUT", "acl/bootstrap", "");
@@ -57,7 +60,7 @@ fn a_caller_without_rights_is_refused_before_its_body_and_has_small_budgets() {
     assert_eq!((used("unauthenticated"), used("users")), (true, false));
 }
 
-/// A token that may write the service `web`.
+/// Creates a token that may write the service `web`.
 fn web_token(root: &Consul) -> Json {
     let policy = json!({ "Name": "web", "Rules": r#"service "web" { policy = "write" }"# });
     root.ok("PUT", "acl/policy", &policy.to_string());
@@ -69,7 +72,7 @@ fn with_token(consul: &Consul, token: &Json) -> Consul {
 }
 
 #[test]
-fn a_deleted_token_cannot_change_the_agent_of_a_member_with_its_next_request() {
+fn a_deleted_token_immediately_loses_access_to_the_agent_of_a_member() {
     let world = World::with_consul("consul-revoked", 3, |_| {});
     let root = with_token(&world.consul(0), &world.consul(0).ok("PUT", "acl/bootstrap", ""));
     let token = web_token(&root);
@@ -86,9 +89,10 @@ fn a_deleted_token_cannot_change_the_agent_of_a_member_with_its_next_request() {
     }
 }
 
-/// The query kept the rights that it had when it began, and showed a later definition.
+/// Regression test: the query kept the permissions that it had started with, and returned a later
+/// definition.
 #[test]
-fn a_held_query_of_a_local_service_ends_with_its_token() {
+fn a_blocking_query_for_a_local_service_ends_when_its_token_is_deleted() {
     let world = World::with_consul("consul-held", 1, |_| {});
     let root = with_token(&world.consul(0), &world.consul(0).ok("PUT", "acl/bootstrap", ""));
     let token = web_token(&root);
@@ -107,9 +111,10 @@ fn a_held_query_of_a_local_service_ends_with_its_token() {
     assert_eq!(held.answer().status, 403);
 }
 
-/// The agent brings most changes to the catalog with the node's own rights, so the audit log lacked them.
+/// Regression test: the agent syncs most changes to the catalog with the node's own permissions, so
+/// they were missing from the audit log.
 #[test]
-fn each_change_of_the_agent_of_a_member_is_audited_with_its_caller() {
+fn each_change_to_the_agent_of_a_member_is_audited_with_its_caller() {
     let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("consul-audit-files");
     let _ = fs::remove_dir_all(&home);
     fs::create_dir_all(&home).unwrap();

@@ -1,4 +1,4 @@
-//! Consul's HTTP API on running nodes. `api`'s tests cover the calls themselves.
+//! Tests the Consul HTTP API on running nodes. The individual calls are tested in the `api` crate.
 
 mod checks;
 mod guards;
@@ -9,7 +9,7 @@ use config::AuditConfig;
 use serde_json::json;
 use std::fs;
 
-/// The node that leads the keyspace.
+/// Returns the node that leads the keyspace.
 fn leader(world: &World) -> usize {
     let mut found = None;
     eventually("there is a leader", || {
@@ -23,7 +23,7 @@ fn leader(world: &World) -> usize {
 }
 
 #[test]
-fn blocking_queries_sessions_and_services_outlive_the_leader() {
+fn blocking_queries_sessions_and_services_survive_a_leader_crash() {
     let mut world = World::with_consul("consul-failover", 3, |_| {});
     let old = leader(&world);
     let first = world.consul(old);
@@ -89,7 +89,7 @@ fn unrenewed_session_expires_and_an_oversized_value_gets_413() {
 }
 
 #[test]
-fn the_agent_of_a_member_has_its_name_for_every_caller_and_its_host_is_one_node() {
+fn the_agent_of_a_member_reports_one_name_to_every_caller_and_its_host_is_one_node() {
     let world = World::with_consul("consul-hosts", 1, |config| {
         config.trusted_proxies = vec!["127.0.0.1".into()]
     });
@@ -191,7 +191,7 @@ fn readiness_needs_a_quorum_of_the_keyspace_once_it_exists() {
 }
 
 #[test]
-fn the_dashboard_counts_instances_by_health_and_obeys_the_acls() {
+fn the_dashboard_counts_instances_by_health_and_enforces_acls() {
     let world = World::with_consul("consul-dashboard", 1, |config| {
         config.dashboard = Some(Default::default())
     });

@@ -1,4 +1,4 @@
-//! Nodes that serve Consul's API, and a client of it over HTTP/1.
+//! Nodes that serve the Consul API, and an HTTP/1 client for it.
 
 use super::http1::{Answer, Sent, send};
 use super::{LONG, World};
@@ -7,16 +7,17 @@ use server::ServerConfig;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// A client of one node.
+/// A client for one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Consul {
     pub(crate) address: SocketAddr,
-    /// Further header lines, each with its end.
+    /// Extra header lines, each including its line terminator.
     pub(crate) headers: String,
 }
 
 impl World {
-    /// A cluster that serves Consul's API on its client ports. `adjust` may change the settings of each node.
+    /// Returns a cluster that serves the Consul API on its client ports. `adjust` can change each
+    /// node's settings.
     pub(crate) fn with_consul(
         name: &str,
         count: usize,
@@ -46,7 +47,7 @@ impl World {
     }
 }
 
-/// Waits until `holds`.
+/// Waits until `holds` returns true.
 #[track_caller]
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + LONG;
@@ -61,7 +62,7 @@ impl Consul {
         Self { headers: format!("{}{name}: {value}\r\n", self.headers), ..*self }
     }
 
-    /// `path` follows `/v1/` unless it begins with a slash.
+    /// Sends a request. `path` is relative to `/v1/` unless it starts with a slash.
     pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Sent {
         let prefix = if path.starts_with('/') { "" } else { "/v1/" };
         send(self.address, &format!("{method} {prefix}{path}"), &self.headers, body)
@@ -71,7 +72,7 @@ impl Consul {
         self.send(method, path, body).answer()
     }
 
-    /// Repeats a call for as long as the cluster has no leader, and returns its JSON.
+    /// Retries a call while the cluster has no leader, and returns the JSON response.
     #[track_caller]
     pub(crate) fn ok(&self, method: &str, path: &str, body: &str) -> Json {
         let mut answer = None;
@@ -81,7 +82,7 @@ impl Consul {
         answer.unwrap().json()
     }
 
-    /// The value of a metric without labels.
+    /// Returns the value of a metric without labels.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let page = self.call("GET", "/metrics", "").body;
         page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()

@@ -1,4 +1,4 @@
-//! Sends requests over HTTP/1, each on a connection of its own.
+//! Sends HTTP/1 requests, each on its own connection.
 
 use super::LONG;
 use serde_json::Value as Json;
@@ -15,7 +15,8 @@ pub(crate) struct Answer {
     pub(crate) body: String,
 }
 
-/// `line` has the method and the target. `headers` are whole lines, and a `host` among them replaces `localhost`.
+/// Sends a request. `line` contains the method and target. `headers` are complete lines, and a
+/// `host` header overrides `localhost`.
 pub(crate) fn send(address: SocketAddr, line: &str, headers: &str, body: &str) -> Sent {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(LONG)).unwrap();

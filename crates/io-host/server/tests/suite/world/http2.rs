@@ -1,4 +1,4 @@
-//! A client that writes its calls on the HTTP/2 stream itself.
+//! A client that writes gRPC calls directly to an HTTP/2 stream.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -10,7 +10,7 @@ use prost::Message;
 use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
-/// What came back: HTTP's status, gRPC's code and text, and the message.
+/// The result of a call: the HTTP status, the gRPC code and error text, and the response message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outcome {
     pub(crate) http: StatusCode,
@@ -27,7 +27,7 @@ pub(crate) async fn connect_to(address: SocketAddr) -> SendRequest<Bytes> {
     let socket = TcpStream::connect(address).await.unwrap();
     socket.set_nodelay(true).unwrap();
     let mut builder = h2::client::Builder::new();
-    // The library counts small unread frames against this.
+    // The h2 library counts small unread frames against this window.
     builder.initial_connection_window_size(8 << 20);
     let (client, connection) = builder.handshake(socket).await.unwrap();
     tokio::spawn(connection);
@@ -51,7 +51,8 @@ pub(crate) fn request(path: &str) -> http::request::Builder {
         .header("te", "trailers")
 }
 
-/// Sends a body as fast as it is taken; a server may have answered before.
+/// Sends a body as fast as flow control allows. The server may respond before it has been sent in
+/// full.
 pub(crate) async fn send(
     client: &mut SendRequest<Bytes>,
     head: Request<()>,

@@ -1,4 +1,4 @@
-//! Whole nodes in one process, on ports that the system gives, and their client.
+//! Runs whole nodes in one process on ephemeral ports, and provides a client for them.
 
 #![allow(dead_code, reason = "each test file uses its part of it")]
 
@@ -21,20 +21,20 @@ pub(crate) mod proxy;
 pub(crate) mod relay;
 pub(crate) mod zookeeper;
 
-/// Longer than any machine needs: it ends a test that hangs, and decides nothing else.
+/// A timeout that is long enough for any machine. It only exists to end a hung test.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// A node that can be ended and started again.
+/// A node that can be stopped and restarted.
 pub(crate) struct Node {
     pub(crate) config: ServerConfig,
     pub(crate) server: Option<Server>,
 }
 
-/// Nodes of one cluster and the runtime of their callers.
+/// The nodes of one cluster, and the runtime for their clients.
 pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     pub(crate) runtime: Runtime,
-    /// Dropped after the nodes.
+    /// The data directory, which is dropped after the nodes.
     pub(crate) _home: Option<Home>,
 }
 
@@ -49,12 +49,13 @@ impl Drop for Home {
     }
 }
 
-/// A free port for clients, and one for peers.
+/// Binds an ephemeral client port and an ephemeral peer port.
 pub(crate) fn any_ports() -> Listeners {
     any_ports_and(false, |_| {})
 }
 
-/// The same; whether peers speak TLS, and the ports that `adjust` adds.
+/// Binds ephemeral client and peer ports, plus any ports that `adjust` adds. If `secure` is set,
+/// the peer port uses TLS.
 fn any_ports_and(secure: bool, adjust: impl Fn(&mut ServerConfig)) -> Listeners {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let listen_client = vec![address.into()];
@@ -70,24 +71,25 @@ pub(crate) fn urls(addresses: &[Listen]) -> Vec<String> {
     addresses.iter().map(url).collect()
 }
 
-/// What every cluster speaks, if `TRIMARAN_SOAK_PROTOCOL` says so.
+/// Returns the protocol from `TRIMARAN_SOAK_PROTOCOL`, if set. It applies to every cluster.
 pub(crate) fn protocol() -> Option<ProtocolKind> {
     let name = std::env::var("TRIMARAN_SOAK_PROTOCOL").ok()?;
     Some(ProtocolKind::named(&name).expect("a protocol that there is"))
 }
 
 impl World {
-    /// A new cluster of `count` nodes, all started.
+    /// Starts a new cluster of `count` nodes.
     pub(crate) fn new(name: &str, count: usize) -> Self {
         Self::reached_by(name, count, |address, _| address)
     }
 
-    /// The same; the nodes show each other these certificates.
+    /// Starts a new cluster whose nodes use these certificates for peer TLS.
     pub(crate) fn secure(name: &str, count: usize, tls: &tls::Options, names: &PeerNames) -> Self {
         Self::built(name, count, |address, _| address, Some((tls, names)), |_| {})
     }
 
-    /// The same; where the nodes reach each other, `way` says of each.
+    /// Starts a new cluster. `way` maps each node's peer address to the address that the other
+    /// nodes use to reach it.
     pub(crate) fn reached_by(
         name: &str,
         count: usize,
@@ -146,12 +148,12 @@ impl World {
         Self { nodes, runtime, _home: Some(Home(home)) }
     }
 
-    /// Runs a caller's story; one that hangs fails.
+    /// Runs a client scenario, and fails if it hangs.
     pub(crate) fn run<T>(&self, story: impl Future<Output = T>) -> T {
         self.runtime.block_on(async { timeout(LONG, story).await.expect("the story ends") })
     }
 
-    /// Waits until every node that runs has said that it serves.
+    /// Waits until every running node is ready.
     pub(crate) fn ready(&self) {
         for node in &self.nodes {
             if let Some(server) = &node.server {
@@ -168,7 +170,7 @@ impl World {
         KvClient::new(self.channel(node))
     }
 
-    /// Puts until it is acknowledged: leadership may move meanwhile. Says the revision.
+    /// Retries a put until it is acknowledged, since leadership may move. Returns the revision.
     pub(crate) fn put(&self, node: usize, key: &str, value: &str) -> i64 {
         self.run(async {
             loop {
@@ -179,7 +181,7 @@ impl World {
         })
     }
 
-    /// Reads until it is answered.
+    /// Retries a read until it succeeds.
     pub(crate) fn get(&self, node: usize, key: &str) -> Option<String> {
         self.run(async {
             loop {
@@ -191,7 +193,7 @@ impl World {
         })
     }
 
-    /// One request of HTTP/1: the first line and the body of what came back.
+    /// Sends an HTTP/1 request, and returns the status line and body.
     pub(crate) fn get_page(&self, target: &str) -> (String, String) {
         self.page("GET", target)
     }
@@ -210,17 +212,17 @@ impl Node {
         Endpoint::from_shared(url).expect("a URL").connect_lazy()
     }
 
-    /// As `kill -9` does it, except that its disk operation ends.
+    /// Stops the node like `kill -9`, except that its current disk operation completes.
     pub(crate) fn kill(&mut self) {
         drop(self.server.take().expect("it runs"));
     }
 
-    /// In good order.
+    /// Stops the node gracefully.
     pub(crate) fn stop(&mut self) {
         self.server.take().expect("it runs").stop();
     }
 
-    /// On the same ports and the same data.
+    /// Restarts the node with the same ports and data.
     pub(crate) fn start(&mut self) {
         self.server = Some(Server::start(&self.config).expect("it starts again"));
     }

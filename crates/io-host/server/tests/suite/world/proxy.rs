@@ -1,4 +1,4 @@
-//! A proxy in front of a world.
+//! Runs a proxy in front of a test cluster.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -11,12 +11,12 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tonic::transport::{Channel, Endpoint};
 
-/// The address of a proxy that runs as long as its runtime.
+/// The address of a proxy, which runs until its runtime is dropped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Front(pub(crate) SocketAddr);
 
 impl World {
-    /// The settings of a proxy that knows only the first node.
+    /// Returns the configuration of a proxy that only knows the first node.
     pub(crate) fn proxy_config(&self) -> Config {
         Config::new(self.nodes[0].config.advertise_client_urls.clone())
     }
@@ -33,7 +33,7 @@ impl Front {
         Self(address)
     }
 
-    /// A new connection.
+    /// Opens a new connection to the proxy.
     pub(crate) async fn channel(self) -> Channel {
         Endpoint::from_shared(format!("http://{}", self.0)).unwrap().connect().await.unwrap()
     }
@@ -43,7 +43,7 @@ impl Front {
         spawn_blocking(|| sent.answer()).await.unwrap()
     }
 
-    /// The values of a metric, one for each label.
+    /// Returns the values of a metric, one per label set.
     pub(crate) async fn metric(self, name: &str) -> Vec<u64> {
         let page = self.page("/metrics").await.body;
         let name = format!("trimaran_proxy_{name}");

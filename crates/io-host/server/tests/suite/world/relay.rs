@@ -1,5 +1,5 @@
-//! A firewall on the way to an address. It can forget the connections that it has let through: they stay open
-//! on both sides, and nothing that is sent over them arrives any more.
+//! A TCP relay that simulates a stateful firewall. It can drop the state of its connections, which
+//! then stay open on both sides but deliver no more data.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use tokio::sync::watch;
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     pub(crate) address: SocketAddr,
-    /// How many times all connections were forgotten.
+    /// The number of times that the connection state was dropped.
     forgotten: Arc<watch::Sender<u64>>,
 }
 
 impl Relay {
-    /// A way to `target`.
+    /// Starts a relay to `target`.
     pub(crate) fn new(target: SocketAddr, runtime: &Runtime) -> Self {
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port");
         let address = listener.local_addr().expect("its number");
@@ -38,20 +38,20 @@ impl Relay {
         relay
     }
 
-    /// All connections that are open are dead, and nobody is told.
+    /// Silently stops forwarding data on all open connections.
     pub(crate) fn forget(&self) {
         self.forgotten.send_modify(|times| *times += 1);
     }
 }
 
-/// One way of a connection, to its end.
+/// Forwards one direction of a connection until it closes.
 async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, forgotten: &watch::Receiver<u64>) {
     let begun = *forgotten.borrow();
     let mut bytes = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut bytes).await.unwrap_or(0);
         match *forgotten.borrow() == begun {
-            // The other side does not hear of the end either.
+            // Do not forward the EOF either.
             false if count == 0 => break,
             false => continue,
             true => {}

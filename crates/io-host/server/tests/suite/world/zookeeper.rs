@@ -1,4 +1,4 @@
-//! A client of ZooKeeper's protocol that sends whatever a test gives it.
+//! A low-level ZooKeeper client that sends arbitrary requests.
 
 use super::LONG;
 use std::io::{self, Read, Write};
@@ -17,7 +17,7 @@ pub(crate) fn int(value: i32) -> Vec<u8> {
     value.to_be_bytes().into()
 }
 
-/// The body of a `create` whose ACL gives everything to one identity.
+/// Returns the body of a `create` whose ACL grants all permissions to one identity.
 pub(crate) fn create_with(path: &str, data: &[u8], identity: [&str; 2], flags: i32) -> Vec<u8> {
     let [path, scheme, id] = [path, identity[0], identity[1]].map(|it| string(it.as_bytes()));
     [path, string(data), int(1), int(31), scheme, id, int(flags)].concat()
@@ -35,13 +35,13 @@ pub(crate) fn digest(login: &str) -> Vec<u8> {
     [int(0), string(b"digest"), string(login.as_bytes())].concat()
 }
 
-/// The body of a `setWatches` that waits for the creation of these znodes.
+/// Returns the body of a `setWatches` that watches for the creation of these znodes.
 pub(crate) fn exist_watches(paths: &[String]) -> Vec<u8> {
     let all = paths.iter().flat_map(|it| string(it.as_bytes())).collect();
     [vec![0; 8], int(0), int(paths.len() as i32), all, int(0)].concat()
 }
 
-/// The fields of a connect request, and of its response. The default asks for a new session.
+/// The fields of a connect request or response. The default value requests a new session.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Session {
     pub(crate) id: i64,
@@ -50,7 +50,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// The frame of a client that has seen this zxid.
+    /// Returns the connect request frame of a client that has seen this zxid.
     pub(crate) fn request(&self, seen: i64) -> Vec<u8> {
         let [seen, id] = [seen, self.id].map(|it| it.to_be_bytes().into());
         let read_only = vec![self.is_read_only.into()];
@@ -84,7 +84,7 @@ impl<S: Read + Write> Client<S> {
         self.0.read_exact(&mut frame).map(|()| frame)
     }
 
-    /// The response to the connect request.
+    /// Reads the response to the connect request.
     pub(crate) fn session(&mut self) -> io::Result<Session> {
         self.frame().map(|frame| Session {
             id: i64::from_be_bytes(frame[8..16].try_into().unwrap()),
@@ -97,14 +97,14 @@ impl<S: Read + Write> Client<S> {
         self.0.write_all(&string(&[&int(xid), &int(opcode), body].concat())).unwrap();
     }
 
-    /// The xid, the error and the body.
+    /// Reads a response, and returns its xid, error code and body.
     pub(crate) fn reply(&mut self) -> (i32, i32, Vec<u8>) {
         let frame = self.frame().unwrap();
         let int_at = |at: usize| i32::from_be_bytes(frame[at..at + 4].try_into().unwrap());
         (int_at(0), int_at(12), frame[16..].into())
     }
 
-    /// The path of the next frame, which must be a watch event.
+    /// Reads the next frame, which must be a watch event, and returns its path.
     pub(crate) fn event(&mut self) -> String {
         let (xid, _, body) = self.reply();
         assert_eq!(xid, -1);
@@ -118,7 +118,7 @@ impl<S: Read + Write> Client<S> {
         error
     }
 
-    /// What comes until the server closes the connection.
+    /// Reads until the server closes the connection.
     pub(crate) fn rest(mut self) -> String {
         let mut rest = Vec::new();
         if let Err(why) = self.0.read_to_end(&mut rest) {

@@ -1,4 +1,4 @@
-//! ZooKeeper's protocol over real sockets.
+//! Tests the ZooKeeper protocol over real sockets.
 
 mod operations;
 
@@ -12,7 +12,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// A free port for clients that send no pings.
+/// Returns the configuration of a listener on an ephemeral port, for clients that send no pings.
 pub(crate) fn listener() -> ZooKeeperConfig {
     let listen: Vec<Listen> = vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
     let session_timeout_min = 10 * LONG;
@@ -22,7 +22,7 @@ pub(crate) fn listener() -> ZooKeeperConfig {
     ZooKeeperConfig { listen, settings, ..ZooKeeperConfig::default() }
 }
 
-/// A cluster of one node, and its port for ZooKeeper's clients.
+/// Starts a single-node cluster. Returns it with its ZooKeeper client port.
 pub(crate) fn start_with(
     name: &str,
     change: impl FnOnce(&mut ServerConfig),
@@ -51,7 +51,7 @@ fn start(name: &str) -> (Server, SocketAddr) {
 }
 
 #[test]
-fn a_long_pipeline_is_answered_in_order_while_other_clients_misbehave() {
+fn a_long_pipeline_gets_responses_in_order_while_other_clients_misbehave() {
     let (_server, address) = start("pipeline");
     let mut client = Client::connect(address);
     let mut deaf = Client::connect(address);
@@ -95,7 +95,7 @@ fn a_bad_frame_in_a_session_gets_an_error_or_ends_its_connection() {
         client.0.write_all(&bad).unwrap();
         assert_eq!(client.rest(), "");
     }
-    // A request that follows the connect request at once waits for the session.
+    // A request that is pipelined right after the connect request waits for the session.
     let early = string(&[int(7), int(CREATE), create("/a", b"")].concat());
     let mut client = Client::open(address, &[Session::default().request(0), early].concat());
     client.session().unwrap();

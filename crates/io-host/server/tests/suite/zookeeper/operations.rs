@@ -1,4 +1,5 @@
-//! What operators see of ZooKeeper's keyspace: four-letter words, metrics, readiness and the dashboard.
+//! Tests monitoring of the ZooKeeper keyspace: four-letter words, metrics, readiness and the
+//! dashboard.
 
 use super::{Client, get, int, string};
 use crate::world::http1::send;
@@ -16,7 +17,8 @@ const WORLD: [&str; 2] = ["world", "anyone"];
 const DIGEST: [&str; 2] = ["digest", "kafka:aGFzaA=="];
 const EPHEMERAL: i32 = 1;
 
-/// Restarts the nodes with the dashboard and with all words. Returns their ports for ZooKeeper's clients.
+/// Restarts the nodes with the dashboard and all four-letter words enabled. Returns their ZooKeeper
+/// client ports.
 fn listen(world: &mut World) -> Vec<SocketAddr> {
     let restart = |node: &mut crate::world::Node| {
         node.kill();
@@ -60,7 +62,7 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The status and the JSON of a view of the dashboard.
+/// Fetches a dashboard view, and returns its status and JSON.
 fn view(world: &World, target: &str, token: &str) -> (u16, Value) {
     let login =
         if token.is_empty() { String::new() } else { format!("authorization: {token}\r\n") };
@@ -74,7 +76,8 @@ fn at(route: &str, path: &str) -> String {
     format!("{route}?path={}", BASE64_STANDARD.encode(path))
 }
 
-/// Enables authentication. Returns the tokens of root, of a user who may read all paths, and of one without roles.
+/// Enables authentication. Returns tokens for root, for a user who may read all paths, and for a
+/// user without roles.
 fn enable_users(world: &World) -> [String; 3] {
     let mut auth = AuthClient::new(world.channel(0));
     world.run(async {

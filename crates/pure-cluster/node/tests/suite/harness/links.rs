@@ -1,27 +1,29 @@
-//! Connections as TCP makes them: ordered streams with a delay and a width, of each class one
-//! between each two nodes.
+//! Simulates TCP connections as ordered streams with a delay and a bandwidth. Each pair of nodes
+//! has one connection per traffic class.
 
 use base::{NodeId, Time};
 use node::event::{Class, Event};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Unsent bytes from which on a connection takes no more, and those from which on it does again.
+/// The high and low watermarks for unsent bytes. A connection stops accepting data at the first,
+/// and resumes at the second.
 const ROOM: [usize; 2] = [1 << 20, 256 << 10];
 
-/// Who sends, where it arrives, and what for.
+/// Identifies a connection by its sender, receiver and traffic class.
 type Name = (usize, usize, Class);
 
-/// What all connections are like, and what is on its way.
+/// The properties of all connections, and the frames in flight.
 #[derive(Debug)]
 pub(crate) struct Links {
-    /// One way.
+    /// The one-way delay.
     pub(crate) delay: Duration,
-    /// Bytes in a second.
+    /// The bandwidth in bytes per second.
     pub(crate) rate: u64,
-    /// From where to where nothing arrives, and nobody was told.
+    /// The (sender, receiver) pairs whose frames are silently dropped.
     pub(crate) dead: BTreeSet<(usize, usize)>,
-    /// How often nodes wanted connections dialled beside others, and to take their place.
+    /// How often nodes dialled spare connections. `replaced` counts how often they switched to
+    /// them.
     pub(crate) dialled: usize,
     pub(crate) replaced: usize,
     lines: BTreeMap<Name, Line>,
@@ -31,7 +33,7 @@ pub(crate) struct Links {
 struct Line {
     to: Option<NodeId>,
     frames: VecDeque<(Time, Event)>,
-    /// When the last byte leaves.
+    /// The time at which the last queued byte is sent.
     busy: Time,
     bytes: usize,
     full: bool,
@@ -42,12 +44,12 @@ impl Links {
         Self { delay, rate, dead: BTreeSet::new(), replaced: 0, dialled: 0, lines: BTreeMap::new() }
     }
 
-    /// The bytes that went from one node to another one.
+    /// Returns the number of bytes sent from one node to another in this class.
     pub(crate) fn bytes(&self, from: usize, to: usize, class: Class) -> usize {
         self.lines.get(&(from, to, class)).map_or(0, |line| line.bytes)
     }
 
-    /// A frame enters a connection. Says whether that can take no more now.
+    /// Queues a frame on a connection. Returns true if the connection is now full.
     pub(crate) fn send(&mut self, now: Time, name: Name, to: NodeId, frame: Event) -> bool {
         let Event::Frame { frame: body, .. } = &frame else { unreachable!("frames are sent") };
         let leaves = self.takes(body.len());
@@ -64,12 +66,12 @@ impl Links {
         fills
     }
 
-    /// A connection is busy with other data until then.
+    /// Keeps a connection busy with other data until `until`.
     pub(crate) fn occupy(&mut self, name: Name, until: Time) {
         self.lines.entry(name).or_default().busy = until;
     }
 
-    /// What is on its way from one node to another one is lost.
+    /// Drops all frames in flight from one node to another.
     pub(crate) fn cut(&mut self, now: Time, from: usize, to: usize) {
         for ((a, b, _), line) in &mut self.lines {
             if (*a, *b) == (from, to) {
@@ -80,21 +82,21 @@ impl Links {
         }
     }
 
-    /// New connections take the place of those from one node to another one.
+    /// Replaces the connections from one node to another.
     pub(crate) fn replace(&mut self, now: Time, from: usize, to: usize) {
         self.cut(now, from, to);
         self.dead.remove(&(from, to));
         self.replaced += 1;
     }
 
-    /// When something happens next.
+    /// Returns the time of the next event.
     pub(crate) fn next(&self) -> Option<Time> {
         let frames = self.lines.values().filter_map(|line| Some(line.frames.front()?.0));
         let drained = self.lines.values().filter(|line| line.full).map(|line| self.drained(line));
         frames.chain(drained).min()
     }
 
-    /// What has happened by now, and to whom.
+    /// Returns the events that are due by `now`, each with its receiving node.
     pub(crate) fn due(&mut self, now: Time) -> Vec<(usize, Event)> {
         let mut due = Vec::new();
         let drained: Vec<Name> = { self.lines.iter() }
@@ -114,7 +116,7 @@ impl Links {
         due
     }
 
-    /// When so little waits that the connection takes more.
+    /// Returns the time at which a connection has drained enough to accept more data.
     fn drained(&self, line: &Line) -> Time {
         let least = u64::try_from(self.takes(ROOM[1]).as_nanos()).expect("it is short");
         Time(line.busy.0.saturating_sub(least))

@@ -1,5 +1,5 @@
-//! A cluster of three lanes in lockstep: every message arrives, every disk
-//! operation is done at once, time moves from deadline to deadline.
+//! A cluster of lanes that run in lockstep, three by default. Every message is delivered, every
+//! disk operation completes immediately, and time jumps from one deadline to the next.
 
 #![allow(dead_code, reason = "each test file uses its part")]
 
@@ -30,7 +30,7 @@ use std::time::Duration;
 
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
-/// The first three begin the cluster.
+/// The node names. The first three are the initial members.
 pub(crate) const NAMES: [&str; 26] = [
     "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r", "s",
     "t", "u", "v", "w", "x", "y", "z",
@@ -88,12 +88,13 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
     }
 }
 
-/// For tests of what data in memory costs. With small values they would need too many writes.
+/// Returns options that keep all values in memory. Tests of memory usage would need too many writes
+/// with small values.
 pub(crate) fn all_in_memory(name: &str, seed: u64) -> BootOptions {
     BootOptions { large_value_bytes: usize::MAX, ..options(name, seed) }
 }
 
-/// What the groups of every test speak: Raft, or what `TRIMARAN_SOAK_PROTOCOL` says.
+/// Returns the protocol that tests use: Raft, unless `TRIMARAN_SOAK_PROTOCOL` overrides it.
 pub(crate) fn protocol() -> ProtocolKind {
     let named = std::env::var("TRIMARAN_SOAK_PROTOCOL").ok();
     named.map_or_else(ProtocolKind::default, |name| {
@@ -101,14 +102,15 @@ pub(crate) fn protocol() -> ProtocolKind {
     })
 }
 
-/// The deliberate bug that `cargo xtask mutants` lets loose; elsewhere this does nothing.
+/// Enables the deliberate bug selected by `cargo xtask mutants`. Does nothing in a normal build.
 fn choose_mutant() {
     let name = std::env::var("TRIMARAN_MUTANT").unwrap_or_default();
     let wanted = Mutant::ALL.iter().find(|mutant| format!("{mutant:?}") == name);
     wanted.copied().unwrap_or(Mutant::None).choose();
 }
 
-/// Says whether a node's disk fails at an operation, and may do more to it.
+/// A fault injector that returns true if a node's disk operation should fail. It may also modify
+/// the disk.
 pub(crate) type Sick = Box<dyn FnMut(usize, &DiskOp, &mut MemoryDisk) -> bool>;
 
 pub(crate) struct Cluster {
@@ -121,46 +123,47 @@ pub(crate) struct Cluster {
     pub(crate) watched: Vec<(WatchKey, WatchEvent)>,
     pub(crate) outputs: BTreeMap<event::ConnectionId, VecDeque<event::ClientOutput>>,
     pub(crate) disks_work: bool,
-    /// Which disks fail at what; whoever sets it has to look at `halts`.
+    /// The disk fault injector. A test that sets it must check `halts`.
     pub(crate) sick: Option<Sick>,
-    /// Who stopped, and why, if disks are sick or a start was refused.
+    /// The nodes that stopped because of a disk fault or refused to start, with the reason.
     pub(crate) halts: Vec<(usize, Halt)>,
-    /// Nodes whose log's disks do nothing, and what they should have done.
+    /// The nodes whose log disks are stalled. Their pending operations are in `held`.
     pub(crate) stalled: BTreeSet<usize>,
     held: Vec<(usize, DiskOp)>,
-    /// The next job that comes to such an operation waits for [`Cluster::resume_job`].
+    /// Pauses the next job that reaches a matching operation, until [`Cluster::resume_job`] is
+    /// called.
     pub(crate) pauses_job_at: Option<fn(&DiskOp) -> bool>,
     paused_job: Option<(usize, Job, DiskOp)>,
-    /// While this is set, the jobs of costly reads wait in it.
+    /// If set, the jobs of expensive reads are queued here instead of running.
     pub(crate) queries: Option<VecDeque<(usize, Job)>>,
-    /// A node that no message reaches or leaves.
+    /// A node that is partitioned from all others.
     pub(crate) cut: Option<usize>,
-    /// A node whose messages all come twice.
+    /// A node whose messages are all delivered twice.
     pub(crate) repeats: Option<usize>,
-    /// What people were told, and by which node.
+    /// The operator-facing notes, each with the node that emitted it.
     pub(crate) notes: Vec<(usize, Note)>,
-    /// Connections that take their time; without them everything arrives at once.
+    /// The simulated connections. If `None`, messages are delivered instantly.
     pub(crate) links: Option<Links>,
-    /// The versions that a node supports from its next start on, if they are not those of this build.
+    /// Overrides the versions that a node supports, starting with its next start.
     pub(crate) releases: BTreeMap<usize, Supported>,
-    /// The nodes that have stopped because they do not support the cluster version.
+    /// The nodes that stopped because they do not support the cluster version.
     pub(crate) unsupported: Vec<(usize, Unsupported)>,
-    /// Every frame that was sent since this was set.
+    /// If set, records every frame that is sent.
     pub(crate) traffic: Option<Vec<Bytes>>,
-    /// The links, each in one direction, that lose everything.
+    /// The one-way links that drop all messages.
     pub(crate) severed: BTreeSet<(usize, usize)>,
-    /// The number of initial members, if it is not that of the options.
+    /// Overrides the number of initial members in the options.
     founders: Option<usize>,
-    /// How many requests were made.
+    /// The number of requests made so far.
     pub(crate) asks: u64,
     kills: u64,
-    /// The options of the next start of a node.
+    /// Returns the options for a node's next start.
     pub(crate) options: fn(&str, u64) -> BootOptions,
-    /// Whom each node can send to: those it was told of.
+    /// The peers that each node knows and can therefore send to.
     pub(crate) peers: Vec<BTreeSet<NodeId>>,
-    /// Who heard that it is no member any more, and stopped.
+    /// The nodes that stopped after learning of their removal.
     pub(crate) removed: Vec<usize>,
-    /// The highest round that each running node has known in each group.
+    /// The highest round that each running node has seen in each group.
     rounds: BTreeMap<(usize, GroupId), u64>,
 }
 
@@ -178,12 +181,12 @@ impl Cluster {
         self.outgoing.push_back((at, Event::JobDone(job.finish())));
     }
 
-    /// Runs until so many jobs of costly reads wait.
+    /// Runs until `count` expensive read jobs are queued.
     pub(crate) fn await_queries(&mut self, count: usize) {
         self.run(|it| it.queries.as_ref().unwrap().len() == count);
     }
 
-    /// Runs the oldest of those.
+    /// Runs the oldest queued read job.
     pub(crate) fn finish_query(&mut self) {
         let (at, job) = self.queries.as_mut().unwrap().pop_front().unwrap();
         self.step(at, Event::JobDone(job.finish()));
@@ -199,17 +202,17 @@ impl Cluster {
         Self::on((0..3).map(|_| MemoryDisk::new()).collect())
     }
 
-    /// A cluster on these disks.
+    /// Starts a cluster on these disks.
     pub(crate) fn on(disks: Vec<MemoryDisk>) -> Self {
         Self::with(disks, options)
     }
 
-    /// A new cluster with other options.
+    /// Starts a new cluster with custom options.
     pub(crate) fn started(options: fn(&str, u64) -> BootOptions) -> Self {
         Self::with((0..3).map(|_| MemoryDisk::new()).collect(), options)
     }
 
-    /// A new cluster of so many members.
+    /// Starts a new cluster of `count` members.
     pub(crate) fn founded(count: usize, options: fn(&str, u64) -> BootOptions) -> Self {
         let mut cluster = Self::of((0..count).map(|_| MemoryDisk::new()).collect(), options);
         cluster.founders = Some(count);
@@ -217,7 +220,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster of one node, which has this disk already.
+    /// Starts a single-node cluster on an existing disk.
     pub(crate) fn alone(disk: MemoryDisk) -> Self {
         let mut cluster = Self::of(vec![disk], options);
         let options = BootOptions { members: Vec::new(), ..options("a", 1) };
@@ -225,14 +228,14 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster on these disks with other options.
+    /// Starts a cluster on these disks with custom options.
     pub(crate) fn with(disks: Vec<MemoryDisk>, options: fn(&str, u64) -> BootOptions) -> Self {
         let mut cluster = Self::of(disks, options);
         (0..3).for_each(|at| cluster.start(at));
         cluster
     }
 
-    /// Nodes that have not started.
+    /// Creates a cluster without starting its nodes.
     fn of(disks: Vec<MemoryDisk>, options: fn(&str, u64) -> BootOptions) -> Self {
         choose_mutant();
         let count = disks.len();
@@ -277,7 +280,8 @@ impl Cluster {
         self.boot(at, &options);
     }
 
-    /// Starts a node on an empty disk as `--join` does: as the member that the others know at its peer URL.
+    /// Starts a node on an empty disk like `--join` does, as the member that the others know by its
+    /// peer URL.
     pub(crate) fn start_at_own_url(&mut self, at: usize) {
         let applied = |it: &&Booted| it.lane.applied(GroupId::METADATA);
         let known = self.nodes.iter().flatten().max_by_key(applied).unwrap();
@@ -294,8 +298,8 @@ impl Cluster {
         self.boot(at, &BootOptions { joining: Some(joining), ..options });
     }
 
-    /// Starts a second process with the options of a node, on this disk. It is heard, but the node gets all messages.
-    /// Says where it is.
+    /// Starts a second process with a node's options on this disk, and returns its index. The
+    /// process can send messages, but all messages for its ID go to the original node.
     pub(crate) fn start_elsewhere(&mut self, like: usize, disk: MemoryDisk) -> usize {
         let at = self.nodes.len();
         self.nodes.push(None);
@@ -305,7 +309,8 @@ impl Cluster {
         at
     }
 
-    /// Every life of a process has a chance of its own, also if no time has passed since the last.
+    /// Returns a seed that differs for every start of a process, even if no time has passed since
+    /// the last one.
     fn seed(&self, at: usize) -> u64 {
         at as u64 + 1 + self.now.0 + (self.kills << 40)
     }
@@ -329,8 +334,8 @@ impl Cluster {
         }
     }
 
-    /// The connections from one node to another one are replaced: what is on its way over them is
-    /// lost, and that is told.
+    /// Replaces the connections from one node to another. Frames in flight are lost, and the loss
+    /// is reported.
     pub(crate) fn reconnect(&mut self, from: usize, to: usize) {
         let Some(peer) = self.nodes[to].as_ref().map(|it| it.me) else { return };
         if let Some(links) = &mut self.links {
@@ -341,7 +346,7 @@ impl Cluster {
         }
     }
 
-    /// Nothing gets through between these two nodes until [`Self::heal`], and neither is told.
+    /// Silently drops all messages between two nodes until [`Self::heal`] is called.
     pub(crate) fn sever(&mut self, one: usize, other: usize) {
         self.severed.extend([(one, other), (other, one)]);
     }
@@ -353,7 +358,7 @@ impl Cluster {
         }
     }
 
-    /// A node comes that was let in under this id. Says where it is.
+    /// Starts a node that was added to the cluster under this ID. Returns its index.
     pub(crate) fn join(&mut self, me: NodeId, members: Vec<Member>) -> usize {
         let at = self.nodes.len();
         self.nodes.push(None);
@@ -367,7 +372,7 @@ impl Cluster {
         at
     }
 
-    /// Nothing of it arrives after this.
+    /// Kills a node and drops its undelivered messages.
     pub(crate) fn kill(&mut self, at: usize) {
         let peer = self.nodes[at].as_ref().unwrap().me;
         let of_it = |event: &Event| matches!(event, Event::Frame { from, .. } if *from == peer);
@@ -375,7 +380,7 @@ impl Cluster {
         self.kill_and_deliver(at);
     }
 
-    /// The same, and no other node hears that its connections are closed.
+    /// Kills a node without notifying the others that its connections have closed.
     pub(crate) fn kill_unheard(&mut self, at: usize) -> NodeId {
         self.kills += 1;
         self.outgoing.retain(|(to, _)| *to != at);
@@ -383,7 +388,8 @@ impl Cluster {
         self.nodes[at].take().unwrap().me
     }
 
-    /// What it had sent arrives after its connections are seen to close.
+    /// Kills a node, and delivers its pending messages after its connections are reported as
+    /// closed.
     pub(crate) fn kill_and_deliver(&mut self, at: usize) {
         let peer = self.kill_unheard(at);
         for other in 0..self.nodes.len() {
@@ -395,7 +401,7 @@ impl Cluster {
         self.turn(at, [event]);
     }
 
-    /// One turn of a node with all these events, and one for the work that it postpones.
+    /// Runs one turn of a node with these events, and another turn for any work that it deferred.
     pub(crate) fn turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         self.single_turn(at, events);
         if self.nodes[at].as_ref().is_some_and(|it| it.lane.has_postponed_work(self.now)) {
@@ -403,7 +409,7 @@ impl Cluster {
         }
     }
 
-    /// One turn of a node with all these events.
+    /// Runs exactly one turn of a node with these events.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
     pub(crate) fn single_turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         let Some(node) = &mut self.nodes[at] else { return };
@@ -451,7 +457,7 @@ impl Cluster {
                 }
                 Action::Peers(peers) => {
                     let known: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
-                    // What was meant for them before there was a connection is lost.
+                    // Messages sent to a peer before it had a connection are lost.
                     for peer in known.difference(&self.peers[at]).copied() {
                         let lost = Class::ALL.map(|class| (at, Event::Lost { peer, class }));
                         self.outgoing.extend(lost);
@@ -513,12 +519,13 @@ impl Cluster {
         }
     }
 
-    /// Where a node is that runs.
+    /// Returns the index of a running node.
     fn position(&self, id: NodeId) -> Option<usize> {
         self.nodes.iter().position(|it| it.as_ref().is_some_and(|it| it.me == id))
     }
 
-    /// What a node wants done with its connections to another one. New ones are greeted at once.
+    /// Handles a node's request to change its connections to a peer. New connections complete their
+    /// handshake immediately.
     fn connect(&mut self, at: usize, peer: NodeId, wanted: Connections) {
         let to = self.position(peer);
         match (wanted, &mut self.links, to) {
@@ -534,8 +541,8 @@ impl Cluster {
         }
     }
 
-    /// What a node promised binds it also when its replica goes and another one comes. A round that it
-    /// has only heard of does not: it may forget that, as in a crash.
+    /// Checks that a node keeps its promises, even if its replica is removed and recreated. It may
+    /// forget a round that it has only heard of, as it would in a crash.
     fn judge_rounds(&mut self, at: usize) {
         let Some(node) = &self.nodes[at] else { return };
         for group in (0..16).map(GroupId) {
@@ -561,7 +568,7 @@ impl Cluster {
         disk.perform(op)
     }
 
-    /// The disks that stood still do what they should have done.
+    /// Completes the pending operations of all stalled disks.
     pub(crate) fn unstall(&mut self) {
         self.stalled.clear();
         for (at, op) in std::mem::take(&mut self.held) {
@@ -570,7 +577,7 @@ impl Cluster {
         }
     }
 
-    /// Goes on until `done`, at most for a minute of the cluster's own time.
+    /// Runs until `done` returns true, for at most one minute of simulated time.
     pub(crate) fn run(&mut self, mut done: impl FnMut(&Self) -> bool) {
         let end = self.now + Duration::from_secs(60);
         let mut messages = 0;
@@ -593,7 +600,7 @@ impl Cluster {
         }
     }
 
-    /// Delivers one event, or else advances to the next deadline.
+    /// Delivers one event, or advances to the next deadline if there is none.
     pub(crate) fn advance(&mut self) {
         let mut is_done = false;
         self.run(|_| std::mem::replace(&mut is_done, true));
@@ -630,7 +637,8 @@ impl Cluster {
         self.responses[&id].clone()
     }
 
-    /// The same of a node that may be removed meanwhile: then nobody answers.
+    /// Sends a request to a node that may be removed in the meantime, in which case it never
+    /// responds.
     pub(crate) fn answer_or_gone(&mut self, at: usize, ask: Request) -> Response {
         let id = self.ask(at, ask);
         self.run(|cluster| cluster.responses.contains_key(&id) || cluster.removed.contains(&at));
@@ -644,7 +652,7 @@ impl Cluster {
         self.answer(at, put(key, value))
     }
 
-    /// Has a node read large values.
+    /// Makes a node read large values.
     pub(crate) fn load(&mut self, at: usize, needs: ValueNeeds) -> Response {
         self.asks += 1;
         let id = RequestId(self.asks);
@@ -653,7 +661,7 @@ impl Cluster {
         self.responses.remove(&id).unwrap()
     }
 
-    /// The next part of a backup that a node has given.
+    /// Returns the next part of a backup that a node is serving.
     pub(crate) fn next_part(&mut self, at: usize, backup: &mut dyn Encoder) -> Option<Bytes> {
         let needs = backup.needs();
         let held = if needs.is_met() { Response::Values(needs) } else { self.load(at, needs) };
@@ -661,7 +669,7 @@ impl Cluster {
         backup.next_part()
     }
 
-    /// How a node is, as it says.
+    /// Returns a node's status.
     pub(crate) fn status(&mut self, at: usize) -> Status {
         let Response::Status(status) = self.answer(at, plain(Body::Status)) else {
             panic!("no status")
@@ -669,7 +677,7 @@ impl Cluster {
         *status
     }
 
-    /// Whether a node says that its disk is full.
+    /// Returns true if a node reports that its disk is full.
     pub(crate) fn has_no_room(&mut self, at: usize) -> bool {
         self.status(at).disk_full
     }
@@ -683,7 +691,7 @@ impl Cluster {
         range.kvs.first().map(|kv| kv.value.clone())
     }
 
-    /// Whether all nodes have what the directory begins with, and each group has a leader.
+    /// Returns true if all nodes have the initial metadata and every group has a leader.
     pub(crate) fn led(&self) -> bool {
         let nodes = || self.nodes.iter().flatten();
         let begun = |it: &Booted| it.lane.applied(GroupId::METADATA) > Some(Index::ZERO);
@@ -704,22 +712,22 @@ impl Cluster {
     }
 }
 
-/// A node asks itself how it is.
+/// Returns the request with which a node queries its own status.
 const fn status() -> Request {
     Request::new(Caller::Node, KEYSPACE, Body::Status)
 }
 
-/// A request of somebody unknown about a keyspace.
+/// Returns an anonymous request for a keyspace.
 pub(crate) const fn about(keyspace: KeyspaceId, body: Body) -> Request {
     Request::new(Caller::Anonymous, keyspace, body)
 }
 
-/// The same about `default`, or about the cluster.
+/// Returns an anonymous request for `default` or for the cluster.
 pub(crate) const fn plain(body: Body) -> Request {
     about(KEYSPACE, body)
 }
 
-/// The write of a pair.
+/// Returns a put of a key-value pair.
 pub(crate) fn pair(key: &str, value: &str) -> Put {
     let key = key.to_owned().into();
     let value = Some(value.to_owned().into());
@@ -747,7 +755,7 @@ pub(crate) fn revision(answer: &Response) -> Revision {
     }
 }
 
-/// The result of an etcd request that succeeded.
+/// Returns the result of a successful etcd request.
 pub(crate) fn result(response: Response) -> OpResult {
     match response {
         Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(result), .. })) => {
@@ -757,7 +765,7 @@ pub(crate) fn result(response: Response) -> OpResult {
     }
 }
 
-/// A request about the cluster from a node's socket.
+/// Returns a cluster request from a node's admin socket.
 pub(crate) const fn as_administrator(body: Body) -> Request {
     Request::new(Caller::Administrator, KEYSPACE, body)
 }

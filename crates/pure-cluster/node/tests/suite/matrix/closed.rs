@@ -1,4 +1,5 @@
-//! A cluster that one member's configuration has closed is closed at every member, whatever happens to it.
+//! Tests that a cluster closed by one member's configuration stays closed on every member, across
+//! all faults.
 
 use super::driver::KEY;
 use super::full_disk::{enlarge_all, fill};
@@ -44,7 +45,8 @@ fn restart(site: &mut Site, at: usize, access: AccessConfig) {
     site.wait(Duration::from_secs(2));
 }
 
-/// Restarts a member with a closing setting in a cluster that has etcd data. That needs users, which are then disabled again.
+/// Restarts a member with a closing setting in a cluster that has etcd data. This requires users,
+/// so authentication is enabled temporarily.
 pub(super) fn close_at(site: &mut Site, at: usize) {
     change_users(site, UsersChange::Begin { password: "hash".into(), secret: "secret".into() });
     restart(site, at, CLOSING);
@@ -58,7 +60,7 @@ pub(super) fn backup(keyspace: KeyspaceId) -> Request {
 
 const REMOVAL: Body = Body::ChangeMembers(MemberChange::Remove(NodeId(0xdead)));
 
-/// None of these changes anything if it is let through.
+/// Returns admin requests that have no effect even if they are wrongly accepted.
 fn administration() -> Vec<Request> {
     let set_quota = KeyspaceChange::SetQuota { keyspace: KeyspaceId::named("absent"), quota: None };
     vec![
@@ -76,7 +78,7 @@ fn administration() -> Vec<Request> {
 #[track_caller]
 fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
     for request in administration() {
-        // Without users, the name `root` proves nothing.
+        // Without users, the name `root` grants nothing.
         for caller in [Caller::Anonymous, Caller::ROOT_BY_CERTIFICATE, Caller::Administrator] {
             let is_refused = level > Protection::Open && caller != Caller::Administrator;
             let request = Request { caller, ..request.clone() };
@@ -163,7 +165,7 @@ fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() 
 }
 
 #[test]
-fn a_lagging_an_emptied_and_a_new_member_do_not_serve_as_if_open() {
+fn lagging_wiped_and_new_members_do_not_serve_as_if_the_cluster_were_open() {
     let site = &mut Site::founded(3);
     site.cluster.cut = Some(2);
     site.wait(Duration::from_secs(3));
@@ -221,7 +223,7 @@ fn in_a_closed_cluster_an_api_permits_only_its_own_calls_and_only_without_users(
     assert_level_at(site, 0, Protection::Closed);
 }
 
-/// A replica outlasts its keyspace while it writes a checkpoint.
+/// A replica outlives its keyspace while it is writing a checkpoint.
 #[test]
 fn an_anonymous_caller_gets_no_backup_of_a_keyspace_during_its_removal() {
     let site = &mut Site::founded(1);
@@ -249,7 +251,7 @@ fn assert_start_refused(site: &mut Site, at: usize) {
 }
 
 #[test]
-fn a_cluster_is_not_closed_by_a_start_while_default_has_keys() {
+fn a_restart_does_not_close_a_cluster_while_default_has_keys() {
     let site = &mut Site { cluster: Cluster::started(crate::checkpoints::three_voters) };
     site.cluster.put(0, KEY, "value");
     grow(&mut site.cluster, 4, false);
@@ -265,7 +267,7 @@ fn a_cluster_is_not_closed_by_a_start_while_default_has_keys() {
 }
 
 #[test]
-fn a_cluster_is_not_closed_by_a_start_while_it_has_keyspaces_of_etcd() {
+fn a_restart_does_not_close_a_cluster_while_it_has_etcd_keyspaces() {
     let site = &mut Site::new(History::Founded);
     site.cluster.answer(0, crate::harness::delete(KEY));
     restart(site, 0, CLOSING);
@@ -276,9 +278,10 @@ fn a_cluster_is_not_closed_by_a_start_while_it_has_keyspaces_of_etcd() {
     assert_eq!(site.cluster.halts, [], "it raises no level");
 }
 
-/// Release 0.2 serves etcd keys at this level, which `--anonymous-etcd` has left in upgraded clusters.
+/// Release 0.2 serves etcd keys at this level, which `--anonymous-etcd` left behind in upgraded
+/// clusters.
 #[test]
-fn the_level_that_excepted_etcd_is_enforced_as_closed() {
+fn the_legacy_level_that_exempted_etcd_is_enforced_as_closed() {
     let site = &mut Site::founded(3);
     change_users(site, UsersChange::Close);
     site.wait(Duration::from_secs(1));
@@ -295,7 +298,7 @@ fn change_users(site: &mut Site, change: UsersChange) {
     assert!(matches!(response, Response::Users(Ok(_))), "{response:?}");
 }
 
-/// The restarted node's own copy still says that authentication is enabled.
+/// The restarted node's local state still shows authentication as enabled.
 #[test]
 fn a_node_that_requires_users_stops_if_they_were_disabled_while_it_was_down() {
     let site = &mut Site::founded(3);
@@ -326,7 +329,7 @@ fn a_joining_node_that_requires_users_gets_no_vote_without_them() {
     assert_eq!(std::mem::take(&mut site.cluster.halts), [(at, Halt::AuthDisabled)]);
 }
 
-/// With a vote, the refused node would take the quorum of a cluster of one.
+/// If the rejected node got a vote, a single-member cluster would lose its quorum.
 #[test]
 fn a_joining_node_that_would_have_closed_the_cluster_gets_no_vote() {
     let site = &mut Site { cluster: Cluster::founded(1, site_options) };
@@ -345,7 +348,7 @@ fn a_joining_node_that_would_have_closed_the_cluster_gets_no_vote() {
 }
 
 #[test]
-fn a_closed_cluster_grows_and_replaces_an_emptied_member() {
+fn a_closed_cluster_grows_and_replaces_a_wiped_member() {
     let site = &mut Site { cluster: Cluster::founded(1, closing_options) };
     grow(&mut site.cluster, 3, false);
     site.settle();
@@ -357,7 +360,7 @@ fn a_closed_cluster_grows_and_replaces_an_emptied_member() {
     assert_level(site, Protection::Closed);
 }
 
-/// An open cluster in which every further start must make the closing check.
+/// Returns an open cluster in which every later start must run the closing check.
 fn about_to_close(members: usize) -> Site {
     let mut site = Site { cluster: Cluster::founded(members, site_options) };
     site.cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
@@ -378,7 +381,7 @@ fn await_closed(site: &mut Site, at: usize) {
 }
 
 #[test]
-fn the_closing_check_ends_at_joining_members() {
+fn the_closing_check_completes_on_joining_members() {
     for members in 1..=3 {
         for (more, is_learner) in [(1, false), (2, false), (1, true)] {
             let site = &mut about_to_close(members);
@@ -388,9 +391,10 @@ fn the_closing_check_ends_at_joining_members() {
     }
 }
 
-/// The only member founds a new cluster. One of two voters is never replaced, because the other has no quorum.
+/// A sole member bootstraps a new cluster. One of two voters is never replaced, because the other
+/// has no quorum.
 #[test]
-fn the_closing_check_ends_at_emptied_members() {
+fn the_closing_check_completes_on_wiped_members() {
     let start: fn(&mut Cluster, usize) = Cluster::start;
     for (members, start) in [(1, start), (3, start), (3, Cluster::start_at_own_url)] {
         let site = &mut about_to_close(members);
@@ -408,7 +412,7 @@ fn the_closing_check_ends_at_emptied_members() {
 }
 
 #[test]
-fn the_closing_check_ends_when_the_quorum_returns() {
+fn the_closing_check_completes_when_the_quorum_returns() {
     for members in 1..=3 {
         let site = &mut about_to_close(members);
         let Response::Joined { node, members: list } = site.cluster.answer(0, add(members, false))
@@ -418,7 +422,7 @@ fn the_closing_check_ends_when_the_quorum_returns() {
         site.cluster.join(node, list);
         (0..members).for_each(|at| site.cluster.kill(at));
         for at in 0..members {
-            // The reads of those that run time out meanwhile.
+            // Wait until the reads on the running nodes have timed out.
             site.wait(Duration::from_secs(9));
             start_again(site, at);
         }
@@ -427,7 +431,7 @@ fn the_closing_check_ends_when_the_quorum_returns() {
 }
 
 #[test]
-fn the_closing_check_ends_on_full_disks() {
+fn the_closing_check_completes_on_full_disks() {
     for members in 1..=3 {
         let site = &mut about_to_close(members);
         enlarge_all(site);

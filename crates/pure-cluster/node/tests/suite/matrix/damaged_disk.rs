@@ -1,4 +1,4 @@
-//! A member whose log is damaged repairs it from the current members, and keeps its id.
+//! Tests that a member with a damaged log repairs it from the current members and keeps its ID.
 
 use super::driver::KEY;
 use super::{Client, History, Keyspace, Site, WayIn, rows};
@@ -22,7 +22,9 @@ use std::time::Duration;
 
 rows!(members_that_are_damaged_in_turn_are_repaired_in_every_keyspace);
 
-/// The first is the founder. The last is a standby, if there is one: `default` sent it nothing, so its repair never ended.
+/// The first member is the initial member, and the last is a standby if there is one.
+///
+/// Regression test: `default` sent the standby nothing, so its repair never finished.
 fn members_that_are_damaged_in_turn_are_repaired_in_every_keyspace(site: &mut Site) {
     let before = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     let mut members = site.running();
@@ -51,7 +53,7 @@ fn is_of_shard(file: &str) -> bool {
     file.starts_with("state-") && !["state-0-", "state-1-"].iter().any(|it| file.starts_with(it))
 }
 
-/// Stops a node, and deletes the checkpoints of its shards, or only damages them. Its log stays intact.
+/// Stops a node, and deletes or damages the checkpoints of its shards. Its log stays intact.
 fn lose_shard_checkpoints(cluster: &mut Cluster, at: usize, are_deleted: bool) {
     cluster.kill(at);
     let disk = &mut cluster.disks[at];
@@ -64,7 +66,8 @@ fn lose_shard_checkpoints(cluster: &mut Cluster, at: usize, are_deleted: bool) {
     }
 }
 
-/// Without the files the replicas started empty and voted. With damaged ones they all took etcd's data model.
+/// Regression test: if the checkpoint files were missing, the replicas started empty and voted. If
+/// they were damaged, the replicas all assumed the etcd data model.
 #[test]
 fn shards_that_have_their_whole_log_need_no_checkpoint() {
     for members in [1, 2, 3] {
@@ -74,7 +77,7 @@ fn shards_that_have_their_whole_log_need_no_checkpoint() {
             for at in 0..members {
                 lose_shard_checkpoints(&mut site.cluster, at, are_deleted);
             }
-            // The second start finds what the first has written.
+            // The second start reads what the first one wrote.
             for _ in 0..2 {
                 (0..members).for_each(|at| site.cluster.start(at));
                 site.wait(Duration::from_secs(5));
@@ -89,9 +92,10 @@ fn shards_that_have_their_whole_log_need_no_checkpoint() {
     }
 }
 
-/// The replicas took etcd's data model, and the node stopped at the first entry of another one.
+/// Regression test: the replicas assumed the etcd data model, and the node stopped at the first
+/// entry of a different model.
 #[test]
-fn young_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
+fn new_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
     for members in [3, 4] {
         let site = &mut Site::founded(members);
         site.wait(Duration::from_secs(1));
@@ -109,7 +113,7 @@ fn young_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
     }
 }
 
-/// Without the files the node founded the shard again, and served it empty.
+/// Regression test: without the files, the node bootstrapped the shard again and served it empty.
 #[test]
 fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_lost() {
     for are_deleted in [false, true] {
@@ -123,7 +127,7 @@ fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_
         wait(cluster, Duration::from_secs(1));
         lose_shard_checkpoints(cluster, at, are_deleted);
         damage_log(&mut cluster.disks[at]);
-        // The first start ends before it has created the replica, and the second after that.
+        // The first start is killed before it creates the replica, and the second start after that.
         for runs_for in [0, 5, 5] {
             cluster.start(at);
             wait(cluster, Duration::from_secs(runs_for));
@@ -133,9 +137,10 @@ fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_
     }
 }
 
-/// Their logs were applied to etcd's data model, and the directory counted as that of a newer version.
+/// Regression test: the logs were applied to the etcd data model, and the directory was mistaken
+/// for that of a newer version.
 #[test]
-fn a_rescue_builds_young_shards_from_their_logs() {
+fn a_rescue_rebuilds_new_shards_from_their_logs() {
     let site = &mut Site::founded(1);
     site.wait(Duration::from_secs(1));
     site.cluster.kill(0);
@@ -157,7 +162,7 @@ fn a_rescue_builds_young_shards_from_their_logs() {
     }
 }
 
-/// The replica started empty, and formed a majority with one that was behind.
+/// Regression test: the replica started empty, and formed a majority with a lagging replica.
 #[test]
 fn a_node_stops_if_its_log_cannot_replace_the_missing_checkpoints_of_a_shard() {
     for was_repaired in [false, true] {
@@ -178,7 +183,7 @@ fn a_node_stops_if_its_log_cannot_replace_the_missing_checkpoints_of_a_shard() {
     }
 }
 
-/// Writes so much to a shard that the log drops its first entries.
+/// Writes to a shard until the log drops its first entries.
 fn outgrow_log(site: &mut Site) {
     let value = "v".repeat(4000);
     for _ in 0..60 {
@@ -194,7 +199,8 @@ fn assert_stops_without_shard(cluster: &mut Cluster, at: usize) {
     assert!(matches!(halts[..], [(_, Halt::LostReplica(_))]), "{halts:?}");
 }
 
-/// The start that missed the files released the entries that they need.
+/// Regression test: starting without the checkpoint files released the log entries that those
+/// checkpoints need.
 #[test]
 fn a_sole_voter_loses_nothing_if_its_missing_checkpoints_are_put_back() {
     let site = &mut Site::founded(1);
@@ -214,7 +220,8 @@ fn a_sole_voter_loses_nothing_if_its_missing_checkpoints_are_put_back() {
     assert_eq!(client.read(site, KEY, Consistency::LINEARIZABLE), Ok(Some("last".into())));
 }
 
-/// Whether the leader of `default` has this node as a learner. That is unknown while there is no leader.
+/// Returns whether the leader of `default` lists this node as a learner, or `None` if there is no
+/// leader.
 fn learns_default(cluster: &Cluster, node: NodeId) -> Option<bool> {
     let leader = cluster.nodes.iter().flatten().find(|it| it.lane.leads(GroupId::DEFAULT))?;
     Some(leader.lane.members(GroupId::DEFAULT)?.learns(node))
@@ -253,7 +260,7 @@ fn a_former_voter_follows_default_only_for_its_repair_even_if_the_leader_changes
     }
 }
 
-/// Restarts a node with a damaged log, and with no checkpoints but those of the metadata.
+/// Restarts a node with a damaged log and with only the metadata checkpoints.
 fn lose_log_and_shards(cluster: &mut Cluster, at: usize) {
     cluster.kill(at);
     let disk = &mut cluster.disks[at];
@@ -266,10 +273,11 @@ fn lose_log_and_shards(cluster: &mut Cluster, at: usize) {
     cluster.start(at);
 }
 
-/// The node created the shards again with itself as their only voter, and answered linearizable reads from them.
+/// Regression test: the node recreated the shards with itself as the only voter, and served
+/// linearizable reads from them.
 #[test]
 #[ignore = "long"]
-fn a_founder_that_has_lost_its_checkpoints_too_founds_no_shard_again() {
+fn an_initial_member_that_also_lost_its_checkpoints_does_not_bootstrap_shards_again() {
     let site = &mut Site::new(History::Grown);
     lose_log_and_shards(&mut site.cluster, 0);
     site.cluster.run(|it| !lane(it, 0).is_healing());
@@ -279,9 +287,10 @@ fn a_founder_that_has_lost_its_checkpoints_too_founds_no_shard_again() {
     }
 }
 
-/// The same happened before the metadata had confirmed the shard's first move.
+/// Regression test: the node also recreated the shard if the metadata had not yet confirmed the
+/// shard's first move.
 #[test]
-fn a_lone_founder_that_loses_its_files_during_the_first_move_serves_no_empty_shard() {
+fn a_sole_initial_replica_that_loses_its_files_during_the_first_move_serves_no_empty_shard() {
     for has_copied in [true, false] {
         let mut cluster = Cluster::new();
         cluster.run(Cluster::led);
@@ -308,7 +317,7 @@ fn a_lone_founder_that_loses_its_files_during_the_first_move_serves_no_empty_sha
         cluster.run(|it| !lane(it, founder).is_healing());
         let read = about(keyspace, get(KEY, Consistency::LINEARIZABLE).body);
         let response = cluster.answer(founder, read);
-        // If nobody has the data, the shard waits for an operator.
+        // If no node has the data, the shard waits for an operator.
         assert_eq!(matches!(response, Response::Service(_)), has_copied, "{response:?}");
         if has_copied {
             let OpResult::Range(found) = result(response) else { panic!("no range") };
@@ -325,7 +334,7 @@ fn without_replacements(name: &str, seed: u64) -> BootOptions {
     BootOptions { repair, ..usual }
 }
 
-/// Five members, and one shard with a key on the first three.
+/// Returns five members, and one shard with a key, placed on the first three.
 fn cluster_with_one_shard() -> Cluster {
     let mut cluster = Cluster::started(without_replacements);
     cluster.run(Cluster::led);
@@ -337,7 +346,7 @@ fn cluster_with_one_shard() -> Cluster {
     cluster
 }
 
-/// Begins to move the shard to these nodes, which need not run.
+/// Starts moving the shard to these nodes, which do not have to be running.
 fn place<const N: usize>(cluster: &mut Cluster, holders: [usize; N]) {
     let members = metadata(cluster).members();
     let id_of = |at: usize| members.all().find(|it| it.name == NAMES[at]).unwrap().id;
@@ -353,7 +362,8 @@ fn write_to_shard(cluster: &mut Cluster, value: &str) {
     revision(&cluster.answer(0, about(keyspace, put(KEY, value).body)));
 }
 
-/// Writes so much to the shard that a node which loses its log gets the first entries back only as a checkpoint.
+/// Writes to the shard until a node that loses its log can only recover the first entries from a
+/// checkpoint.
 fn outgrow_log_of_shard(cluster: &mut Cluster) {
     for _ in 0..60 {
         write_to_shard(cluster, &"v".repeat(4000));
@@ -369,9 +379,10 @@ fn lose_and_repair_log(cluster: &mut Cluster, at: usize) {
     wait(cluster, Duration::from_secs(1));
 }
 
-/// Its log was taken for that of an earlier replica, so the replica started empty and voted.
+/// Regression test: the log was mistaken for that of an earlier replica, so the replica started
+/// empty and voted.
 #[test]
-fn a_node_stops_if_it_repairs_its_log_and_loses_a_shards_checkpoints_during_one_move() {
+fn a_node_stops_if_it_repairs_its_log_and_loses_shard_checkpoints_during_one_move() {
     let cluster = &mut cluster_with_one_shard();
     outgrow_log_of_shard(cluster);
     place(cluster, [0, 3, 4]);
@@ -390,13 +401,13 @@ enum RemovalStep {
     BeforeItsRecordIsDurable,
     BeforeCheckpointsAreDeleted,
     AfterCheckpointsAreDeleted,
-    /// Release 0.1 deletes the checkpoints, and writes no record.
+    /// Release 0.1 deletes the checkpoints without writing a record.
     AfterDeletionWithoutRecord,
 }
 
 #[test]
 #[ignore = "long"]
-fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_repaired_log() {
+fn a_shard_returns_to_a_node_killed_while_removing_a_replica_with_a_repaired_log() {
     for step in [
         RemovalStep::BeforeItsRecordIsDurable,
         RemovalStep::BeforeCheckpointsAreDeleted,
@@ -419,7 +430,7 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
         }
         cluster.run(|it| !lane(it, 2).holds(SHARD));
         wait(cluster, Duration::from_millis(200));
-        // The shard moves only to a node that seems to run.
+        // The shard only moves to a node that appears to be running.
         cluster.kill_unheard(2);
         cluster.stalled.clear();
         let has_checkpoints = cluster.disks[2].contents().any(|(file, _)| is_of_shard(file));
@@ -445,7 +456,8 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
     }
 }
 
-/// The checkpoint of the metadata gave the replica its predecessor's incarnation, and the later entries removed it.
+/// Regression test: the metadata checkpoint gave the replica its predecessor's incarnation, so the
+/// later entries removed it.
 #[test]
 fn a_repair_keeps_the_replica_of_a_shard_that_has_left_and_returned() {
     let cluster = &mut cluster_with_one_shard();
@@ -464,7 +476,8 @@ fn a_repair_keeps_the_replica_of_a_shard_that_has_left_and_returned() {
     });
 }
 
-/// The node finds a repaired log without checkpoints, of a shard that has left it. That log must not stop its next start.
+/// The node finds a repaired log without checkpoints for a shard that has moved away. That log must
+/// not prevent its next start.
 #[test]
 #[ignore = "long"]
 fn a_shard_returns_to_a_node_that_lost_its_checkpoints_while_it_was_leaving() {
@@ -483,9 +496,9 @@ fn a_shard_returns_to_a_node_that_lost_its_checkpoints_while_it_was_leaving() {
     assert_eq!(cluster.halts, []);
 }
 
-/// A removed replica leaves its log on the disk for a while.
+/// A removed replica's log stays on disk for a while.
 #[test]
-fn a_rescue_does_not_take_the_log_of_a_removed_replica_for_that_of_its_successor() {
+fn a_rescue_does_not_mistake_the_log_of_a_removed_replica_for_that_of_its_successor() {
     let cluster = &mut cluster_with_one_shard();
     place(cluster, [0, 1, 3]);
     cluster.run(|it| is_settled(it) && !lane(it, 2).holds(SHARD));
@@ -499,7 +512,8 @@ fn a_rescue_does_not_take_the_log_of_a_removed_replica_for_that_of_its_successor
     assert_eq!(chosen.iter().find(|it| it.group == SHARD).unwrap().held, None);
 }
 
-/// The empty replica voted, because only two nodes were assigned, and it elected one that lacked a write.
+/// Regression test: the empty replica voted because only two nodes were assigned, and it elected a
+/// replica that was missing a write.
 #[test]
 fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     let cluster = &mut cluster_with_one_shard();
@@ -508,7 +522,7 @@ fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     cluster.kill(4);
     wait(cluster, Duration::from_secs(2));
     write_to_shard(cluster, "last");
-    // The stalled disks keep the group from changing its voters.
+    // The stalled disks prevent the group from changing its voters.
     cluster.stalled.extend([2, 3]);
     let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap().id;
     let change = KeyspaceChange::Replicate { keyspace, replicas: 2 };
@@ -529,7 +543,8 @@ fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     write_to_shard(cluster, "after");
 }
 
-/// Five members, and one shard with a key. Returns the shard's two founders, of which the first is not node 0.
+/// Returns five members and one shard with a key, along with the shard's two initial replicas. The
+/// first of them is not node 0.
 fn cluster_with_two_founders() -> (Cluster, [usize; 2]) {
     let mut cluster = Cluster::started(without_replacements);
     cluster.run(Cluster::led);
@@ -541,7 +556,7 @@ fn cluster_with_two_founders() -> (Cluster, [usize; 2]) {
     (cluster, holders.try_into().unwrap())
 }
 
-/// The value of [`KEY`] in the shard's keyspace, or `None` if the shard does not serve.
+/// Returns the value of [`KEY`] in the shard's keyspace, or `None` if the shard is unavailable.
 fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
     let keyspace = KeyspaceId::named("orders");
     let response = cluster.answer(at, about(keyspace, get(KEY, Consistency::LINEARIZABLE).body));
@@ -552,7 +567,8 @@ fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
     Some(found.kvs.iter().map(|it| it.value.clone()).collect())
 }
 
-/// Does what `recover shards` does: removes the stopped node `lost`, and rebuilds the shard from the replica on `survivor`.
+/// Simulates `recover shards`: removes the stopped node `lost`, and rebuilds the shard from the
+/// replica on `survivor`.
 fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
     let removed = vec![id(cluster, lost)];
     let survivor = Some(id(cluster, survivor));
@@ -578,10 +594,10 @@ fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
     cluster.run(|it| metadata(it).rebuilds().newest().unwrap().stage == RebuildStage::Done);
 }
 
-/// With two founders the lost replica is created again with its first members. The other founder is in every quorum, so it
-/// cannot be outvoted, and the shard gets its data back.
+/// With two initial replicas, the lost replica is recreated with the initial membership. The other
+/// replica is part of every quorum and cannot be outvoted, so the data is preserved.
 #[test]
-fn one_of_two_founders_that_loses_its_log_and_checkpoints_gets_the_shard_back() {
+fn one_of_two_initial_replicas_that_loses_its_log_and_checkpoints_gets_the_shard_back() {
     let (mut cluster, [lost, other]) = cluster_with_two_founders();
     let cluster = &mut cluster;
     cluster.kill(other);
@@ -593,14 +609,14 @@ fn one_of_two_founders_that_loses_its_log_and_checkpoints_gets_the_shard_back() 
     assert_eq!(read_from_shard(cluster, lost), Some(vec!["first".into()]));
 }
 
-/// The node cannot know whether the third replica already votes, so its empty replica must not. That leaves the shard without a
-/// quorum until an operator recovers it.
+/// The node cannot know whether the third replica is already a voter, so its empty replica must not
+/// vote. The shard then has no quorum until an operator recovers it.
 #[test]
 fn a_two_voter_shard_that_loses_a_replica_during_a_move_can_be_recovered() {
     let (mut cluster, [lost, other]) = cluster_with_two_founders();
     let cluster = &mut cluster;
     let third = (1..5).find(|at| ![lost, other].contains(at)).unwrap();
-    // The stalled disk keeps the move from finishing.
+    // The stalled disk prevents the move from finishing.
     cluster.stalled.insert(third);
     place(cluster, [lost, third]);
     lose_log_and_shards(cluster, lost);
@@ -613,8 +629,9 @@ fn a_two_voter_shard_that_loses_a_replica_during_a_move_can_be_recovered() {
     assert_eq!(read_from_shard(cluster, other), Some(vec!["first".into()]));
 }
 
-/// Release 0.1 wrote no tombstone. If the shard has since been assigned to the node again, its old log looks like that of a
-/// replica whose checkpoints are missing, and the node stops. Moving the shard away lets it start.
+/// Release 0.1 wrote no tombstone. If the shard has since been assigned to the node again, its old
+/// log looks like that of a replica with missing checkpoints, and the node stops. Moving the shard
+/// away allows it to start.
 #[test]
 #[ignore = "long"]
 fn a_node_that_stops_for_missing_checkpoints_starts_once_the_shard_has_moved_away() {
@@ -634,9 +651,10 @@ fn a_node_that_stops_for_missing_checkpoints_starts_once_the_shard_has_moved_awa
     assert_eq!(cluster.halts, []);
 }
 
-/// No peer can confirm that the replica is complete, so it must not serve, and the repair of the shared log cannot end.
+/// No peer can confirm that the replica is complete, so it must not serve, and the repair of the
+/// shared log cannot finish.
 #[test]
-fn a_shard_with_one_replica_holds_up_the_repair_until_its_keyspace_is_gone() {
+fn a_shard_with_one_replica_blocks_the_repair_until_its_keyspace_is_deleted() {
     let cluster = &mut Cluster::new();
     cluster.run(Cluster::led);
     create(cluster, 0, 1, 1);
@@ -656,7 +674,8 @@ fn a_shard_with_one_replica_holds_up_the_repair_until_its_keyspace_is_gone() {
     cluster.run(|it| !lane(it, at).is_healing());
 }
 
-/// The slots of a deposed proposer made its log outrank one with more acknowledged writes, and a recovery applied them.
+/// Regression test: the stale slots of a deposed proposer made its log outrank a log with more
+/// acknowledged writes, and a recovery applied them.
 #[test]
 fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
     let cluster = &mut Cluster::started(|name, seed| BootOptions {
@@ -691,7 +710,8 @@ fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
     assert_eq!(Some(status.last.index), lane(cluster, deposed).applied(SHARD));
 }
 
-/// The damaged files stayed until the next start. Removing them without a tombstone released the log of the next replica.
+/// Regression test: the damaged files stayed until the next start. Removing them without a
+/// tombstone then released the log of the next replica.
 #[test]
 #[ignore = "long"]
 fn a_shard_that_left_while_its_replica_was_lost_is_cleared_and_can_return() {
@@ -708,7 +728,8 @@ fn a_shard_that_left_while_its_replica_was_lost_is_cleared_and_can_return() {
     place(cluster, [0, 1, 2]);
     cluster.run(is_settled);
     write_to_shard(cluster, "last");
-    // These writes retire the segment that has the shard's entries, unless the log knows that it needs them.
+    // These writes remove the segment with the shard's entries, unless the log knows that they are
+    // still needed.
     for _ in 0..60 {
         revision(&cluster.answer(0, put(KEY, &"v".repeat(4000))));
     }

@@ -1,4 +1,4 @@
-//! The keyspaces of the matrix, and a small client for the data model of each.
+//! The keyspaces of the matrix, and a minimal client for the data model of each.
 
 #![expect(clippy::result_large_err, reason = "the rows match on the response that refused a call")]
 
@@ -14,7 +14,7 @@ use node::event::{
 };
 use zookeeper::{Acl, Attachment, Mode, Outcome, permission};
 
-/// The key that the rows use. It is a path, because ZooKeeper needs one.
+/// The key that the rows use. It is a path, because ZooKeeper requires one.
 pub(super) const KEY: &str = "/key";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,8 @@ impl Keyspace {
         KeyspaceId::named(self.name())
     }
 
-    /// How it is created, with nothing that an operator could leave out. `default` is always there.
+    /// Returns the keyspace's definition with only the required settings, or `None` for `default`,
+    /// which always exists.
     pub(super) fn definition(self) -> Option<NewKeyspace> {
         let service = match self {
             Self::Default => return None,
@@ -63,7 +64,8 @@ impl Keyspace {
     }
 }
 
-/// A client of one keyspace at one node. An error is the whole response of a request that did not succeed.
+/// A client for one keyspace on one node. A failed request returns its entire response as the
+/// error.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Client {
     pub(super) keyspace: Keyspace,
@@ -149,7 +151,8 @@ impl Client {
         self.run(site, command).map(drop)
     }
 
-    /// Takes a lock on a key that does not exist. Returns the commands that release it and end its session.
+    /// Acquires a lock on a key that does not exist. Returns the commands that release it and end
+    /// its session.
     pub(super) fn lock(
         self,
         site: &mut Site,
@@ -173,7 +176,7 @@ impl Client {
                 let id = consul::Uuid(site.cluster.asks.into());
                 let session = consul::Session { id, node: "agent".into(), ..Default::default() };
                 let node = consul::Node { name: "agent".into(), ..Default::default() };
-                // The agent stays alive for longer than any row runs.
+                // Use a heartbeat interval that keeps the agent alive for longer than any row runs.
                 let heartbeat = consul::Enrollment { node, started_ms: 1, interval_ms: 3_600_000 };
                 for action in [
                     consul::Action::Enroll(heartbeat.into()),
@@ -208,12 +211,12 @@ impl Client {
         self.send(site, self.request(Body::Write(command)))
     }
 
-    /// Opens a session of ZooKeeper's.
+    /// Opens a ZooKeeper session.
     pub(super) fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
         self.resume(site, 0)
     }
 
-    /// Takes up the session with this id, or opens one if that is 0.
+    /// Resumes the session with this ID, or opens a new session if the ID is 0.
     pub(super) fn resume(self, site: &mut Site, id: i64) -> Result<Attachment, Response> {
         let secret = "secret".into();
         let connect =
@@ -249,7 +252,7 @@ impl Client {
         }
     }
 
-    /// Opens a watch of the key, and waits until it is open.
+    /// Opens a watch on the key, and waits until it is established.
     pub(super) fn watch(self, site: &mut Site, key: &str) -> WatchKey {
         let filter: Filter = match self.keyspace {
             Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
@@ -277,7 +280,7 @@ impl Client {
     }
 }
 
-/// The value of a lock. Consul's clients send it again when they release the lock.
+/// The value of a lock. Consul clients send it again when they release the lock.
 const HOLDER: &str = "holder";
 
 fn on_pair(verb: consul::Verb, key: &str, session: Option<consul::Uuid>) -> any_model::Command {
@@ -291,7 +294,7 @@ pub(super) fn on_znode(session: Attachment, op: zookeeper::Op) -> any_model::Com
     zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions }.into()
 }
 
-/// The value in the response to the read of one key.
+/// Extracts the value from the response to a single-key read.
 fn value_in(response: ServiceResponse) -> Option<Bytes> {
     match response {
         ServiceResponse::Etcd(etcd::Response {

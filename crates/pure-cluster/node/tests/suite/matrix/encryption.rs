@@ -1,12 +1,12 @@
-//! An encrypted disk shows nothing that a client has written.
+//! Tests that an encrypted disk contains no client data in plaintext.
 
 use super::{Site, rows};
 use crate::encryption::{SECRET, file_with, is_encrypted, rotate};
 use crate::scaling::lane;
 
-rows!(no_file_shows_a_value_after_a_conversion_or_a_rotation);
+rows!(no_file_has_plaintext_after_a_conversion_or_rotation);
 
-fn no_file_shows_a_value_after_a_conversion_or_a_rotation(site: &mut Site) {
+fn no_file_has_plaintext_after_a_conversion_or_rotation(site: &mut Site) {
     let write = |site: &mut Site| {
         for client in site.clients() {
             assert_eq!(client.write(site, "/secret", SECRET), Ok(()), "{client:?}");

@@ -1,4 +1,5 @@
-//! A keyspace at full load leaves the others their turn, and a costly request is refused by every way in.
+//! Tests that a heavily loaded keyspace does not starve the others, and that every entry point
+//! rejects an overly expensive request.
 
 use super::driver::KEY;
 use super::site::{WORK_PER_TURN, site_options};
@@ -18,25 +19,25 @@ use std::time::Duration;
 
 rows!(
     a_turn_counts_the_search_of_each_small_read,
-    a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in,
-    a_revocation_stops_the_costly_reads_that_wait_by_every_way_in,
-    few_costly_reads_have_a_snapshot_and_their_callers_take_turns,
-    a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response,
-    a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in,
-    costly_reads_of_one_keyspace_delay_another_by_one_turn,
-    costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write,
-    a_leader_refuses_writes_while_its_committed_entries_wait_too_long,
+    an_expensive_read_sees_its_snapshot_while_writes_continue,
+    a_revocation_stops_queued_expensive_reads_everywhere,
+    expensive_reads_have_limited_snapshots_and_are_scheduled_fairly,
+    an_expensive_read_ends_at_its_deadline_and_a_job_frees_its_response,
+    a_request_over_the_work_limit_gets_a_typed_error_everywhere,
+    expensive_reads_of_one_keyspace_delay_another_by_one_turn,
+    expensive_entries_cause_no_election_and_let_other_keyspaces_write,
+    a_leader_rejects_writes_while_its_committed_entries_wait_too_long,
     a_lease_outlives_the_entries_that_its_renewal_waits_for,
     the_commit_of_a_large_entry_reaches_the_followers_before_the_leader_applies_it,
     a_short_turn_applies_only_entries_that_are_cheap_in_any_state,
-    costly_entries_yield_to_all_steps_of_a_request_of_another_keyspace,
+    expensive_entries_yield_to_every_step_of_a_request_for_another_keyspace,
 );
 
 const VALUE_BYTES: usize = 32 << 10;
-/// A request that reads the value so often takes a whole turn.
+/// The number of reads of the value that makes a request take a whole turn.
 const COSTLY: usize = WORK_PER_TURN as usize / VALUE_BYTES + 1;
 const FLOOD: usize = 64;
-/// So many reads exceed the allowance of the event loop, however small the value is.
+/// A number of reads that exceeds the event loop's allowance, no matter how small the value is.
 const MANY: usize = 500;
 
 fn fill(site: &mut Site, keyspace: Keyspace) -> Client {
@@ -56,7 +57,7 @@ fn consul_ops(count: usize) -> Vec<consul::Op> {
     vec![consul::Op::new(consul::Verb::Get, pair); count]
 }
 
-/// A query that reads the value so many times.
+/// Returns a query that reads the value `count` times.
 fn read(client: Client, count: usize) -> Request {
     client.request(Body::Read(match client.keyspace {
         Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
@@ -70,7 +71,7 @@ fn read(client: Client, count: usize) -> Request {
     }))
 }
 
-/// A small entry that takes a whole turn.
+/// Returns a small write that takes a whole turn to apply.
 fn costly_write(site: &mut Site, client: Client) -> Request {
     client.request(Body::Write(match client.keyspace {
         Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
@@ -95,7 +96,7 @@ fn costly_write(site: &mut Site, client: Client) -> Request {
     }))
 }
 
-/// Gives a node all requests in one turn.
+/// Delivers all requests to a node in one turn.
 fn flood(site: &mut Site, at: usize, requests: Vec<Request>) -> Vec<RequestId> {
     let ids: Vec<_> =
         (1..=requests.len() as u64).map(|it| RequestId(site.cluster.asks + it)).collect();
@@ -118,7 +119,7 @@ fn assert_all_succeed(site: &mut Site, ids: &[RequestId]) {
     }
 }
 
-fn a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in(site: &mut Site) {
+fn a_request_over_the_work_limit_gets_a_typed_error_everywhere(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         fill(site, keyspace);
     }
@@ -130,7 +131,7 @@ fn a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in(site: &mut Site
             Err(Response::Service(ServiceResponse::Consul(it))) => {
                 it.refusal() == Some(&consul::Refusal::TooLarge)
             }
-            // The reads that fit are answered.
+            // The reads that fit within the limit succeed.
             Err(Response::Service(ServiceResponse::ZooKeeper(it))) => {
                 it.failure() == Some(zookeeper::Code::MarshallingError) && it.bytes() < 33 << 20
             }
@@ -141,12 +142,12 @@ fn a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in(site: &mut Site
     }
 }
 
-fn costly_reads_of_one_keyspace_delay_another_by_one_turn(site: &mut Site) {
+fn expensive_reads_of_one_keyspace_delay_another_by_one_turn(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         let client = fill(site, keyspace);
         let other = Client { keyspace: other_than(keyspace), ..client };
         for level in [Consistency::LINEARIZABLE, Consistency::EVENTUAL] {
-            // A quiescent shard is read in another way.
+            // A quiescent shard uses a different read path.
             for pause in [Duration::ZERO, Duration::from_secs(3)] {
                 site.wait(pause);
                 let ids = flood(site, client.at, vec![read(client, COSTLY).with(level); FLOOD]);
@@ -164,13 +165,13 @@ fn a_turn_counts_the_search_of_each_small_read(site: &mut Site) {
         let client = site.client(keyspace, WayIn::Leader).unwrap();
         client.write(site, KEY, "v").unwrap();
         let ids = flood(site, client.at, vec![read(client, 1).with(Consistency::EVENTUAL); MANY]);
-        // One turn of postponed work has followed.
+        // One turn of deferred work has also run.
         assert!((1..=2 * per_turn).contains(&answered(site, &ids)), "{keyspace:?}");
         assert_all_succeed(site, &ids);
     }
 }
 
-fn a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in(site: &mut Site) {
+fn an_expensive_read_sees_its_snapshot_while_writes_continue(site: &mut Site) {
     site.cluster.queries = Some([].into());
     for client in site.clients() {
         client.write(site, KEY, "earlier").unwrap();
@@ -186,9 +187,9 @@ fn a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in(site: &mu
     }
 }
 
-fn a_revocation_stops_the_costly_reads_that_wait_by_every_way_in(site: &mut Site) {
+fn a_revocation_stops_queued_expensive_reads_everywhere(site: &mut Site) {
     for keyspace in Keyspace::ALL {
-        // No history keeps so small a value on disk.
+        // A value this small is never stored on disk, in any history.
         site.client(keyspace, WayIn::Leader).unwrap().write(site, KEY, "v").unwrap();
     }
     site.cluster.queries = Some([].into());
@@ -207,7 +208,7 @@ fn a_revocation_stops_the_costly_reads_that_wait_by_every_way_in(site: &mut Site
         for _ in &running {
             site.cluster.finish_query();
         }
-        // Their snapshots are from before the revocation.
+        // These reads took their snapshots before the revocation.
         assert_all_succeed(site, &running);
         site.cluster.run(|it| it.responses.contains_key(&waiting));
         let refused = Response::Error(Unavailable::RightsChanged.into());
@@ -215,13 +216,13 @@ fn a_revocation_stops_the_costly_reads_that_wait_by_every_way_in(site: &mut Site
     }
 }
 
-/// Every read of a row is costly, and none waits for a turn.
+/// Returns options with which every read counts as expensive, and none waits for a turn.
 fn without_allowance(name: &str, seed: u64) -> BootOptions {
     BootOptions { read_work_inline: 0, work_per_turn: u64::MAX, ..site_options(name, seed) }
 }
 
 #[test]
-fn the_costly_reads_of_one_caller_leave_half_of_the_places_to_others() {
+fn the_expensive_reads_of_one_caller_leave_half_of_the_slots_for_others() {
     let site = &mut Site::founded_with(1, without_allowance);
     site.cluster.queries = Some([].into());
     let request =
@@ -237,7 +238,7 @@ fn the_costly_reads_of_one_caller_leave_half_of_the_places_to_others() {
 }
 
 #[test]
-fn a_costly_list_of_several_shards_has_a_job_for_each_at_every_member() {
+fn an_expensive_multi_shard_list_uses_one_job_per_shard_on_every_member() {
     const KEYS: usize = 30;
     const SHARDS: usize = 3;
     let site = &mut Site::founded_with(4, without_allowance);
@@ -260,14 +261,14 @@ fn a_costly_list_of_several_shards_has_a_job_for_each_at_every_member() {
     }
 }
 
-fn few_costly_reads_have_a_snapshot_and_their_callers_take_turns(site: &mut Site) {
+fn expensive_reads_have_limited_snapshots_and_are_scheduled_fairly(site: &mut Site) {
     let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
     site.cluster.queries = Some([].into());
     let from = |network: u16, host: u16| Request {
         from: Some([0x2001, 0xdb8, 0, network, 0, 0, 0, host].into()),
         ..read(client, MANY)
     };
-    // One machine can use any address of its /64.
+    // A single machine can use any address in its /64.
     let greedy = flood(site, client.at, (0..20).map(|host| from(1, host)).collect());
     let other = site.cluster.ask(client.at, from(2, 0));
     site.wait(Duration::from_millis(100));
@@ -282,7 +283,7 @@ fn few_costly_reads_have_a_snapshot_and_their_callers_take_turns(site: &mut Site
     assert!(served[&other].index > served[&greedy[0]].index, "it kept no state while it waited");
 }
 
-fn a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Site) {
+fn an_expensive_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Site) {
     let client = site.client(Keyspace::Default, WayIn::Leader).unwrap();
     site.cluster.queries = Some([].into());
     let deadline = site.cluster.now + Duration::from_millis(200);
@@ -292,7 +293,7 @@ fn a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Si
         let timed_out = Response::Error(model::UnknownOutcome::TimedOut.into());
         assert_eq!(site.cluster.responses[&id], timed_out);
     }
-    // The reads that had no job yet never run.
+    // The reads that had not been given a job yet never run.
     for _ in 0..2 * READ_SNAPSHOTS_MAX {
         site.cluster.finish_query();
     }
@@ -301,7 +302,7 @@ fn a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Si
 }
 
 #[test]
-fn the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read() {
+fn the_lookup_that_authorizes_a_renewal_does_not_wait_for_expensive_reads() {
     const KEYS: usize = 5;
     let site = &mut Site::founded_with(1, without_allowance);
     let client = Client { keyspace: Keyspace::Default, at: 0 };
@@ -315,14 +316,14 @@ fn the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read() {
     site.cluster.queries = Some([].into());
     let lookup = etcd::Query::Lease(etcd::LeaseQuery { id: 7, renew: false });
     let lookup = client.request(Body::Read(lookup.into()));
-    // The same query of a client is costly.
+    // The same query counts as expensive if it comes from a client.
     site.cluster.ask(client.at, Request { from: Some([10, 0, 0, 1].into()), ..lookup.clone() });
     site.cluster.await_queries(1);
     let response = client.send(site, Request { from: None, ..lookup }).unwrap();
     assert_eq!(response.session_keys().unwrap().len(), KEYS);
 }
 
-/// Each node takes all that has arrived in one turn, as in the server.
+/// Lets each node process all pending events in one turn, as the server does.
 fn turn_all_nodes(site: &mut Site) {
     let arrived = std::mem::take(&mut site.cluster.outgoing);
     for at in site.running() {
@@ -331,8 +332,9 @@ fn turn_all_nodes(site: &mut Site) {
     }
 }
 
-/// Time passes as if each entry took half a heartbeat interval. All of them take three election timeouts.
-fn costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write(site: &mut Site) {
+/// Time advances as if each entry took half a heartbeat interval. Together, the entries take three
+/// election timeouts.
+fn expensive_entries_cause_no_election_and_let_other_keyspaces_write(site: &mut Site) {
     let entry_time = options("", 0).timing.heartbeat / 2;
     for keyspace in Keyspace::ALL {
         let client = fill(site, keyspace);
@@ -349,7 +351,7 @@ fn costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write(site: &mut
             turn_all_nodes(site);
             let entries = (applied(site) - before) as u32;
             site.cluster.now += entry_time * entries;
-            // The leader may log the time for its sessions too.
+            // The leader may also log the time for its sessions.
             assert!(entries <= 2, "{keyspace:?}: {entries} entries in a turn");
             assert!(
                 answered(site, &[write]) == 1 || answered(site, &ids) < FLOOD / 4,
@@ -365,7 +367,7 @@ fn costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write(site: &mut
     }
 }
 
-fn a_leader_refuses_writes_while_its_committed_entries_wait_too_long(site: &mut Site) {
+fn a_leader_rejects_writes_while_its_committed_entries_wait_too_long(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         let client = fill(site, keyspace);
         let request = costly_write(site, client);
@@ -388,10 +390,10 @@ fn a_leader_refuses_writes_while_its_committed_entries_wait_too_long(site: &mut 
     }
 }
 
-/// The timer went on while the renewal waited behind the entries.
+/// Regression test: the lease timer kept running while the renewal was queued behind the entries.
 fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
     let timing = options("", 0).timing;
-    // The second one comes late, like the second step of Consul's.
+    // The second renewal arrives late, like the second step of a Consul renewal.
     for (keyspace, is_late) in [(Keyspace::Default, false), (Keyspace::OneShard, true)] {
         let client = fill(site, keyspace);
         let ttl_s = (timing.election * 2).as_secs();
@@ -431,7 +433,8 @@ fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
     }
 }
 
-/// Sends a request, and delivers all that follows from it. No node goes on with postponed work.
+/// Sends a request and delivers all resulting messages, without letting any node resume deferred
+/// work.
 fn send_without_resuming(
     site: &mut Site,
     at: usize,
@@ -465,7 +468,7 @@ fn the_commit_of_a_large_entry_reaches_the_followers_before_the_leader_applies_i
     }
 }
 
-/// A small entry whose work depends on the state.
+/// Returns a small write whose cost depends on the state.
 fn unbounded_write(site: &mut Site, client: Client) -> Request {
     match client.keyspace {
         Keyspace::ZooKeeper => costly_write(site, client),
@@ -483,7 +486,8 @@ fn unbounded_write(site: &mut Site, client: Client) -> Request {
     }
 }
 
-/// Followers applied large entries on the threads of their sockets, because the notice of a commit is small.
+/// Regression test: followers applied large entries on their socket threads, because the commit
+/// notification itself is small.
 fn a_short_turn_applies_only_entries_that_are_cheap_in_any_state(site: &mut Site) {
     for keyspace in [Keyspace::Default, Keyspace::ZooKeeper, Keyspace::Consul] {
         let client = site.client(keyspace, WayIn::Leader).unwrap();
@@ -501,8 +505,8 @@ fn a_short_turn_applies_only_entries_that_are_cheap_in_any_state(site: &mut Site
     }
 }
 
-/// Each step of the request waited for another costly entry.
-fn costly_entries_yield_to_all_steps_of_a_request_of_another_keyspace(site: &mut Site) {
+/// Regression test: each step of the request waited for another expensive entry.
+fn expensive_entries_yield_to_every_step_of_a_request_for_another_keyspace(site: &mut Site) {
     for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
         let client = fill(site, keyspace);
         let other = Client { keyspace: Keyspace::Default, ..client };
@@ -514,7 +518,7 @@ fn costly_entries_yield_to_all_steps_of_a_request_of_another_keyspace(site: &mut
             let before = answered(site, &ids);
             let id = site.cluster.ask(client.at, request);
             assert_all_succeed(site, &[id]);
-            // One entry follows the turn of the response.
+            // One more entry is applied after the turn that sent the response.
             assert!(answered(site, &ids) <= before + 1, "{keyspace:?}");
         }
         assert_all_succeed(site, &ids);

@@ -1,4 +1,4 @@
-//! What was written can be read again.
+//! Tests that everything that is written can be decoded again.
 
 use super::{Keyspace, Site, rows};
 use crate::harness::plain;
@@ -8,13 +8,15 @@ use metadata::keyspace::KeyspaceChange;
 use model::BadRequest;
 use node::event::{Body, MemberChange, Response};
 
-rows!(a_change_that_no_node_could_decode_is_refused_at_every_member);
+rows!(every_member_rejects_a_change_that_no_node_could_decode);
 
-/// The leader of the metadata group logged a move to eight members, and every node stopped at that entry for good.
-fn a_change_that_no_node_could_decode_is_refused_at_every_member(site: &mut Site) {
+/// Regression test: the metadata leader logged a move to eight members, and every node permanently
+/// stopped at that entry.
+fn every_member_rejects_a_change_that_no_node_could_decode(site: &mut Site) {
     let node = id(&site.cluster, 0);
     let group = site.group(Keyspace::OneShard);
-    // Only the leader logged it: it did not take it from another member.
+    // Try the leader first. Only the leader logged the change, and only if it was not forwarded by
+    // another member.
     let mut members = site.running();
     members.sort_by_key(|at| !lane(&site.cluster, *at).leads(GroupId::METADATA));
     for at in members {

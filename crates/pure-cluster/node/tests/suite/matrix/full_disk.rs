@@ -1,4 +1,5 @@
-//! A full disk is reported, stops only what it must, and can be freed by deleting keys.
+//! Tests that a full disk is reported, blocks only the operations that need space, and can be freed
+//! by deleting keys.
 
 use super::driver::KEY;
 use super::{Client, Keyspace, Site, WayIn, rows};
@@ -6,16 +7,16 @@ use model::{RequestError, Unavailable};
 use node::event::{Consistency, Response, ServiceResponse};
 use std::time::Duration;
 
-rows!(one_full_disk_stops_no_write, deleting_keys_frees_disks_without_a_free_byte);
+rows!(one_full_disk_stops_no_write, deleting_keys_frees_completely_full_disks);
 
-/// Far more than any row needs.
+/// A disk size that is far larger than any row needs.
 const DISK_BYTES: u64 = 100 << 20;
 
-/// These nearly fill the quota of a keyspace.
+/// The number of keys that nearly fills a keyspace's quota.
 const KEYS: usize = 18;
 const VALUE_BYTES: usize = 4_000;
 
-/// Long enough for a measurement, and for all nodes to learn of it.
+/// Enough time to measure free space and propagate the result to all nodes.
 const MOMENT: Duration = Duration::from_secs(3);
 
 pub(super) fn enlarge_all(site: &mut Site) {
@@ -25,7 +26,8 @@ pub(super) fn enlarge_all(site: &mut Site) {
     site.wait(MOMENT);
 }
 
-/// Another program takes every free byte of these disks, also what the nodes then free of their logs.
+/// Simulates another program that takes every free byte on these disks, including the log space
+/// that the nodes then free.
 pub(super) fn fill(site: &mut Site, nodes: &[usize]) {
     for _ in 0..3 {
         for &at in nodes {
@@ -47,12 +49,12 @@ fn one_full_disk_stops_no_write(site: &mut Site) {
     site.assert_serves();
     assert!(site.cluster.has_no_room(full));
     enlarge_all(site);
-    // A checkpoint that has failed is tried again after up to eight election timeouts.
+    // A failed checkpoint is retried after up to eight election timeouts.
     site.wait(MOMENT * 3 / 2);
     assert!(!site.cluster.has_no_room(full));
 }
 
-fn deleting_keys_frees_disks_without_a_free_byte(site: &mut Site) {
+fn deleting_keys_frees_completely_full_disks(site: &mut Site) {
     enlarge_all(site);
     let keys: Vec<_> = (0..KEYS).map(|number| format!("/fill-{number}")).collect();
     let value = "v".repeat(VALUE_BYTES);

@@ -1,4 +1,4 @@
-//! Health is computed once, and is true at every member.
+//! Tests that health is computed in one place and reported correctly by every member.
 
 use super::driver::KEY;
 use super::{Client, Keyspace, Site, WayIn, rows};
@@ -9,10 +9,10 @@ use node::event::{Body, Consistency, KeyspaceStatus, Note, Response, StateQuery}
 use std::time::Duration;
 
 rows!(
-    every_way_in_names_the_real_leader_and_voters,
+    every_entry_point_reports_the_real_leader_and_voters,
     every_survivor_knows_that_the_quorum_is_lost,
-    every_member_reports_a_killed_one_as_silent,
-    watching_member_that_is_cut_off_never_says_that_the_leader_is_back,
+    every_member_reports_a_killed_member_as_unresponsive,
+    a_partitioned_member_with_a_watch_never_reports_a_leader,
 );
 
 fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
@@ -22,8 +22,8 @@ fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
     }
 }
 
-/// The groups are quiescent by now, so their leaders have sent nothing for seconds.
-fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
+/// The groups are quiescent by now, so their leaders have sent nothing for several seconds.
+fn every_entry_point_reports_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
         assert_eq!((status.leader.is_some(), status.lacks_vote, status.alarm), (true, false, None));
@@ -42,7 +42,7 @@ fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
     }
 }
 
-/// Each keyspace loses all replicas but one, while the others may keep their quorums.
+/// Each keyspace loses all but one replica, while other keyspaces may keep their quorums.
 fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
     const WAIT: Duration = Duration::from_secs(3);
     for keyspace in Keyspace::ALL {
@@ -66,7 +66,7 @@ fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
     }
 }
 
-fn every_member_reports_a_killed_one_as_silent(site: &mut Site) {
+fn every_member_reports_a_killed_member_as_unresponsive(site: &mut Site) {
     let silent = |site: &mut Site, at: usize| -> Vec<NodeId> {
         let request = plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL);
         let Response::Members(members) = site.cluster.answer(at, request) else {
@@ -83,8 +83,8 @@ fn every_member_reports_a_killed_one_as_silent(site: &mut Site) {
     site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [], "at {at}"));
 }
 
-/// The poll for the watch waits for longer than a leader is tracked after its start.
-fn watching_member_that_is_cut_off_never_says_that_the_leader_is_back(site: &mut Site) {
+/// The watch's poll stays pending for longer than the node tracks a leader after the poll starts.
+fn a_partitioned_member_with_a_watch_never_reports_a_leader(site: &mut Site) {
     let keyspace = Keyspace::OneShard;
     let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
     client.watch(site, KEY);

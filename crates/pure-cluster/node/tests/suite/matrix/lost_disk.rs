@@ -1,4 +1,5 @@
-//! A member that returns on an empty disk is replaced under a new id, and the cluster is whole again.
+//! Tests that a member that restarts with a wiped disk is replaced under a new ID, and that the
+//! cluster fully recovers.
 
 use super::driver::KEY;
 use super::{Client, Keyspace, Site, WayIn, rows};
@@ -7,10 +8,11 @@ use crate::scaling::{id, metadata, voters};
 use base::NodeId;
 use node::event::Consistency;
 
-rows!(members_that_are_emptied_in_turn_vote_again_in_every_keyspace);
+rows!(members_that_are_wiped_in_turn_vote_again_in_every_keyspace);
 
-/// The leader of each keyspace is emptied as soon as the one before it is ready. That is a majority of most groups.
-fn members_that_are_emptied_in_turn_vote_again_in_every_keyspace(site: &mut Site) {
+/// Wipes the leader of each keyspace as soon as the previous one is ready again. In total, this
+/// wipes a majority of most groups.
+fn members_that_are_wiped_in_turn_vote_again_in_every_keyspace(site: &mut Site) {
     let before = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     let mut retired: Vec<NodeId> = Vec::new();
     for keyspace in Keyspace::ALL {

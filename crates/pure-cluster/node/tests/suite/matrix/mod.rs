@@ -1,7 +1,9 @@
-//! The matrix: each guarantee of docs/reference/guarantees.md, for every keyspace, way in and history of the cluster.
+//! The guarantee matrix. It tests each guarantee in docs/reference/guarantees.md for every
+//! keyspace, entry point and cluster history.
 //!
-//! A row is a function of a [`Site`], which has all keyspaces. [`rows`] makes a test of it for each [`History`]. The nodes
-//! run in one thread with simulated time; the matrix of `cli` adds the proxy, the wire protocols and real processes.
+//! A row is a function that takes a [`Site`], which contains all keyspaces. [`rows`] generates one
+//! test per row and [`History`]. The nodes run on one thread with simulated time. The matrix in the
+//! `cli` crate adds the proxy, the wire protocols and real processes.
 
 mod closed;
 mod damaged_disk;
@@ -24,14 +26,15 @@ mod transitions;
 use driver::{Client, Keyspace};
 use site::{History, Site, WayIn};
 
-/// Makes a module with one test for each history, for each of these rows. All histories but the first are long.
+/// Generates a module for each row, with one test per history. All histories except the first are
+/// long-running tests.
 macro_rules! rows {
     ($($row:ident),* $(,)?) => {$(
         mod $row {
             use crate::matrix::{History, Site};
 
             #[test]
-            fn as_founded() {
+            fn bootstrapped() {
                 super::$row(&mut Site::new(History::Founded));
             }
 

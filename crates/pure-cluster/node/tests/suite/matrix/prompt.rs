@@ -1,12 +1,13 @@
-//! A client that a member cannot serve learns so in time to try another one.
+//! Tests that a member that cannot serve a client fails fast enough for the client to try another
+//! member.
 
 use super::{Keyspace, Site, WayIn, rows};
 use node::event::{Body, ClientInput, ClientOutput, ConnectionId, Event};
 
-rows!(a_connect_just_after_the_quorum_is_lost_ends_within_a_few_election_timeouts);
+rows!(a_connect_right_after_quorum_loss_fails_within_a_few_election_timeouts);
 
-/// The connect was retried until the front end gave up, after ten seconds.
-fn a_connect_just_after_the_quorum_is_lost_ends_within_a_few_election_timeouts(site: &mut Site) {
+/// Regression test: the connect request was retried until the frontend timed out after ten seconds.
+fn a_connect_right_after_quorum_loss_fails_within_a_few_election_timeouts(site: &mut Site) {
     let keyspace = Keyspace::ZooKeeper;
     if site.voters(keyspace) == 1 {
         return println!("a lost quorum does not apply: the keyspace has one replica");
@@ -14,7 +15,7 @@ fn a_connect_just_after_the_quorum_is_lost_ends_within_a_few_election_timeouts(s
     let election_timeout = crate::harness::options("", 0).timing.election;
     for (way, id) in WayIn::ALL.into_iter().zip((1..).map(ConnectionId)) {
         let Some(client) = site.client(keyspace, way) else { continue };
-        // A member without a replica still reaches one holder.
+        // A member without a replica can still reach one replica.
         let leader = site.nodes(keyspace, WayIn::Leader)[0];
         let reached = if way == WayIn::WithoutReplica { leader } else { client.at };
         for other in site.running().into_iter().filter(|at| *at != client.at && *at != reached) {

@@ -1,4 +1,4 @@
-//! A quota holds on every path, is visible, and has a way out.
+//! Tests that a quota is enforced on every path, is reported, and can be recovered from.
 
 use super::driver::KEY;
 use super::site::QUOTA;
@@ -13,11 +13,11 @@ use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 rows!(
-    quota_holds_is_reported_and_has_a_way_out,
-    numbered_write_keeps_its_outcome_when_the_keyspace_is_full,
-    full_keyspace_takes_writes_that_shrink_data_or_release_a_lock,
+    quota_is_enforced_reported_and_recoverable,
+    idempotent_write_keeps_its_outcome_when_the_keyspace_is_full,
+    full_keyspace_accepts_writes_that_shrink_data_or_release_a_lock,
     burst_does_not_overshoot_the_quota,
-    higher_quota_makes_room,
+    raising_the_quota_allows_writes_again,
 );
 
 const VALUE_BYTES: usize = 10_000;
@@ -25,7 +25,7 @@ const VALUE_BYTES: usize = 10_000;
 /// Twice as many values as fit in the quota.
 const VALUES_MAX: u64 = 2 * QUOTA / VALUE_BYTES as u64;
 
-/// Long enough for a leader to clear an alarm, and for all nodes to learn of it.
+/// Enough time for a leader to clear an alarm and for all nodes to learn of it.
 const MOMENT: Duration = Duration::from_millis(500);
 
 fn key(number: u64) -> String {
@@ -45,12 +45,12 @@ fn is_refusal(response: &Response) -> bool {
     }
 }
 
-/// Whether its alarm stays until it is disarmed, as in etcd.
+/// Returns true if the keyspace's alarm stays active until it is disarmed, as in etcd.
 fn latches(keyspace: Keyspace) -> bool {
     matches!(keyspace, Keyspace::Default | Keyspace::OneShard)
 }
 
-/// The first request that a full keyspace has refused, and the number of its key.
+/// The first request that a full keyspace rejected, and the number of its key.
 struct Refused {
     request: Request,
     number: u64,
@@ -61,10 +61,11 @@ impl Client {
         self.write_request(site, key, &"v".repeat(VALUE_BYTES)).unwrap()
     }
 
-    /// Writes new keys until one is refused. Each numbered write is the first of its client.
+    /// Writes new keys until one is rejected. Each idempotent write uses a new client ID.
     fn fill(self, site: &mut Site, is_numbered: bool) -> Refused {
         let mut refused = self.fill_from(site, 0, is_numbered);
-        // A full shard discards its history, which may make room for one more. Each shard has a turn.
+        // A full shard discards its history, which may free space for more writes. Repeat once per
+        // shard.
         let turns = if self.keyspace == Keyspace::ManyShards { self.shards(site).len() } else { 0 };
         for _ in 0..turns {
             site.wait(MOMENT);
@@ -94,14 +95,15 @@ impl Client {
         }
     }
 
-    /// What `alarm disarm` does.
+    /// Simulates `alarm disarm`.
     fn disarm(self, site: &mut Site) {
         for alarm in self.alarms(site) {
             self.run(site, Command::Alarm(AlarmChange { alarm, raise: false }).into()).unwrap();
         }
     }
 
-    /// Deletes the keys up to this number and, in a keyspace that clients compact, their history.
+    /// Deletes the keys up to `last`. If the keyspace is compacted by clients, also compacts their
+    /// history.
     fn free(self, site: &mut Site, last: u64) {
         (0..last).for_each(|number| self.delete(site, &key(number)).unwrap());
         if latches(self.keyspace) {
@@ -111,7 +113,7 @@ impl Client {
         site.wait(MOMENT);
     }
 
-    /// The status of the keyspace's shards at their leaders.
+    /// Returns the status of each of the keyspace's shards, as reported by its leader.
     fn shards(self, site: &mut Site) -> Vec<ShardStatus> {
         let groups = match metadata(&site.cluster).keyspaces().get(self.keyspace.id()) {
             Some(keyspace) => keyspace.shards.iter().map(|it| it.group).collect(),
@@ -134,7 +136,8 @@ impl Client {
     fn assert_within_quota(self, site: &mut Site) {
         let shards = self.shards(site);
         let share = QUOTA / shards.len() as u64;
-        // ZooKeeper's sessions, and the overhead that a growth leaves out.
+        // Allow for ZooKeeper sessions, and for overhead that is not included in a write's
+        // estimated growth.
         let is_within = |it: &ShardStatus| it.quota == share && it.stored <= share + 4_000;
         assert!(shards.iter().all(is_within), "{self:?}: {shards:?}");
     }
@@ -148,7 +151,7 @@ impl Client {
     }
 }
 
-fn quota_holds_is_reported_and_has_a_way_out(site: &mut Site) {
+fn quota_is_enforced_reported_and_recoverable(site: &mut Site) {
     for (client, is_numbered) in site.clients().into_iter().flat_map(|it| [(it, false), (it, true)])
     {
         site.wait(MOMENT);
@@ -167,7 +170,7 @@ fn quota_holds_is_reported_and_has_a_way_out(site: &mut Site) {
     }
 }
 
-fn numbered_write_keeps_its_outcome_when_the_keyspace_is_full(site: &mut Site) {
+fn idempotent_write_keeps_its_outcome_when_the_keyspace_is_full(site: &mut Site) {
     for client in site.clients() {
         let mut applied = client.large_write(site, KEY);
         applied.sequence = Some((site.cluster.asks, 1));
@@ -187,7 +190,7 @@ fn numbered_write_keeps_its_outcome_when_the_keyspace_is_full(site: &mut Site) {
     }
 }
 
-fn full_keyspace_takes_writes_that_shrink_data_or_release_a_lock(site: &mut Site) {
+fn full_keyspace_accepts_writes_that_shrink_data_or_release_a_lock(site: &mut Site) {
     for client in site.clients() {
         let release = client.lock(site, "/lock").unwrap();
         let refused = client.fill(site, false);
@@ -230,11 +233,11 @@ fn set_quota(site: &mut Site, keyspace: Keyspace, quota: Option<u64>) {
     site.wait(MOMENT);
 }
 
-/// The quota of `default` is a flag of the servers.
-fn higher_quota_makes_room(site: &mut Site) {
+/// `default` is skipped, because its quota is set by a server flag.
+fn raising_the_quota_allows_writes_again(site: &mut Site) {
     for client in site.clients().into_iter().filter(|it| it.keyspace != Keyspace::Default) {
         let refused = client.fill(site, false);
-        // Idle groups become quiescent meanwhile.
+        // Let idle groups quiesce.
         site.wait(Duration::from_secs(3));
         set_quota(site, client.keyspace, Some(2 * QUOTA));
         client.disarm(site);
@@ -245,7 +248,7 @@ fn higher_quota_makes_room(site: &mut Site) {
 }
 
 #[test]
-fn restored_keyspace_keeps_its_quota_its_alarm_and_the_way_out() {
+fn restored_keyspace_keeps_its_quota_and_alarm_and_can_recover() {
     let site = &mut Site::founded(1);
     set_quota(site, Keyspace::ManyShards, Some(QUOTA / 2));
     let clients = Keyspace::ALL.map(|keyspace| Client { keyspace, at: 0 });
@@ -262,7 +265,7 @@ fn restored_keyspace_keeps_its_quota_its_alarm_and_the_way_out() {
     }
 }
 
-/// The small node neither proposes the writes nor needs to lead.
+/// The node with little memory does not propose the writes, and does not have to be the leader.
 #[test]
 fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
     const SMALL: usize = 2;
@@ -300,7 +303,7 @@ fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
 }
 
 #[test]
-fn corrupt_alarm_refuses_writes_until_it_is_disarmed() {
+fn corrupt_alarm_rejects_writes_until_it_is_disarmed() {
     let site = &mut Site::new(History::Founded);
     for client in site.clients().into_iter().filter(|it| latches(it.keyspace)) {
         let alarm = Alarm { member: 7, kind: AlarmKind::Corrupt };
@@ -312,7 +315,7 @@ fn corrupt_alarm_refuses_writes_until_it_is_disarmed() {
 }
 
 #[test]
-fn write_that_fits_is_taken_after_a_larger_one_was_refused() {
+fn write_that_fits_is_accepted_after_a_larger_one_was_rejected() {
     let site = &mut Site::founded(1);
     let large = "v".repeat(QUOTA as usize * 3 / 5);
     for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
@@ -323,9 +326,10 @@ fn write_that_fits_is_taken_after_a_larger_one_was_refused() {
     }
 }
 
-/// The leaders have plenty of memory, and the data alone fits the small node many times.
+/// The leaders have plenty of memory, and the data without its history would fit on the small node
+/// many times over.
 #[test]
-fn history_is_compacted_before_it_fills_the_memory_of_any_holder() {
+fn history_is_compacted_before_it_fills_the_memory_of_any_replica() {
     const LIMIT: u64 = 200_000;
     let site = &mut Site::founded(3);
     site.cluster.options = |name: &str, seed| {
@@ -345,9 +349,10 @@ fn history_is_compacted_before_it_fills_the_memory_of_any_holder() {
     }
 }
 
-/// The leader cleared the alarm at once, because it judged by the memory that was free at its last tick.
+/// Regression test: the leader cleared the alarm immediately, because it used the free memory
+/// measured at its last tick.
 #[test]
-fn memory_alarm_lasts_if_the_limit_is_reached_between_two_ticks() {
+fn memory_alarm_persists_if_the_limit_is_reached_between_two_ticks() {
     for keyspace in Keyspace::ALL {
         let site = &mut Site::founded(1);
         site.cluster.options = |name: &str, seed| BootOptions {

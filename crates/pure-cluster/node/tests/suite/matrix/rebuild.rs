@@ -1,4 +1,5 @@
-//! A keyspace gets new shards while the cluster serves: it is reshaped, restored or recovered.
+//! Tests online rebuilds, in which a keyspace gets new shards because it is reshaped, restored or
+//! recovered.
 
 #![expect(
     clippy::result_large_err,
@@ -28,7 +29,10 @@ use node::state::restore::StateRestore;
 use recovery::backup::{Found, ShardUpload};
 use std::time::Duration;
 
-rows!(a_reshape_keeps_keys_locks_and_numbered_writes, a_restore_replaces_the_data_and_delays_locks,);
+rows!(
+    a_reshape_keeps_keys_locks_and_idempotent_writes,
+    a_restore_replaces_the_data_and_delays_locks,
+);
 
 const NAMED: [Keyspace; 4] =
     [Keyspace::OneShard, Keyspace::ManyShards, Keyspace::ZooKeeper, Keyspace::Consul];
@@ -62,7 +66,8 @@ fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
     }
 }
 
-/// Begins a rebuild with another protocol, and with another number of shards if there are several.
+/// Starts a rebuild that changes the protocol. For a sharded keyspace, it also changes the number
+/// of shards.
 fn try_begin(site: &mut Site, keyspace: Keyspace, plan: RebuildPlan) -> Result<Index, Response> {
     let protocol = ProtocolKind::ALL.iter().copied().find(|it| *it != protocol());
     let shards = match groups(site, keyspace).len() {
@@ -90,7 +95,8 @@ fn reshape(site: &mut Site, keyspace: Keyspace) {
     assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
 }
 
-/// Twice, so that they have their former numbers of shards.
+/// Reshapes all named keyspaces. The sharded one is reshaped twice, so that it ends up with its
+/// original shard count.
 pub(super) fn reshape_all(site: &mut Site) {
     NAMED.into_iter().chain([Keyspace::ManyShards]).for_each(|it| reshape(site, it));
 }
@@ -99,7 +105,7 @@ fn read(site: &mut Site, client: Client, key: &str) -> Option<String> {
     client.read(site, key, LINEARIZABLE).unwrap().map(|it| String::from_utf8(it.into()).unwrap())
 }
 
-fn a_reshape_keeps_keys_locks_and_numbered_writes(site: &mut Site) {
+fn a_reshape_keeps_keys_locks_and_idempotent_writes(site: &mut Site) {
     for keyspace in NAMED {
         let client = site.client(keyspace, WayIn::Follower).unwrap();
         let release = client.lock(site, "/lock").unwrap();
@@ -124,7 +130,7 @@ fn a_reshape_keeps_keys_locks_and_numbered_writes(site: &mut Site) {
         let ended = (watch, WatchEvent::Error(Unavailable::Rebuilding.into()));
         site.cluster.run(|it| it.watched.contains(&ended));
         for mut command in release {
-            // Its client connects again after a rebuild.
+            // A ZooKeeper client reconnects after a rebuild.
             if let any_model::Command::ZooKeeper(zookeeper::Command::Close { session }) =
                 &mut command
             {
@@ -161,7 +167,7 @@ fn saved(site: &mut Site, keyspace: Keyspace) -> Vec<ShardUpload> {
     all.into_iter().map(shard).collect()
 }
 
-/// Leaves out the first `skipped` pages.
+/// Uploads the shards, omitting the first `skipped` pages.
 fn upload(site: &mut Site, rebuild: Index, shards: Vec<ShardUpload>, skipped: usize) {
     let fingerprint = shards.iter().map(ShardUpload::fingerprint).reduce(|a, b| a.and(b)).unwrap();
     for page in shards.into_iter().flatten().skip(skipped) {
@@ -210,7 +216,7 @@ fn restore_with_delay(site: &mut Site, keyspace: Keyspace, delay: Duration) {
     assert_eq!(await_end(site), RebuildStage::Done, "{keyspace:?}");
 }
 
-/// Only the memory of the replicas knew how long they had waited.
+/// Regression test: the elapsed part of the lock delay was only tracked in the replicas' memory.
 #[test]
 fn a_restart_neither_repeats_nor_shortens_the_lock_delay() {
     let site = &mut Site::founded(3);
@@ -226,7 +232,7 @@ fn a_restart_neither_repeats_nor_shortens_the_lock_delay() {
 }
 
 #[test]
-fn the_lock_delay_can_be_lifted_at_any_member() {
+fn the_lock_delay_can_be_lifted_through_any_member() {
     let site = &mut Site::new(History::Founded);
     for keyspace in NAMED {
         restore_with_delay(site, keyspace, Duration::MAX);
@@ -234,7 +240,7 @@ fn the_lock_delay_can_be_lifted_at_any_member() {
         let client = Client { keyspace, at };
         assert_eq!(client.lock(site, "/lock").err(), Some(LOCKS_DELAYED));
         assert_eq!(site.cluster.answer(at, plain(Body::AllowLocks(keyspace.id()))), Response::Done);
-        // Some of them are in each shard.
+        // Use enough locks to have some in each shard.
         (0..8).for_each(|it| drop(client.lock(site, &format!("/lock-{it}")).unwrap()));
     }
 }
@@ -250,9 +256,9 @@ fn step(site: &mut Site, group: GroupId, rebuild: Index, phase: ShardPhase) {
     assert_eq!(site.cluster.answer(at, request), Response::Done);
 }
 
-/// The upload never ends, so the steps are those of the test.
+/// The upload never finishes, so the test controls each step of the rebuild.
 #[test]
-fn a_sealed_shard_takes_no_write_and_a_retired_one_serves_no_read_until_the_rebuild_is_cancelled() {
+fn a_sealed_shard_rejects_writes_and_a_retired_one_rejects_reads_until_a_cancel() {
     let site = &mut Site::new(History::Founded);
     let keyspace = Keyspace::OneShard;
     let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
@@ -287,7 +293,7 @@ fn a_sealed_shard_takes_no_write_and_a_retired_one_serves_no_read_until_the_rebu
 }
 
 #[test]
-fn an_upload_that_lacks_a_page_leaves_the_keyspace_as_it_was() {
+fn an_upload_with_a_missing_page_leaves_the_keyspace_unchanged() {
     let site = &mut Site::new(History::Founded);
     let keyspace = Keyspace::OneShard;
     let old = groups(site, keyspace);
@@ -299,10 +305,10 @@ fn an_upload_that_lacks_a_page_leaves_the_keyspace_as_it_was() {
     site.assert_serves();
 }
 
-/// It cannot be replaced while a shard that it held has no quorum.
+/// The member cannot be replaced while one of its former shards has no quorum.
 #[test]
 #[ignore = "long"]
-fn new_shards_avoid_a_member_on_an_empty_disk() {
+fn new_shards_avoid_a_member_with_a_wiped_disk() {
     let site = &mut Site::founded(5);
     site.settle();
     let keyspace = Keyspace::ManyShards;
@@ -356,7 +362,8 @@ fn enable_authentication(site: &mut Site) {
     assert!(matches!(change_users(site, begin), Response::Users(Ok(_))));
 }
 
-/// Whether the shard itself knows the last revocation, so that it refuses the requests of nodes that do not.
+/// Returns true if the shard itself knows the latest revocation, and therefore rejects requests
+/// from nodes that do not.
 fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
     let group = site.group(keyspace);
     let request = Request::new(
@@ -402,7 +409,7 @@ fn a_revocation_is_pending_in_a_shard_without_a_quorum_until_it_has_a_leader_aga
 }
 
 #[test]
-fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
+fn new_shards_reject_requests_authorized_before_the_last_revocation() {
     let site = &mut Site::new(History::Founded);
     let keyspace = Keyspace::OneShard;
     enable_authentication(site);
@@ -418,7 +425,8 @@ fn new_shards_refuse_what_was_authorized_before_the_last_revocation() {
     assert!(is_fenced(site, keyspace));
 }
 
-/// The holders of the shard of [`KEY`] apart from one, which is the first node if that is among them.
+/// Returns all but one of the nodes that hold the shard of [`KEY`]. The node with the lowest index
+/// is left out.
 fn majority(site: &Site, keyspace: Keyspace) -> Vec<usize> {
     let mut holders =
         [site.nodes(keyspace, WayIn::Leader), site.nodes(keyspace, WayIn::Follower)].concat();
@@ -426,7 +434,7 @@ fn majority(site: &Site, keyspace: Keyspace) -> Vec<usize> {
     holders.split_off(1)
 }
 
-/// Recovers the shards that these nodes hold together.
+/// Returns a plan that recovers the shards shared by these stopped nodes.
 fn recovery_plan(site: &Site, keyspace: Keyspace, stopped: &[usize]) -> RebuildPlan {
     let removed: Vec<NodeId> = stopped.iter().map(|at| id(&site.cluster, *at)).collect();
     let survivor = |nodes: &[NodeId]| nodes.iter().copied().find(|it| !removed.contains(it));
@@ -445,9 +453,10 @@ fn recovery_plan(site: &Site, keyspace: Keyspace, stopped: &[usize]) -> RebuildP
     }
 }
 
-/// It would have stood for its whole shard, and a backup was ignored.
+/// Regression test: the incomplete replica would have been used for its whole shard, and a backup
+/// was ignored.
 #[test]
-fn a_replica_that_lacks_some_items_is_no_survivor() {
+fn an_incomplete_replica_does_not_count_as_a_survivor() {
     let site = &mut Site::founded(7);
     site.settle();
     let keyspace = Keyspace::OneShard;
@@ -466,9 +475,10 @@ fn a_replica_that_lacks_some_items_is_no_survivor() {
     assert_eq!(held.iter().find(|it| it.group == new).unwrap().last.index, Index::ZERO);
 }
 
-/// Clients of release 0.2 do not know that there are two hashing rules, so they would upload keys to the wrong shards.
+/// Release 0.2 clients do not know that there are two hashing rules, so they would upload keys to
+/// the wrong shards.
 #[test]
-fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_under_the_other() {
+fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_that_use_the_other() {
     let site = &mut Site::new(History::Founded);
     let keyspace = Keyspace::ManyShards;
     let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
@@ -488,7 +498,7 @@ fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_under_the_other() {
     assert_eq!(begin(site, recovery), Err(outdated));
 }
 
-/// An operator who could not reach the holders took them for lost.
+/// Regression test: an operator who could not reach the replicas assumed that they were lost.
 #[test]
 fn a_shard_that_has_a_leader_is_not_recovered() {
     let site = &mut Site::new(History::Founded);
@@ -550,7 +560,8 @@ fn recover_from_survivor(site: &mut Site, keyspace: Keyspace) {
     writer.lock(site, "/lock").unwrap();
 }
 
-/// The coordinator repeats a switch whose response was lost, and waited for ever.
+/// Regression test: the coordinator retries a switch whose response was lost, and used to wait
+/// forever for the retry.
 #[test]
 fn a_switch_may_be_repeated_but_not_cancelled() {
     let site = &mut Site::new(History::Founded);
@@ -567,7 +578,7 @@ fn a_switch_may_be_repeated_but_not_cancelled() {
 }
 
 #[test]
-fn the_new_shard_of_a_closed_cluster_is_left_to_administrators() {
+fn only_administrators_can_access_the_new_shard_of_a_closed_cluster() {
     let site = &mut Site::founded(3);
     closed::close_at(site, 0);
     try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul)).unwrap();

@@ -1,4 +1,4 @@
-//! The cluster repairs itself, and every move ends.
+//! Tests that the cluster repairs itself automatically, and that every shard move finishes.
 
 use super::site::REPLACE_AFTER;
 use super::{Keyspace, Site, WayIn, rows};
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 rows!(
     replicas_follow_the_size_of_the_cluster,
-    dead_holders_are_replaced_while_members_are_left,
-    member_that_only_the_metadata_leader_cannot_hear_is_not_dead,
-    member_can_be_drained_while_three_are_left,
+    dead_replicas_are_replaced_while_spare_members_remain,
+    a_member_unreachable_only_from_the_metadata_leader_is_not_dead,
+    a_member_can_be_drained_while_three_remain,
 );
 
 fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
@@ -30,12 +30,12 @@ fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
     }
 }
 
-/// The largest cluster loses one member, and then two at once although only one is spare.
-fn dead_holders_are_replaced_while_members_are_left(site: &mut Site) {
+/// The largest cluster loses one member, and then two at once while it has only one spare.
+fn dead_replicas_are_replaced_while_spare_members_remain(site: &mut Site) {
     let rounds: &[usize] = if site.running().len() == 9 { &[1, 2] } else { &[1] };
     let wanted = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     for deaths in rounds {
-        // The keyspace with one shard always has a spare member.
+        // The single-shard keyspace always has a spare member.
         let holders = site.nodes(Keyspace::Consul, WayIn::Follower);
         let of_one_shard = site.nodes(Keyspace::OneShard, WayIn::Follower)[0];
         let others = holders
@@ -55,7 +55,7 @@ fn dead_holders_are_replaced_while_members_are_left(site: &mut Site) {
     site.assert_serves();
 }
 
-fn member_that_only_the_metadata_leader_cannot_hear_is_not_dead(site: &mut Site) {
+fn a_member_unreachable_only_from_the_metadata_leader_is_not_dead(site: &mut Site) {
     let leads =
         |at: &usize| site.cluster.nodes[*at].as_ref().unwrap().lane.leads(GroupId::METADATA);
     let (leaders, others): (Vec<_>, Vec<_>) = site.running().into_iter().partition(leads);
@@ -64,8 +64,8 @@ fn member_that_only_the_metadata_leader_cannot_hear_is_not_dead(site: &mut Site)
     assert!(metadata(&site.cluster).members().all().all(|it| it.presence == Presence::Up));
 }
 
-/// Automatic numbers of replicas fall with the members that may hold shards.
-fn member_can_be_drained_while_three_are_left(site: &mut Site) {
+/// Automatic replica counts decrease with the number of members that may hold shards.
+fn a_member_can_be_drained_while_three_remain(site: &mut Site) {
     let node = id(&site.cluster, 1);
     let drain = Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true });
     let response = site.cluster.answer(0, plain(drain));

@@ -1,4 +1,4 @@
-//! A change of the list of servers is complete when the list says so, for every keyspace.
+//! Tests that once the server list shows a change, the change is complete in every keyspace.
 
 use super::site::{History, REPLACE_AFTER, Site};
 use crate::harness::plain;
@@ -10,7 +10,7 @@ use model::servers::{Leaving, Reconfiguration, Server};
 use node::event::{Body, MemberChange, MemberError, Response};
 use std::time::Duration;
 
-/// The line of the node at this position.
+/// Returns the server list entry for the node at this index.
 fn line(site: &Site, at: usize) -> Server {
     let metadata = metadata(&site.cluster);
     let urls = &metadata.members().get(id(&site.cluster, at)).unwrap().peer_urls;
@@ -29,7 +29,7 @@ fn reconfigure(site: &mut Site, joining: Vec<Server>, leaving: Leaving) -> Resul
     ask(site, MemberChange::Reconfigure(Reconfiguration { version: None, joining, leaving }))
 }
 
-/// Waits as the reply to a `reconfig` does, and then kills these nodes at once.
+/// Waits for as long as a `reconfig` response would, and then immediately kills these nodes.
 fn complete_and_kill(site: &mut Site, nodes: impl IntoIterator<Item = usize>) {
     let list = |it: &crate::harness::Cluster| {
         it.nodes[0].as_ref().unwrap().lane.metadata().unwrap().server_list()
@@ -54,13 +54,13 @@ fn shrinks_to_one(history: History) {
 }
 
 #[test]
-fn servers_that_have_left_can_be_stopped_at_once() {
+fn servers_that_have_left_can_be_stopped_immediately() {
     shrinks_to_one(History::Founded);
 }
 
 #[test]
 #[ignore = "long"]
-fn servers_that_have_left_can_be_stopped_at_once_after_every_history() {
+fn servers_that_have_left_can_be_stopped_immediately_after_every_history() {
     [History::Grown, History::Shrunk, History::Restored].into_iter().for_each(shrinks_to_one);
 }
 
@@ -114,7 +114,7 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
     assert_eq!(metadata(&site.cluster).members().all().count(), 2);
     site.assert_serves();
 
-    // An old file neither brings it back, nor takes the number of another.
+    // A stale configuration file can neither readmit the server nor take another server's number.
     let admit = |number, url: &str| {
         MemberChange::Admit(Server { number, peer_url: url.into(), ..dead.clone() })
     };
@@ -125,9 +125,10 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
     assert!(list.version > recorded && list.servers.len() == 3, "{list:?}");
 }
 
-/// The new participants were counted, although none of them can get a vote once the old voters are cut off.
+/// Regression test: the new participants were counted toward the quorum, although none of them can
+/// get a vote once the old voters are unreachable.
 #[test]
-fn most_voters_cannot_move_at_once() {
+fn a_majority_of_voters_cannot_be_replaced_at_once() {
     let mut site = Site::founded(3);
     let first = [1, 2].map(|at| line(&site, at));
     grow(&mut site.cluster, 6, false);
@@ -142,9 +143,10 @@ fn most_voters_cannot_move_at_once() {
     assert_eq!(refused, Err(MemberError::ListWithoutQuorum));
 }
 
-/// A drain of another member was accepted right after the change, and the server that had left stayed for ever.
+/// Regression test: a drain of another member was accepted right after the change, and the
+/// departing server was never removed.
 #[test]
-fn a_server_is_drained_by_the_entry_in_which_it_leaves() {
+fn a_server_is_drained_by_the_same_entry_that_records_its_departure() {
     let site = Site::founded(3);
     let mut metadata = metadata(&site.cluster).clone();
     let leaving = Leaving::These(vec![line(&site, 2).number]);
@@ -158,9 +160,9 @@ fn unlist(numbers: Vec<u64>) -> MemberChange {
     MemberChange::Reconfigure(Reconfiguration { version: None, joining: Vec::new(), leaving })
 }
 
-/// The change was recorded, could not finish, and held up all later ones.
+/// Regression test: the change was recorded but could not finish, which blocked all later changes.
 #[test]
-fn no_live_server_begins_to_leave_just_after_another_has_begun_to_hang() {
+fn no_live_server_starts_to_leave_right_after_another_server_hangs() {
     let mut site = Site::founded(3);
     let node = id(&site.cluster, 1);
     let changes = [
@@ -179,7 +181,7 @@ fn no_live_server_begins_to_leave_just_after_another_has_begun_to_hang() {
     }
 }
 
-/// Three servers, of which one hangs as soon as the departure of another is recorded.
+/// Three servers, one of which hangs as soon as another's departure is recorded.
 struct StalledDeparture {
     site: Site,
     leader: usize,
@@ -225,25 +227,26 @@ impl StalledDeparture {
     }
 }
 
-/// Every group began a joint configuration that needed the voter that hung.
+/// Regression test: every group entered a joint configuration that needed the hung voter.
 #[test]
-fn a_leaving_server_keeps_its_votes_until_a_hanging_one_returns() {
+fn a_leaving_server_keeps_its_votes_until_a_hung_server_returns() {
     let mut stalled = StalledDeparture::new();
     stalled.site.cluster.start(stalled.hanging);
     stalled.assert_ends();
 }
 
-/// The removal waited for the vote that could not move without it.
+/// Regression test: the removal waited for a vote change that could not finish without the removal.
 #[test]
-fn a_hanging_server_can_be_removed_while_a_departure_waits_for_it() {
+fn a_hung_server_can_be_removed_while_a_departure_waits_for_it() {
     let mut stalled = StalledDeparture::new();
     stalled.remove_hanging();
     stalled.assert_ends();
 }
 
-/// Its replica of `default` was dormant, so it never learned which votes were moving, and accepted no removal.
+/// Regression test: the server's replica of `default` was dormant, so it never learned which votes
+/// were moving and rejected all removals.
 #[test]
-fn a_leaving_server_that_leads_only_the_metadata_removes_a_hanging_one() {
+fn a_leaving_server_that_leads_only_the_metadata_group_can_remove_a_hung_server() {
     let mut site = Site::founded(3);
     site.settle();
     let leader = site.cluster.leader();
@@ -258,14 +261,14 @@ fn a_leaving_server_that_leads_only_the_metadata_removes_a_hanging_one() {
     assert!(lane(&site.cluster, leaving).leads(GroupId::METADATA));
     assert!(lane(&site.cluster, leader).leads(GroupId::DEFAULT));
     let mut stalled = StalledDeparture::of(site);
-    // A further change of roles outdates what the leader saw before it became a standby.
+    // Another role change invalidates the state that the leader saw before it became a standby.
     stalled.ask(MemberChange::Add { peer_urls: vec!["http://new:2380".into()], learner: true });
     stalled.remove_hanging();
     stalled.assert_ends();
 }
 
 #[test]
-fn a_newcomer_replaces_a_hanging_server_while_a_departure_waits_for_it() {
+fn a_new_server_replaces_a_hung_server_while_a_departure_waits_for_it() {
     let mut stalled = StalledDeparture::new();
     super::transitions::start(&mut stalled.site, stalled.leader, super::transitions::join);
     stalled.assert_ends();

@@ -1,4 +1,5 @@
-//! Every member serves, by what is true and not by what was planned.
+//! Tests that every member serves requests based on the actual placement of shards, not the planned
+//! one.
 
 use super::driver::KEY;
 use super::{Client, Keyspace, Site, WayIn, rows};
@@ -6,16 +7,17 @@ use node::event::{Consistency, WatchEvent};
 use std::time::Duration;
 
 rows!(
-    every_way_in_writes_reads_and_watches,
-    writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers,
-    weak_reads_at_one_node_never_go_back,
-    watches_go_on_soon_after_the_leader_falls_silent,
+    every_entry_point_writes_reads_and_watches,
+    writes_reach_the_new_leader_when_the_old_one_loses_its_followers,
+    weak_reads_on_one_node_are_monotonic,
+    watches_resume_soon_after_the_leader_becomes_unresponsive,
 );
 
-/// Long enough for a leader to notice that it has no quorum, and for its followers to elect another.
+/// Enough time for a leader to notice that it has lost its quorum, and for its followers to elect a
+/// new leader.
 const FAILOVER: Duration = Duration::from_secs(3);
 
-fn every_way_in_writes_reads_and_watches(site: &mut Site) {
+fn every_entry_point_writes_reads_and_watches(site: &mut Site) {
     for client in site.clients() {
         let watch = client.watch(site, KEY);
         let value = format!("{client:?}");
@@ -28,7 +30,7 @@ fn every_way_in_writes_reads_and_watches(site: &mut Site) {
     }
 }
 
-fn writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers(site: &mut Site) {
+fn writes_reach_the_new_leader_when_the_old_one_loses_its_followers(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
         let leader = site.nodes(keyspace, WayIn::Leader)[0];
@@ -42,8 +44,9 @@ fn writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers(sit
     }
 }
 
-/// The client loses the replicas that have the new value, and reaches only one that has the old.
-fn weak_reads_at_one_node_never_go_back(site: &mut Site) {
+/// The client is cut off from the replicas with the new value, and can only reach one with the old
+/// value.
+fn weak_reads_on_one_node_are_monotonic(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
         let mut current = site.nodes(keyspace, WayIn::Follower);
@@ -69,7 +72,7 @@ fn weak_reads_at_one_node_never_go_back(site: &mut Site) {
     }
 }
 
-fn watches_go_on_soon_after_the_leader_falls_silent(site: &mut Site) {
+fn watches_resume_soon_after_the_leader_becomes_unresponsive(site: &mut Site) {
     for keyspace in Keyspace::ALL {
         let leader = site.nodes(keyspace, WayIn::Leader)[0];
         let writer = site.client(keyspace, WayIn::Follower).unwrap();

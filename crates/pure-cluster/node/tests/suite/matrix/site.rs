@@ -1,4 +1,4 @@
-//! The clusters of the matrix: their histories, and the ways into them.
+//! The clusters of the matrix, with their histories and entry points.
 
 use super::driver::KEY;
 use super::{Client, Keyspace};
@@ -13,32 +13,34 @@ use node::event::{Body, Consistency, KeyRange, Response};
 use node::lane::boot::{BootOptions, RepairPolicy};
 use std::time::Duration;
 
-/// How long a member may be silent before others take its place.
+/// How long a member may be unresponsive before it is replaced.
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// The quota of every keyspace.
 pub(super) const QUOTA: u64 = 120_000;
-/// The work of a keyspace in one turn. A small request can use it up within that quota.
+/// A keyspace's work budget per turn. A small request can exhaust it without exceeding the quota.
 pub(super) const WORK_PER_TURN: u64 = 128 << 10;
 
-/// How a cluster came to be.
+/// The way in which a cluster reached its current state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum History {
-    /// It was founded with four members.
+    /// Bootstrapped with four members.
     Founded,
-    /// It got its keyspaces as one member, and grew to nine.
+    /// The keyspaces were created on one member, and the cluster then grew to nine.
     Grown,
-    /// It got them as seven members, and shrank to five.
+    /// The keyspaces were created on seven members, and the cluster then shrank to five.
     Shrunk,
-    /// It was restored to three encrypted members from the backup of one, and got a fourth.
+    /// Restored from a single member's backup to three encrypted members, and then extended with a
+    /// fourth.
     Restored,
-    /// It was founded with four plain members, and encrypted by a rolling restart.
+    /// Bootstrapped with four unencrypted members, and then encrypted with a rolling restart.
     Encrypted,
-    /// It was founded with four members, and each named keyspace got new shards with another protocol.
+    /// Bootstrapped with four members. Each named keyspace was then rebuilt with a different
+    /// protocol.
     Rebuilt,
 }
 
-/// What the node of a client is to the shard of [`KEY`].
+/// The role that a client's node has in the shard of [`KEY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WayIn {
     Leader,
@@ -50,7 +52,7 @@ impl WayIn {
     pub(super) const ALL: [Self; 3] = [Self::Leader, Self::Follower, Self::WithoutReplica];
 }
 
-/// A settled cluster that has all keyspaces.
+/// A settled cluster with all keyspaces.
 pub(super) struct Site {
     pub(super) cluster: Cluster,
 }
@@ -67,7 +69,8 @@ pub(super) fn site_options(name: &str, seed: u64) -> BootOptions {
     }
 }
 
-/// Nearly all values of etcd's keyspaces stay on disk, and the cache holds two.
+/// Returns options with encryption enabled. Nearly all etcd values stay on disk, and the cache
+/// holds two of them.
 fn encrypted_options(name: &str, seed: u64) -> BootOptions {
     BootOptions {
         master_keys: master(1, &[]),
@@ -132,7 +135,7 @@ impl Site {
         self.cluster.run(Cluster::led);
     }
 
-    /// Restarts one node after the other with a key, and waits until no plaintext is left.
+    /// Performs a rolling restart with a key, and waits until no plaintext is left.
     pub(super) fn encrypt(&mut self) {
         self.cluster.options = encrypted_options;
         for at in self.running() {
@@ -143,7 +146,8 @@ impl Site {
         self.cluster.run(is_encrypted);
     }
 
-    /// Waits until no vote and no shard has moved for some seconds, in which the leaders take their places too.
+    /// Waits until no vote or shard has moved for several seconds, which also gives the planned
+    /// leaders time to take over.
     pub(super) fn settle(&mut self) {
         for _ in 0..20 {
             self.cluster.run(is_settled);
@@ -160,12 +164,12 @@ impl Site {
         wait(&mut self.cluster, time);
     }
 
-    /// The nodes that run.
+    /// Returns the running nodes.
     pub(super) fn running(&self) -> Vec<usize> {
         (0..self.cluster.nodes.len()).filter(|at| self.cluster.nodes[*at].is_some()).collect()
     }
 
-    /// The group that holds [`KEY`].
+    /// Returns the group that holds [`KEY`].
     pub(super) fn group(&self, keyspace: Keyspace) -> GroupId {
         let Some(it) = metadata(&self.cluster).keyspaces().get(keyspace.id()) else {
             return GroupId::DEFAULT;
@@ -173,12 +177,12 @@ impl Site {
         it.shards[it.spread().of_range(&KeyRange::One(KEY.into())).unwrap()].group
     }
 
-    /// The number of that group's voters.
+    /// Returns the number of voters in the group that holds [`KEY`].
     pub(super) fn voters(&self, keyspace: Keyspace) -> usize {
         voters(&self.cluster, self.group(keyspace)).expect("the group has a leader").len()
     }
 
-    /// The running nodes that are this way in.
+    /// Returns the running nodes that have this role.
     pub(super) fn nodes(&self, keyspace: Keyspace, way: WayIn) -> Vec<usize> {
         let group = self.group(keyspace);
         let way_at = |at: usize| match lane(&self.cluster, at) {
@@ -189,7 +193,8 @@ impl Site {
         self.running().into_iter().filter(|at| way_at(*at) == way).collect()
     }
 
-    /// A client at the first such node. A cell does not apply if every member has a replica, and then says so.
+    /// Returns a client on the first node with this role. If the role does not apply because every
+    /// member has a replica, prints a note and returns `None`.
     pub(super) fn client(&self, keyspace: Keyspace, way: WayIn) -> Option<Client> {
         let at = self.nodes(keyspace, way).first().copied();
         if at.is_none() {
@@ -199,14 +204,15 @@ impl Site {
         at.map(|at| Client { keyspace, at })
     }
 
-    /// A client for each keyspace and each way in that applies.
+    /// Returns a client for each keyspace and each applicable entry point.
     pub(super) fn clients(&self) -> Vec<Client> {
         let cells =
             Keyspace::ALL.into_iter().flat_map(|it| WayIn::ALL.map(|way| self.client(it, way)));
         cells.flatten().collect()
     }
 
-    /// Asserts that every keyspace takes a write at every running node, and reads it back.
+    /// Asserts that every keyspace accepts a write on every running node, and that the write can be
+    /// read back.
     pub(super) fn assert_serves(&mut self) {
         for at in self.running() {
             for keyspace in Keyspace::ALL {

@@ -1,4 +1,5 @@
-//! A reply or a ready member means that every group has followed, and a newcomer takes the place of a missing voter.
+//! Tests that a successful response or a ready member means that every group has applied the
+//! change, and that a new member replaces a missing voter.
 
 use super::site::{REPLACE_AFTER, site_options};
 use super::{Client, Keyspace, Site, rows};
@@ -13,8 +14,8 @@ use node::event::{Body, ChangeObstacle, Member, MemberChange, MemberError, Respo
 use std::time::Duration;
 
 rows!(
-    no_group_counts_on_a_member_whose_removal_has_succeeded,
-    newcomer_takes_the_votes_of_a_stopped_member,
+    no_group_depends_on_a_member_whose_removal_has_succeeded,
+    a_new_member_takes_the_votes_of_a_stopped_member,
 );
 
 const UNDER_WAY: Response = Response::Unchanged(MemberError::UnderWay);
@@ -35,7 +36,7 @@ fn complete(site: &mut Site, at: usize, change: &MemberChange) {
     panic!("{change:?} does not end:{}", site.cluster.summary());
 }
 
-/// Starts a node that `change` adds at a peer URL, and waits until it is ready.
+/// Adds a node at a peer URL with `change`, starts it, and waits until it is ready.
 pub(super) fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -> usize {
     let peer_urls = vec![format!("http://{}:2380", NAMES[site.cluster.nodes.len()])];
     let Response::Joined { node, members } = ask(site, via, change(peer_urls)) else {
@@ -50,7 +51,7 @@ pub(super) const fn join(peer_urls: Vec<String>) -> MemberChange {
     MemberChange::Join { peer_urls }
 }
 
-/// The groups in which a node votes, as their leaders see it.
+/// Returns the groups in which a node is a voter, according to their leaders.
 fn votes_of(site: &Site, node: NodeId) -> Vec<GroupId> {
     let shards = metadata(&site.cluster).keyspaces().shards().map(|it| it.group);
     let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards);
@@ -63,8 +64,8 @@ fn listed(site: &mut Site, at: usize, node: NodeId) -> Option<Member> {
     members.into_iter().find(|it| it.id == node)
 }
 
-/// The member is asked to remove itself.
-fn no_group_counts_on_a_member_whose_removal_has_succeeded(site: &mut Site) {
+/// The removal request is sent to the member that is being removed.
+fn no_group_depends_on_a_member_whose_removal_has_succeeded(site: &mut Site) {
     let node = id(&site.cluster, 0);
     complete(site, 0, &MemberChange::Remove(node));
     assert_eq!(votes_of(site, node), []);
@@ -72,7 +73,7 @@ fn no_group_counts_on_a_member_whose_removal_has_succeeded(site: &mut Site) {
     site.assert_serves();
 }
 
-fn newcomer_takes_the_votes_of_a_stopped_member(site: &mut Site) {
+fn a_new_member_takes_the_votes_of_a_stopped_member(site: &mut Site) {
     let before = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     let stopped = id(&site.cluster, 0);
     site.cluster.kill(0);
@@ -88,8 +89,8 @@ fn newcomer_takes_the_votes_of_a_stopped_member(site: &mut Site) {
     site.assert_serves();
 }
 
-/// Kills the leader of a group and `count - 1` other voters, at the first event after which `permits` accepts the loss of
-/// these at the leader. Then the group must elect another one.
+/// Kills a group's leader and `count - 1` other voters as soon as `permits` reports that the leader
+/// would tolerate losing them. The group must then elect a new leader.
 fn lose_at_once(
     site: &mut Site,
     group: GroupId,
@@ -115,9 +116,10 @@ fn lose_at_once(
     site.cluster.run(|it| survivors.iter().any(|at| lane(it, *at).leads(group)));
 }
 
-/// `status` counts with these sets of voters. The leader reported the new ones while the others still needed the old ones.
+/// Regression test: `status` computes fault tolerance from these voter sets. The leader reported
+/// the new set while the other replicas still needed the old one.
 #[test]
-fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would() {
+fn a_growing_group_survives_a_failure_as_soon_as_its_leader_reports_that_it_can() {
     for founders in [2, 4] {
         for group in [GroupId::METADATA, GroupId::DEFAULT] {
             let mut site = Site { cluster: Cluster::founded(founders, site_options) };
@@ -141,9 +143,10 @@ fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would()
     }
 }
 
-/// Consul's `FailureTolerance` and ZooKeeper's `synced_followers` counted a voter as soon as its change had begun.
+/// Regression test: Consul's `FailureTolerance` and ZooKeeper's `synced_followers` counted a voter
+/// as soon as its promotion had started.
 #[test]
-fn a_keyspace_survives_a_loss_as_soon_as_its_status_counts_a_third_replica() {
+fn a_keyspace_survives_a_failure_as_soon_as_its_status_counts_a_third_replica() {
     let mut site = Site::founded(3);
     let keyspace = Keyspace::OneShard;
     let replicate = |site: &mut Site, replicas| {
@@ -164,9 +167,10 @@ fn a_keyspace_survives_a_loss_as_soon_as_its_status_counts_a_third_replica() {
     });
 }
 
-/// Consul's `FailureTolerance` and its `leave` counted the outgoing voters until the shrink was committed.
+/// Regression test: Consul's `FailureTolerance` and `leave` counted the outgoing voters until the
+/// shrink was committed.
 #[test]
-fn the_status_of_a_keyspace_tolerates_no_failure_from_the_request_of_a_shrink_on() {
+fn a_keyspace_reports_no_fault_tolerance_as_soon_as_a_shrink_is_requested() {
     let mut site = Site::founded(3);
     let keyspace = Keyspace::OneShard;
     let spare = |site: &mut Site| {
@@ -185,7 +189,7 @@ fn the_status_of_a_keyspace_tolerates_no_failure_from_the_request_of_a_shrink_on
     }
 }
 
-/// Repeats a change until the response names a member with this obstacle, and returns that member.
+/// Retries a change until the response names a member with this obstacle, and returns that member.
 fn blocker_of(site: &mut Site, change: &MemberChange, obstacle: ChangeObstacle) -> NodeId {
     let mut responses = Vec::new();
     for _ in 0..4 {
@@ -197,9 +201,10 @@ fn blocker_of(site: &mut Site, change: &MemberChange, obstacle: ChangeObstacle) 
     panic!("{change:?}: {responses:?}");
 }
 
-/// Votes move one at a time. Each of these changes waited indefinitely, and no response said for whom.
+/// Regression test: votes move one at a time, so each of these changes waited indefinitely, and no
+/// response named the blocking member.
 #[test]
-fn changes_name_the_new_member_that_died_before_it_got_its_vote() {
+fn blocked_changes_name_the_new_member_that_died_before_it_got_its_vote() {
     let options = |name: &str, seed| {
         let mut options = site_options(name, seed);
         options.repair.replace_after = None;
@@ -257,10 +262,10 @@ fn a_drain_and_a_removal_name_the_stopped_member_that_must_take_the_shards() {
     }
 }
 
-/// The replaced members soon outnumber the others, which must not look like an outage.
+/// The replaced members soon outnumber the live ones, which must not be mistaken for an outage.
 #[test]
 #[ignore = "long"]
-fn every_member_is_replaced_in_turn_as_soon_as_the_last_newcomer_is_ready() {
+fn every_member_is_replaced_in_turn_as_soon_as_the_previous_replacement_is_ready() {
     let mut site = Site::founded(3);
     for at in 0..5 {
         site.cluster.kill(at);
@@ -271,7 +276,7 @@ fn every_member_is_replaced_in_turn_as_soon_as_the_last_newcomer_is_ready() {
 }
 
 #[test]
-fn an_offline_voter_keeps_its_vote_and_an_added_member_takes_nobodys() {
+fn an_offline_voter_keeps_its_vote_and_an_added_member_takes_no_vote() {
     for is_offline in [true, false] {
         let mut site = Site::founded(3);
         let node = id(&site.cluster, 0);

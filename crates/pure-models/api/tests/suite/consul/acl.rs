@@ -1,4 +1,4 @@
-//! Tokens, roles, policies and their rules.
+//! Tests tokens, roles, policies and policy rules.
 
 use super::{Site, text_of};
 use api::consul::{Settings, TokenCheck, TokenStep, Tokens, default_policy_warning};
@@ -7,7 +7,8 @@ use model::contract::DataModel;
 use model::{Access, Consistency};
 use serde_json::{Value as Json, json};
 
-/// A site with ACLs and some data, whose caller has a token with these policies. Also the management token.
+/// Returns a site with ACLs and some data, whose caller has a token with these policies. Also
+/// returns the management token.
 fn with_policies(policies: &[&str]) -> (Site, String) {
     let mut site = Site::with_hosts(1);
     ["app/a", "app/secret/b", "app/shared", "other"]
@@ -108,9 +109,10 @@ fn invalid_acl_rules_are_rejected() {
     }
 }
 
-/// The filter's header and the index showed whether a prefix had keys, letter by letter.
+/// Regression test: the filter header and the index revealed whether a prefix had keys, so hidden
+/// keys could be guessed one character at a time.
 #[test]
-fn a_reply_is_the_same_whether_or_not_hidden_rows_exist() {
+fn a_response_is_the_same_whether_or_not_hidden_rows_exist() {
     let rules =
         r#"key_prefix "app/" { policy = "read" } key_prefix "app/secret" { policy = "deny" }"#;
     let (mut site, _) = with_policies(&[rules]);
@@ -129,7 +131,7 @@ fn a_reply_is_the_same_whether_or_not_hidden_rows_exist() {
     assert!(headers.iter().all(|(name, _)| !name.contains("filtered")), "{headers:?}");
 }
 
-/// Each write made every blocking query of an anonymous caller visit all keys.
+/// Regression test: each write made every blocking query of an anonymous caller visit all keys.
 #[test]
 fn a_list_costs_nothing_for_the_rows_that_its_caller_may_not_read() {
     use consul::{Op, Target, Verb};
@@ -160,7 +162,7 @@ fn text(value: &Json) -> String {
 }
 
 impl Site {
-    /// A site whose caller has the management token.
+    /// Returns a site whose caller has the management token.
     fn bootstrapped(acl_default_policy: Option<DefaultPolicy>) -> Self {
         let mut site = Self::new();
         site.context.settings = Settings { acl_default_policy, ..Settings::default() }.into();
@@ -176,7 +178,7 @@ impl Site {
         self.machine.query(&Query { token: Some(Secret::of(secret)), read: Read::OwnToken })
     }
 
-    /// What the front end learns about a token.
+    /// Returns the frontend's view of a token.
     fn holder(&self, secret: &str) -> api::consul::Holder {
         let check = TokenCheck {
             secret: Secret::of(secret),
@@ -194,7 +196,7 @@ impl Site {
 }
 
 #[test]
-fn a_token_has_the_rights_that_its_roles_have_now() {
+fn a_token_has_the_current_permissions_of_its_roles() {
     let mut site = Site::bootstrapped(None);
     let rules = r#"key_prefix "app/" { policy = "write" }"#;
     site.send("acl/policy", &json!({ "Name": "app", "Rules": rules }));
@@ -249,7 +251,7 @@ fn roles_and_tokens_are_found_by_name_policy_and_role() {
 }
 
 #[test]
-fn neither_a_token_nor_a_role_can_take_a_token_over_its_limit_of_links() {
+fn neither_a_token_nor_a_role_update_can_exceed_the_link_limit_of_a_token() {
     let mut site = Site::bootstrapped(None);
     let role = |name: &str, count| {
         let services: Json =
@@ -270,7 +272,7 @@ fn neither_a_token_nor_a_role_can_take_a_token_over_its_limit_of_links() {
 }
 
 #[test]
-fn a_clone_has_the_rights_and_the_expiry_of_its_original() {
+fn a_clone_has_the_permissions_and_expiry_of_its_original() {
     let mut site = Site::bootstrapped(None);
     site.send("acl/role", &json!({ "Name": "r", "Policies": [{ "Name": "global-management" }] }));
     let body = json!({
@@ -291,7 +293,7 @@ fn a_clone_has_the_rights_and_the_expiry_of_its_original() {
     assert_eq!(site.status_for(&secret, "PUT", "kv/a"), 200);
     assert_eq!(site.status_for("", "PUT", &path), 403);
 
-    // The timer that deletes the original may be late.
+    // The timer that deletes the original may fire late.
     site.context.wall_ms = 3_600_000;
     assert_eq!(text_of(&site.call("PUT", &path, "")), "ACL not found");
     site.wait(3_000_000);
@@ -299,7 +301,7 @@ fn a_clone_has_the_rights_and_the_expiry_of_its_original() {
 }
 
 #[test]
-fn the_default_policy_allow_grants_what_no_rule_matches_except_acls() {
+fn default_allow_grants_everything_that_no_rule_matches_except_acls() {
     let mut site = Site::bootstrapped(Some(DefaultPolicy::Allow));
     for key in ["a", "fixed", "secret/a", "secret/open"] {
         assert_eq!(site.status_for("", "PUT", &format!("kv/{key}")), 200);
@@ -338,7 +340,7 @@ fn the_default_policy_allow_grants_what_no_rule_matches_except_acls() {
 }
 
 #[test]
-fn the_stored_default_policy_holds_and_a_setting_that_differs_gets_a_warning() {
+fn the_stored_default_policy_wins_and_a_conflicting_setting_gets_a_warning() {
     let warnings = |site: &Site| {
         let response = site.machine.query(&Read::DefaultPolicy.into());
         [None, Some(DefaultPolicy::Allow), Some(DefaultPolicy::Deny)].map(|acl_default_policy| {
@@ -358,7 +360,7 @@ fn the_stored_default_policy_holds_and_a_setting_that_differs_gets_a_warning() {
 }
 
 #[test]
-fn a_field_that_would_have_no_effect_is_refused() {
+fn a_field_that_would_have_no_effect_is_rejected() {
     let mut site = Site::bootstrapped(None);
     site.context.wall_ms = 1500;
     let token = site.send("acl/token", &json!({ "ExpirationTTL": "1h" }));
@@ -398,13 +400,14 @@ fn a_field_that_would_have_no_effect_is_refused() {
             text_of(&reply)
         );
     }
-    // A client may send back what it has got.
+    // A client may send back an object exactly as it received it.
     let read = site.get(&update);
     assert_eq!(site.send(&update, &read), read);
     assert_eq!(site.send(&update, &token), token);
 }
 
-/// A management token got status 200 with the secret `<hidden>`, which Terraform and Ansible then used.
+/// Regression test: a management token got status 200 with the secret `<hidden>`, which Terraform
+/// and Ansible then used as the secret.
 #[test]
 fn secrets_are_shown_only_to_tokens_that_may_write_acls() {
     let (mut site, root) = with_policies(&["acl = \"read\""]);
@@ -421,7 +424,7 @@ fn secrets_are_shown_only_to_tokens_that_may_write_acls() {
     assert_ne!(clone["SecretID"], token["SecretID"]);
     assert!(site.get("acl/tokens").to_string().contains(&root));
 
-    // `None` stands for a user, whose roles may allow only reading.
+    // `None` represents a user, whose roles may only allow reading.
     for caller in [reader, None] {
         site.context.secret = caller;
         assert_eq!(site.get(&path)["SecretID"], "<hidden>");
@@ -431,7 +434,7 @@ fn secrets_are_shown_only_to_tokens_that_may_write_acls() {
 }
 
 #[test]
-fn a_secret_from_before_version_3_is_stored_when_an_update_gives_it() {
+fn a_secret_from_before_version_3_is_stored_when_an_update_provides_it() {
     let (mut site, root) = with_policies(&[]);
     site.context.secret = Some(root);
     site.version = model::Version::V2;
@@ -444,9 +447,10 @@ fn a_secret_from_before_version_3_is_stored_when_an_update_gives_it() {
     assert_eq!(site.get(&path)["SecretID"], token["SecretID"]);
 }
 
-/// An agent repeats a write whose response was lost. The client then got status 200, and `<hidden>` as its secret.
+/// Regression test: an agent retries a write whose response was lost. The client then got status
+/// 200 with `<hidden>` as its secret.
 #[test]
-fn a_repeated_creation_of_a_token_fails_if_its_secret_is_lost() {
+fn a_retried_token_creation_fails_if_its_secret_is_lost() {
     fn assert_fails(site: &mut Site, path: &str) {
         let write = |site: &Site| match site.route("PUT", path, "{}").unwrap() {
             api::consul::Call::Write { command, render } => (command, render),

@@ -1,4 +1,4 @@
-//! An agent runs its host's checks, and keeps the catalog equal to what it holds.
+//! Tests that an agent runs its host's checks and keeps the catalog in sync with its local state.
 
 use super::dns::address_count;
 use super::site::PROBES_MAX;
@@ -9,7 +9,7 @@ use consul::Health::{Critical, Passing, Warning};
 use model::contract::DataModel;
 use serde_json::{Value as Json, json};
 
-/// A service with a probe every second, and with these further fields of its check.
+/// Returns a service that is probed every second. `check` contains extra fields for its check.
 fn probed(name: &str, mut check: Json) -> Json {
     check["TCP"] = "127.0.0.1:80".into();
     check["Interval"] = "1s".into();
@@ -25,16 +25,16 @@ fn files(services: &[Json]) -> Change {
     Change::Files(services.iter().map(|it| (read(it), Owner::Files)).collect())
 }
 
-/// Returns the status of the reply.
+/// Reloads the agent with these services, and returns the response status.
 fn reload(site: &mut Site, services: &[Json]) -> u16 {
     let result = site.change(0, &files(services), &Caller::default());
     site.settle();
     result.map_or_else(|reply| reply.status, |()| 200)
 }
 
-/// The servers ran the checks, and deleted a healthy service for good.
+/// Regression test: the servers ran the checks, and permanently deregistered a healthy service.
 #[test]
-fn a_healthy_service_outlives_a_partition_that_is_longer_than_its_time_to_deregister() {
+fn a_healthy_service_survives_a_partition_longer_than_its_deregister_timeout() {
     let mut site = Site::with_hosts(3);
     site.register(&probed("web", json!({ "DeregisterCriticalServiceAfter": "1m" })));
     site.wait(2000);
@@ -46,9 +46,9 @@ fn a_healthy_service_outlives_a_partition_that_is_longer_than_its_time_to_deregi
     assert_eq!(address_count(&site, "web"), 1);
 }
 
-/// An application that had restarted lost its service seconds after it had registered it.
+/// Regression test: a restarted application lost its service seconds after registering it.
 #[test]
-fn a_registration_starts_the_time_to_deregister_again() {
+fn a_registration_resets_the_deregister_timeout() {
     let mut site = Site::with_hosts(1);
     site.hosts[0].health = Critical;
     for _ in 0..2 {
@@ -61,7 +61,7 @@ fn a_registration_starts_the_time_to_deregister_again() {
 }
 
 #[test]
-fn what_happens_during_a_partition_reaches_the_catalog_afterwards() {
+fn changes_during_a_partition_reach_the_catalog_afterwards() {
     for condition in [Condition::CutOff, Condition::Deaf] {
         let mut site = Site::with_hosts(3);
         site.register(&probed("reaped", json!({ "DeregisterCriticalServiceAfter": "1m" })));
@@ -82,9 +82,9 @@ fn what_happens_during_a_partition_reaches_the_catalog_afterwards() {
     }
 }
 
-/// Newer services stayed missing, and deregistered ones returned.
+/// Regression test: newer services stayed missing, and deregistered services came back.
 #[test]
-fn the_catalog_is_right_one_heartbeat_after_a_restore() {
+fn the_catalog_is_correct_one_heartbeat_after_a_restore() {
     // In the last case the backup is older than the agent.
     for (bump, has_agent) in [(0, true), (1000, true), (0, false)] {
         let mut site = Site::with_hosts(1);
@@ -105,7 +105,7 @@ fn the_catalog_is_right_one_heartbeat_after_a_restore() {
     }
 }
 
-/// The restore brought back the index that the agent had read last.
+/// Regression test: the restore brought back the same index that the agent had last read.
 #[test]
 fn a_restore_before_the_next_heartbeat_is_noticed() {
     let changes: [fn(&mut Site); 3] = [
@@ -133,7 +133,7 @@ fn a_restore_before_the_next_heartbeat_is_noticed() {
 }
 
 #[test]
-fn an_agent_undoes_what_others_write_on_its_node() {
+fn an_agent_reverts_changes_that_others_make_to_its_node() {
     let mut site = Site::with_hosts(1);
     site.register(&with_ttl("web", "1h"));
     site.put("agent/check/pass/service:web", "");
@@ -213,7 +213,7 @@ fn a_delayed_update_cannot_undo_a_later_one() {
 }
 
 #[test]
-fn a_full_keyspace_refuses_definitions_but_takes_statuses_and_removals() {
+fn a_full_keyspace_rejects_definitions_but_accepts_statuses_and_removals() {
     let mut site = Site::with_hosts(1);
     site.register(&with_ttl("web", "1h"));
     site.register(&json!({ "Name": "old" }));
@@ -237,7 +237,7 @@ fn a_full_keyspace_refuses_definitions_but_takes_statuses_and_removals() {
 }
 
 #[test]
-fn in_a_full_keyspace_a_service_does_not_pass_for_lack_of_a_check() {
+fn in_a_full_keyspace_a_service_is_not_passing_just_because_its_check_is_missing() {
     for (path, body) in [
         ("service/maintenance/web?enable=true", ""),
         ("maintenance?enable=true", ""),
@@ -251,9 +251,9 @@ fn in_a_full_keyspace_a_service_does_not_pass_for_lack_of_a_check() {
     }
 }
 
-/// The servers dialled from afar, so a port on loopback was critical.
+/// Regression test: the servers probed remotely, so a check on a loopback port was critical.
 #[test]
-fn the_agent_of_the_host_probes_and_knows_whether_a_remote_caller_has_asked() {
+fn the_local_agent_runs_probes_and_tracks_whether_the_caller_was_remote() {
     for is_remote in [false, true] {
         let mut site = Site::with_hosts(2);
         site.context.is_remote = is_remote;
@@ -271,7 +271,7 @@ fn the_agent_of_the_host_probes_and_knows_whether_a_remote_caller_has_asked() {
 }
 
 #[test]
-fn a_status_changes_only_after_enough_results_in_a_row() {
+fn a_status_changes_only_after_enough_consecutive_results() {
     let mut site = Site::with_hosts(1);
     let thresholds = json!({ "SuccessBeforePassing": 2, "FailuresBeforeWarning": 2, "FailuresBeforeCritical": 3 });
     let service = probed("web", thresholds);
@@ -295,7 +295,7 @@ fn a_status_changes_only_after_enough_results_in_a_row() {
         site.wait(1000);
         assert_eq!(site.hosts[0].probes.len(), number + 1);
         assert_eq!(site.status("h1", "service:web"), status.name(), "after result {number}");
-        // Clients that register again and again must not reset the counts.
+        // Repeated registrations must not reset the counts.
         site.register(&service);
     }
 }
@@ -326,7 +326,7 @@ fn an_alias_follows_a_service_of_its_own_host_or_of_another() {
 }
 
 #[test]
-fn an_alias_of_another_node_outlasts_a_short_outage_but_not_that_node() {
+fn an_alias_of_another_node_survives_a_short_outage_but_not_the_loss_of_that_node() {
     let mut site = Site::with_hosts(3);
     site.put("agent/check/register", r#"{"Name":"alias","AliasNode":"h2"}"#);
     for (at, condition, ms, status) in [
@@ -358,7 +358,7 @@ fn tags_from_the_catalog_stay_only_with_enable_tag_override() {
         site.register(&service);
         assert_eq!(site.get("catalog/services"), json!({ "db": ["own"] }));
 
-        // The catalog never hears of the deregistration.
+        // The deregistration never reaches the catalog.
         site.hosts[0].condition = Condition::CutOff;
         site.wait(2000);
         site.put("agent/service/deregister/db", "");
@@ -370,7 +370,7 @@ fn tags_from_the_catalog_stay_only_with_enable_tag_override() {
 }
 
 #[test]
-fn a_restart_keeps_services_and_the_statuses_that_still_hold() {
+fn a_restart_keeps_services_and_unexpired_statuses() {
     let mut site = Site::with_hosts(3);
     site.register(&with_ttl("long", "30s"));
     site.register(&with_ttl("short", "2s"));
@@ -391,7 +391,7 @@ fn a_restart_keeps_services_and_the_statuses_that_still_hold() {
 }
 
 #[test]
-fn files_replace_what_files_have_defined_and_nothing_else() {
+fn a_reload_replaces_only_definitions_that_came_from_files() {
     let mut site = Site::with_hosts(1);
     site.register(&json!({ "Name": "client" }));
     assert_eq!(reload(&mut site, &[with_ttl("a", "1h"), with_ttl("b", "1h")]), 200);
@@ -449,7 +449,7 @@ fn more_checks_than_fit_in_one_call_are_stored_reported_and_removed() {
 }
 
 #[test]
-fn one_token_can_take_only_half_of_what_an_agent_runs() {
+fn one_token_can_use_only_half_of_the_check_capacity_of_an_agent() {
     let mut site = Site::with_hosts(1);
     let mut register = |secret: &str, number: usize| {
         let body = probed(&format!("{secret}{number}"), json!({})).to_string();
@@ -482,9 +482,9 @@ fn the_number_and_the_size_of_definitions_are_limited() {
     assert!(plan(&Vec::from_iter((0..1100).map(large))).contains("bytes of definitions"));
 }
 
-/// The first two got status 200.
+/// Regression test: the first two requests returned status 200.
 #[test]
-fn a_field_that_would_have_no_effect_is_refused() {
+fn a_field_that_would_have_no_effect_is_rejected() {
     let mut site = Site::with_hosts(1);
     site.register(&probed("web", json!({})));
     let before = [site.get("agent/services"), site.get("agent/checks")];
@@ -508,7 +508,8 @@ fn a_field_that_would_have_no_effect_is_refused() {
         assert!(reply.status == status && found.contains(text), "{body}: {} {found}", reply.status);
     }
     assert_eq!([site.get("agent/services"), site.get("agent/checks")], before);
-    // Clients send the fields that they do not use, and send back what they have got.
+    // Clients send fields that they do not use, and send back objects exactly as they received
+    // them.
     site.put("agent/service/register", r#"{"Name":"a","Connect":null,"Check":{},"Future":""}"#);
     let read = site.get("agent/service/a");
     site.register(&read);

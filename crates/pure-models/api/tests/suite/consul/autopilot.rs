@@ -1,4 +1,4 @@
-//! The health of the members, as `/v1/operator/autopilot/health` reports it.
+//! Tests member health as reported by `/v1/operator/autopilot/health`.
 
 use super::Site;
 use api::consul::{Call, Cluster, ClusterMember, Departure};
@@ -6,7 +6,8 @@ use base::NodeId;
 use placement::tolerance::{Group, VoterSet};
 use serde_json::{Value as Json, json};
 
-/// Each letter is a member: `v` votes and `l` does not; in upper case it is silent.
+/// Builds a cluster with one member per character: `v` is a voter and `l` is a learner. Upper case
+/// means that the member is unresponsive.
 fn cluster(members: &str, leader: Option<u64>) -> Cluster {
     let member = |(letter, id): (char, u64)| ClusterMember {
         is_ready: true,
@@ -63,7 +64,7 @@ fn a_cluster_is_healthy_with_a_leader_and_all_its_members() {
 }
 
 #[test]
-fn the_health_of_the_members_needs_a_right() {
+fn reading_member_health_requires_a_permission() {
     let mut site = Site::new();
     let root = site.put("acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
     assert_eq!(site.call("GET", "operator/autopilot/health", "").status, 403);
@@ -72,7 +73,7 @@ fn the_health_of_the_members_needs_a_right() {
 }
 
 #[test]
-fn a_server_that_leaves_is_removed_once_it_is_replaced_and_never_takes_the_quorum_along() {
+fn a_leaving_server_is_removed_once_it_is_replaced_and_never_breaks_the_quorum() {
     for (members, departure) in [
         ("v", Some(Departure::Stop)),
         ("vvv", Some(Departure::Stop)),
@@ -87,7 +88,7 @@ fn a_server_that_leaves_is_removed_once_it_is_replaced_and_never_takes_the_quoru
     }
 }
 
-/// Both counted only the outgoing voters of the keyspace.
+/// Regression test: both only counted the keyspace's outgoing voters.
 #[test]
 fn the_tolerance_and_leave_consider_incoming_voters_and_every_group() {
     let set = |ids: &[u64]| VoterSet::majority(ids.iter().copied().map(NodeId));

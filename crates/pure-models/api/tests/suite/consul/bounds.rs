@@ -1,4 +1,4 @@
-//! What a request to Consul's API may cost, return and leave behind.
+//! Tests the limits on the cost, response size and retained state of a Consul API request.
 
 use super::{Site, text_of};
 use api::consul::Call;
@@ -37,7 +37,8 @@ fn pair(verb: Verb, key: String, value: Vec<u8>) -> Op {
     Op::new(verb, Target::Pair { key, value: value.into(), flags: 0, session: None })
 }
 
-/// One node with 128 checks of 8 KiB, and so many instances of the service `web`.
+/// Returns a site with one node that has 128 checks of 8 KiB each, and `instances` instances of the
+/// service `web`.
 fn crowded_node(instances: usize) -> Site {
     let mut site = Site::new();
     site.put("catalog/register", r#"{"Node":"n","Address":"n"}"#);
@@ -48,13 +49,14 @@ fn crowded_node(instances: usize) -> Site {
     site
 }
 
-/// What a holder of the keyspace would encode for a member without a replica.
+/// Returns the response that a replica would encode for a member without a replica.
 fn forwarded(site: &Site, path: &str) -> Response {
     let Ok(Call::Read { query, .. }) = site.route("GET", path, "") else { panic!("{path}") };
     site.machine.query(&query)
 }
 
-/// Each instance had all checks of its node in the response of the state: 2 GB.
+/// Regression test: the state machine's response included all of a node's checks for each instance,
+/// which took 2 GB.
 #[test]
 fn a_list_of_instances_has_only_the_checks_that_it_shows() {
     let mut site = crowded_node(2000);
@@ -79,7 +81,7 @@ fn dns_gets_the_worst_check_of_each_instance() {
 }
 
 #[test]
-fn keys_are_listed_whatever_their_values_take() {
+fn keys_are_listed_regardless_of_the_size_of_their_values() {
     let mut site = Site::new();
     for number in 0..130 {
         site.apply(&txn([pair(Verb::Set, number.to_string(), vec![0; 512 << 10])]));
@@ -89,7 +91,8 @@ fn keys_are_listed_whatever_their_values_take() {
     assert_eq!(forwarded(&site, "kv/?recurse").refusal(), Some(&Refusal::TooLarge));
 }
 
-/// A control character takes six bytes of JSON. Only arrays had a limit, which was checked between their items.
+/// Regression test: a control character takes six bytes in JSON. Only arrays had a size limit, and
+/// it was only checked between items.
 #[test]
 #[ignore = "long"]
 fn json_is_bounded_where_it_is_larger_than_the_rows() {
@@ -108,9 +111,9 @@ fn json_is_bounded_where_it_is_larger_than_the_rows() {
     }
 }
 
-/// Each of the 128 operations visited every instance twice.
+/// Regression test: each of the 128 operations visited every instance twice.
 #[test]
-fn many_changes_of_a_node_visit_its_instances_once() {
+fn many_changes_to_a_node_visit_its_instances_once() {
     let mut site = crowded_node(2000);
     let status = |it: usize| [Health::Warning, Health::Passing][it % 2];
     assert!(site.apply(&txn((0..128).map(|it| set_check(0, "", status(it))))).is_ok());
@@ -120,7 +123,7 @@ fn many_changes_of_a_node_visit_its_instances_once() {
 
 /// Renaming a service rewrites all its checks.
 #[test]
-fn a_transaction_that_does_too_much_is_refused_and_changes_nothing() {
+fn a_transaction_over_the_work_limit_is_rejected_and_changes_nothing() {
     let mut site = crowded_node(1);
     assert!(site.apply(&txn((200..328).map(|it| set_check(it, "0", Health::Passing)))).is_ok());
     let before = Data::hash(&site.machine);
@@ -135,7 +138,7 @@ fn a_transaction_that_does_too_much_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_large_deletion_leaves_room_for_the_rest_of_its_transaction() {
+fn a_large_deletion_leaves_budget_for_the_rest_of_its_transaction() {
     let mut site = Site::new();
     for number in 0..20_000 {
         site.apply(&txn([pair(Verb::Set, format!("old/{number}"), Vec::new())]));
@@ -148,7 +151,8 @@ fn a_large_deletion_leaves_room_for_the_rest_of_its_transaction() {
     assert!(site.machine.last_work() > base::limits::TXN_READ_BYTES + (8 << 20));
 }
 
-/// Deletions were free of the limit also if they were undone, so 90 bytes cost every replica half a second, again and again.
+/// Regression test: deletions were exempt from the limit even if they were rolled back, so a
+/// 90-byte request could repeatedly cost every replica half a second.
 #[test]
 #[ignore = "long"]
 fn a_deletion_that_may_be_undone_counts_towards_the_limit() {
@@ -162,7 +166,7 @@ fn a_deletion_that_may_be_undone_counts_towards_the_limit() {
     let node = Target::Node(consul::Node { name: "n".into(), ..Default::default() }.into());
     for deletion in [pair(Verb::DeleteTree, "old/".into(), Vec::new()), Op::new(Verb::Delete, node)]
     {
-        // After a failure, a deletion of keys is not even begun.
+        // After a failure, a key deletion is not even started.
         let after_failure =
             if deletion.verb == Verb::DeleteTree { Refusal::Missing } else { Refusal::TooCostly };
         for (ops, refusal) in [
@@ -176,9 +180,10 @@ fn a_deletion_that_may_be_undone_counts_towards_the_limit() {
     }
 }
 
-/// Each wanted tag was compared with each tag of each instance: a second of CPU for one request.
+/// Regression test: each requested tag was compared with each tag of each instance, which took a
+/// second of CPU time per request.
 #[test]
-fn a_request_has_few_filters() {
+fn the_number_of_filters_per_request_is_limited() {
     let mut site = crowded_node(1);
     for name in ["tag", "node-meta"] {
         let path = |count| format!("catalog/service/web?{}", format!("{name}=a&").repeat(count));
@@ -186,9 +191,10 @@ fn a_request_has_few_filters() {
     }
 }
 
-/// The texts of errors were not counted: 330 refused transactions made a backup of 261 MB.
+/// Regression test: error messages were not counted, so 330 rejected transactions produced a 261 MB
+/// backup.
 #[test]
-fn cached_refusals_take_no_more_than_is_counted() {
+fn cached_rejections_use_no_more_memory_than_is_counted() {
     let mut site = crowded_node(0);
     for client in 1..=32 {
         let command =

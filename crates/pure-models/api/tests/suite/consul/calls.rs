@@ -1,4 +1,4 @@
-//! Keys, sessions, services and checks.
+//! Tests keys, sessions, services and checks.
 
 use super::{Site, text_of};
 use consul::Read;

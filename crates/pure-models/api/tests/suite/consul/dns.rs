@@ -1,4 +1,4 @@
-//! DNS on the state machine: aliases, tagged addresses and reverse names.
+//! Tests DNS on the state machine: aliases, tagged addresses and reverse lookups.
 
 use super::Site;
 use api::dns::{Findings, LOOKUPS_MAX, Lookup, LookupError, Outcome, Resolution, Transport};
@@ -8,7 +8,7 @@ use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, ResourceRecord, TYPE};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// A response. Each record is its owner without the domain, and its data.
+/// A response. Each record consists of its owner name without the domain, and its data.
 #[derive(Debug)]
 struct Answer {
     code: &'static str,
@@ -29,7 +29,7 @@ fn text_of(record: &ResourceRecord) -> String {
     format!("{} {data}", record.name).replace(".consul", "")
 }
 
-/// Drives a resolution, in which one lookup may fail.
+/// Resolves a name. If `failing` is set, that lookup fails.
 fn resolve(site: &Site, name: &str, kind: TYPE, seed: u64, failing: Option<&Lookup>) -> Answer {
     let mut query = Packet::new_query(1);
     let name = if name.ends_with("arpa") { name.into() } else { format!("{name}.consul") };
@@ -58,12 +58,13 @@ fn ask(site: &Site, name: &str, kind: TYPE) -> Answer {
     resolve(site, name, kind, 1, None)
 }
 
-/// The number of addresses that DNS has for a service.
+/// Returns the number of addresses that DNS has for a service.
 pub(super) fn address_count(site: &Site, service: &str) -> usize {
     ask(site, &format!("{service}.service"), TYPE::A).records.len()
 }
 
-/// The node `a` has an address of each family, and `h` is an alias of it.
+/// Returns a site in which the node `a` has an IPv4 and an IPv6 address, and `h` is an alias for
+/// it.
 fn nodes() -> Site {
     let mut site = Site::new();
     let tagged = json!({ "lan_ipv4": "10.9.0.1", "lan_ipv6": "fd00::1" });
@@ -119,7 +120,7 @@ fn a_tagged_address_replaces_the_address_of_its_family() {
 }
 
 #[test]
-fn an_alias_inside_the_domain_comes_with_its_addresses() {
+fn an_alias_inside_the_domain_is_returned_with_its_addresses() {
     let mut site = nodes();
     register_at(&mut site, "db", "h.node.consul");
     register_at(&mut site, "hex", "0a000007.addr.dc1.consul");
@@ -145,7 +146,7 @@ fn an_alias_inside_the_domain_comes_with_its_addresses() {
 }
 
 #[test]
-fn a_failed_lookup_of_an_alias_fails_the_answer_but_not_an_srv_record() {
+fn a_failed_alias_lookup_fails_the_response_except_for_srv_records() {
     let mut site = nodes();
     register_at(&mut site, "db", "a.node.consul");
     let failing = Lookup::Node("a".into());

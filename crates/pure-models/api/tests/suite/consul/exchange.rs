@@ -1,4 +1,4 @@
-//! The steps of calls, and the checks of tokens that precede them.
+//! Tests the steps of a call, and the token checks that precede them.
 
 use super::Site;
 use api::consul::{Exchange, Step, TokenCheck, TokenStep, Tokens, WaitEnd};
@@ -32,9 +32,9 @@ fn a_blocking_query_ends_only_when_its_own_result_changes() {
     assert!(is_over(&mut site));
 }
 
-/// Each write made every such query read all its keys again.
+/// Regression test: each write made every such query reread all of its keys.
 #[test]
-fn a_query_with_an_index_of_the_future_does_not_read_before_then() {
+fn a_query_with_a_future_index_does_not_read_before_that_index() {
     let mut site = Site::new();
     let (mut exchange, first) = begin(&site, "GET", "kv/?keys&index=999");
     site.advance(&mut exchange, first);
@@ -47,7 +47,7 @@ fn a_query_with_an_index_of_the_future_does_not_read_before_then() {
 }
 
 #[test]
-fn only_reads_are_repeated_and_their_outcome_is_never_unknown() {
+fn only_reads_are_retried_and_their_outcome_is_never_unknown() {
     let lost = RequestError::Unknown(UnknownOutcome::LeaderChanged);
     let reason = |step: Step| match step {
         Step::Reply(reply) => reply.headers.into_iter().next().unwrap().1,
@@ -62,7 +62,7 @@ fn only_reads_are_repeated_and_their_outcome_is_never_unknown() {
     assert_eq!(reason(write.on_result(Err(lost))), "unknown-outcome");
 }
 
-/// Runs a check. Returns its verdict and how many lookups it took.
+/// Runs a token check. Returns its verdict and the number of lookups.
 fn verdict(
     site: &Site,
     tokens: &mut Tokens,
@@ -82,7 +82,7 @@ fn verdict(
 }
 
 #[test]
-fn a_token_is_refused_only_by_a_linearizable_read_or_by_the_clock() {
+fn a_token_is_rejected_only_by_a_linearizable_read_or_by_the_clock() {
     let mut site = Site::new();
     let mut tokens = Tokens::default();
     let anonymous = TokenCheck {
@@ -111,14 +111,14 @@ fn a_token_is_refused_only_by_a_linearizable_read_or_by_the_clock() {
     );
     assert_eq!(verdict(&site, &mut tokens, TokenCheck { secret, ..anonymous }), (Ok(()), 1));
     assert!(!tokens.guess(&secret).has_no_rights());
-    // The node remembers it from a moment ago, and needs no quorum to refuse it.
+    // The node has the token cached, so it needs no quorum to reject it as expired.
     let expired = TokenCheck { secret, wall_ms: 3_600_000, ..anonymous };
     assert_eq!(verdict(&site, &mut tokens, expired), (Err(Forbidden::TokenInvalid.into()), 1));
 }
 
-/// This body of half a megabyte took 197 MB.
+/// Regression test: parsing this 500 kB body took 197 MB.
 #[test]
-fn a_body_is_refused_before_it_is_parsed_if_its_tree_would_be_large() {
+fn a_body_is_rejected_before_it_is_parsed_if_its_tree_would_be_large() {
     let nested = format!("{}1{}", r#"{"":"#.repeat(100), "}".repeat(100));
     for items in [vec![nested.as_str(); 1040], vec!["0"; 250_000], vec!["[]"; 150_000]] {
         let body = format!(r#"{{"Name":"web","Checks":[{}]}}"#, items.join(","));

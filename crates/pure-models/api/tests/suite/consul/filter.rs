@@ -1,10 +1,11 @@
-//! The parameter `filter`.
+//! Tests the `filter` query parameter.
 
 use super::{Site, json_of, text_of};
 use api::consul::Reply;
 use serde_json::{Value as Json, json};
 
-/// The instances 1, 2 and 3 of `web`, on the nodes `a`, `b` and `c`. The second has no check.
+/// Returns a catalog with instances 1, 2 and 3 of `web` on the nodes `a`, `b` and `c`. Instance 2
+/// has no check.
 fn catalog() -> Site {
     let mut site = Site::new();
     for body in [
@@ -33,7 +34,7 @@ fn filtered(site: &mut Site, path: &str, filter: &str) -> Reply {
     site.call("GET", &format!("{path}?filter={encoded}"), "")
 }
 
-/// The text at `pointer` in each entry of a list.
+/// Returns the text at `pointer` in each entry of a list.
 fn each(list: &Json, pointer: &str) -> String {
     let entries = list.as_array().unwrap().iter();
     entries.map(|it| it.pointer(pointer).unwrap().as_str().unwrap()).collect()
@@ -90,7 +91,7 @@ fn patterns_match_anywhere_unless_they_are_anchored() {
 }
 
 #[test]
-fn not_binds_more_tightly_than_and_and_that_than_or() {
+fn not_binds_tighter_than_and_which_binds_tighter_than_or() {
     assert_selects(&[
         ("Service.Port==80 or Service.Port==81 and Service.Port==82", "1"),
         ("(Service.Port==80 or Service.Port==81) and Service.Port==81", "2"),
@@ -115,7 +116,7 @@ fn a_missing_key_is_empty_and_equals_nothing() {
 }
 
 #[test]
-fn a_term_through_a_list_holds_if_it_holds_for_one_item() {
+fn a_term_over_a_list_matches_if_any_item_matches() {
     assert_selects(&[
         ("Checks.Status == passing", "13"),
         ("Checks.Status != passing", "1"),
@@ -150,7 +151,7 @@ fn every_list_of_the_catalog_is_filtered() {
 }
 
 #[test]
-fn other_endpoints_refuse_a_filter() {
+fn other_endpoints_reject_a_filter() {
     let mut site = catalog();
     for path in ["kv/a", "session/list", "catalog/datacenters", "agent/members", "event/list"] {
         assert_eq!(filtered(&mut site, path, "Node == a").status, 501, "{path}");
@@ -160,7 +161,7 @@ fn other_endpoints_refuse_a_filter() {
 }
 
 #[test]
-fn a_bad_filter_is_refused_also_if_the_list_is_empty() {
+fn an_invalid_filter_is_rejected_even_if_the_list_is_empty() {
     let nested =
         |open: &str, close: &str| format!("{}ID == a{}", open.repeat(33), close.repeat(33));
     for (filter, text) in [
@@ -209,7 +210,7 @@ fn a_bad_filter_is_refused_also_if_the_list_is_empty() {
 }
 
 #[test]
-fn a_costly_filter_is_refused_and_a_plain_one_on_the_same_rows_is_not() {
+fn an_expensive_filter_is_rejected_but_a_simple_one_on_the_same_rows_is_not() {
     let mut site = Site::new();
     let mut prng = base::prng::Prng::new(1);
     for id in 0..6 {
@@ -224,7 +225,7 @@ fn a_costly_filter_is_refused_and_a_plain_one_on_the_same_rows_is_not() {
     for (filter, status) in [
         ("Output matches `(?i)connection (refused|reset)|timed? ?out`", 200),
         (&["Name == a"; 128].join(" or "), 200),
-        // Nearly every byte leads to a new state of the DFA.
+        // Nearly every byte leads to a new DFA state.
         ("Output matches `a[ab]{200}c`", 413),
         (&["c in Output"; 128].join(" or "), 413),
     ] {
@@ -232,7 +233,8 @@ fn a_costly_filter_is_refused_and_a_plain_one_on_the_same_rows_is_not() {
     }
 }
 
-/// The rows have each node once, but the entries that the filter sees have it once for each service.
+/// The rows contain each node once, but the entries that the filter sees repeat the node for each
+/// service.
 #[test]
 fn the_copies_of_a_large_node_count_as_work() {
     let mut site = Site::new();

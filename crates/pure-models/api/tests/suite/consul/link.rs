@@ -1,4 +1,4 @@
-//! A call of an agent is input like any other.
+//! Tests that calls from agents are validated like any other input.
 
 use super::{Site, text_of};
 use agent::{Call, CallError, UPDATE_ITEMS_MAX};
@@ -6,7 +6,7 @@ use api::consul::{link, node_at, route};
 use consul::{AgentRun, Check, Health, Monitor, Node, Read, Report, Response, Service, Update};
 use serde_json::json;
 
-/// The status of the refusal of a body, or 200 if it goes on to the keyspace.
+/// Returns the status with which a body is rejected, or 200 if it is passed on to the keyspace.
 fn status_of(body: Vec<u8>) -> u16 {
     let routed = route("PUT", link::PATH, body.into(), &Site::new().context);
     routed.map_or_else(|reply| reply.status, |_| 200)
@@ -22,7 +22,7 @@ fn report(id: &str, output_bytes: usize) -> Report {
 }
 
 #[test]
-fn a_call_that_is_cut_short_padded_or_too_large_is_refused() {
+fn a_truncated_padded_or_oversized_call_is_rejected() {
     let mut site = Site::with_hosts(1);
     site.register(&json!({ "Name": "web", "Check": { "TTL": "1h" } }));
     site.put("agent/check/pass/service:web", "");
@@ -54,7 +54,7 @@ fn a_heartbeat_with_a_revision_out_of_range_is_rejected() {
 }
 
 #[test]
-fn a_call_beyond_the_limits_of_a_registration_is_refused() {
+fn a_call_beyond_the_limits_of_a_registration_is_rejected() {
     let node = || node_at("h1", "10.0.0.1");
     let heartbeat =
         |node: Node| Call::Heartbeat { node: node.into(), started_ms: 1, context: None };
@@ -112,7 +112,7 @@ fn an_agent_can_neither_report_nor_remove_its_own_serf_health() {
 }
 
 #[test]
-fn a_malformed_reply_is_an_outage_and_a_long_error_is_cut() {
+fn a_malformed_response_counts_as_an_outage_and_a_long_error_is_truncated() {
     assert!(matches!(
         link::decode::<Response>(200, "<html>".into()),
         Err(CallError::Unavailable(_))

@@ -1,4 +1,5 @@
-//! Consul's API on its state machine and its agents, without a node: from the bytes of a request to those of its reply.
+//! Tests the Consul API with its state machine and agents but without a node, from request bytes to
+//! response bytes.
 
 mod acl;
 mod agent;

@@ -1,4 +1,5 @@
-//! Responses that were found to differ from those of Consul 1.7.3 by `interop/programs/cs/compare.py`.
+//! Regression tests for responses that `interop/programs/cs/compare.py` found to differ from Consul
+//! 1.7.3.
 
 use super::{Site, text_of};
 use serde_json::{Value as Json, json};

@@ -1,4 +1,4 @@
-//! What the servers conclude from the heartbeats of agents, and from their silence.
+//! Tests how the servers react to agent heartbeats and to missing heartbeats.
 
 use super::dns::address_count;
 use super::{Condition, Site, text_of};
@@ -10,13 +10,15 @@ use model::contract::DataModel;
 use model::{BadRequest, Version};
 use serde_json::{Value as Json, json};
 
-/// From an agent's last heartbeat until it leaves DNS, and until its sessions end.
+/// The time from an agent's last heartbeat until it is removed from DNS. `FAILED_MS` is the time
+/// until its sessions end.
 const SILENT_MS: u64 = 3700;
 const FAILED_MS: u64 = 20_000;
 const REAP_MS: u64 = 72 * 3600 * 1000;
 const NO_FILES: Change = Change::Files(Vec::new());
 
-/// Each host has an instance of `web` without a check, and has just sent a heartbeat. The first holds the key `lock`.
+/// Returns a site in which each host has just sent a heartbeat and has an instance of `web` without
+/// a check. The first host holds the key `lock`.
 fn with_lock(hosts: usize) -> Site {
     let mut site = Site::with_hosts(hosts);
     for at in (0..hosts).rev() {
@@ -33,7 +35,7 @@ fn is_locked(site: &mut Site) -> bool {
     site.get("kv/lock")[0]["Session"].is_string()
 }
 
-/// The status of the first host among the members: 1 is alive, 3 has left, and 4 has failed.
+/// Returns the member status of the first host: 1 for alive, 3 for left, or 4 for failed.
 fn member_status(site: &mut Site) -> Json {
     let members = site.get("agent/members");
     let found = members.as_array().unwrap().iter().find(|it| it["Name"] == "h1");
@@ -45,7 +47,7 @@ fn is_refused(site: &Site, at: usize) -> bool {
 }
 
 #[test]
-fn a_silent_host_leaves_dns_long_before_it_loses_its_lock() {
+fn an_unresponsive_host_leaves_dns_long_before_it_loses_its_lock() {
     let mut site = with_lock(3);
     site.hosts[0].condition = Condition::Dead;
     site.wait(SILENT_MS - 1);
@@ -69,7 +71,7 @@ fn a_silent_host_leaves_dns_long_before_it_loses_its_lock() {
 }
 
 #[test]
-fn a_host_that_is_heard_again_in_time_keeps_its_lock() {
+fn a_host_that_resumes_heartbeats_in_time_keeps_its_lock() {
     let mut site = with_lock(3);
     site.hosts[0].condition = Condition::CutOff;
     site.wait(FAILED_MS - 2000);
@@ -82,14 +84,14 @@ fn a_host_that_is_heard_again_in_time_keeps_its_lock() {
 }
 
 #[test]
-fn a_session_without_checks_outlives_a_failed_host_until_that_is_reaped() {
+fn a_session_without_checks_outlives_a_failed_host_until_the_host_is_reaped() {
     let mut site = with_lock(1);
     let info = format!("session/info/{}", site.session(r#"{"NodeChecks":[]}"#));
     site.hosts[0].condition = Condition::Dead;
     site.wait(REAP_MS);
     assert_eq!((member_status(&mut site), is_locked(&mut site)), (json!(4), false));
     assert_ne!(site.get(&info), json!([]));
-    // It was the only agent, so it has failed ten minutes late.
+    // The host was the only agent, so it was declared failed ten minutes late.
     site.wait(600_000 + FAILED_MS);
     assert_eq!([site.get(&info), site.get("catalog/nodes")], [json!([]), json!([])]);
     assert_eq!(member_status(&mut site), Json::Null);
@@ -97,7 +99,7 @@ fn a_session_without_checks_outlives_a_failed_host_until_that_is_reaped() {
 }
 
 #[test]
-fn every_new_leader_gives_every_agent_its_whole_time_again() {
+fn every_new_leader_resets_the_timeout_of_every_agent() {
     let mut site = with_lock(3);
     site.hosts[0].condition = Condition::Dead;
     site.wait(SILENT_MS);
@@ -125,7 +127,7 @@ fn an_election_changes_no_row() {
 }
 
 #[test]
-fn servers_that_hear_less_than_half_of_the_agents_wait_for_ten_minutes() {
+fn servers_wait_ten_minutes_if_fewer_than_half_of_the_agents_send_heartbeats() {
     let mut site = with_lock(5);
     site.hosts[..3].iter_mut().for_each(|it| it.condition = Condition::CutOff);
     site.wait(600_000);
@@ -135,7 +137,7 @@ fn servers_that_hear_less_than_half_of_the_agents_wait_for_ten_minutes() {
 }
 
 #[test]
-fn a_dead_host_is_noticed_once_half_of_the_agents_are_heard_again() {
+fn a_dead_host_is_detected_once_half_of_the_agents_send_heartbeats_again() {
     let mut site = with_lock(4);
     site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
     site.wait(60_000);
@@ -162,7 +164,7 @@ fn a_second_agent_gets_a_name_only_when_the_sessions_of_the_first_have_ended() {
     assert_eq!(node["Node"]["Address"], "10.0.9.9");
     assert_eq!(Vec::from_iter(node["Services"].as_object().unwrap().keys()), ["db"]);
 
-    // The first one wakes up, and believes for a moment that the name is its own.
+    // The first agent resumes, and briefly assumes that it still owns the name.
     site.hosts[0].condition = Condition::Connected;
     site.wait(5000);
     assert!(is_refused(&site, 0));
@@ -171,7 +173,7 @@ fn a_second_agent_gets_a_name_only_when_the_sessions_of_the_first_have_ended() {
 }
 
 #[test]
-fn a_restarted_agent_has_its_name_at_once_and_keeps_its_lock() {
+fn a_restarted_agent_regains_its_name_immediately_and_keeps_its_lock() {
     let mut site = with_lock(3);
     let before = site.get("health/service/web");
     let of_former_run = site.hosts[0].calls.clone();
@@ -186,7 +188,7 @@ fn a_restarted_agent_has_its_name_at_once_and_keeps_its_lock() {
 }
 
 #[test]
-fn a_copy_of_a_directory_at_another_address_is_refused_until_the_original_has_failed() {
+fn a_copy_of_a_directory_at_another_address_is_rejected_until_the_original_has_failed() {
     let mut site = with_lock(3);
     let before = site.get("catalog/node/h1");
     site.boot_id = Some(Uuid(2));
@@ -194,7 +196,7 @@ fn a_copy_of_a_directory_at_another_address_is_refused_until_the_original_has_fa
     site.wait(2 * FAILED_MS);
     assert!(is_refused(&site, copy) && !is_refused(&site, 0));
     assert_eq!(site.get("catalog/node/h1"), before);
-    // Then it is the same host with a new address.
+    // Once the original has failed, the copy counts as the same host with a new address.
     site.hosts[0].condition = Condition::Dead;
     site.wait(FAILED_MS - 1);
     assert!(is_refused(&site, copy));
@@ -215,7 +217,8 @@ fn many_hosts_that_return_with_new_addresses_do_not_wait_for_each_other() {
     assert!((4..7).all(|at| !is_refused(&site, at)));
 }
 
-/// They were refused for ten minutes, while DNS gave the addresses of the dead hosts.
+/// Regression test: the hosts were rejected for ten minutes, while DNS returned the addresses of
+/// the dead hosts.
 #[test]
 fn many_hosts_that_return_without_their_data_wait_less_than_a_minute() {
     let mut site = with_lock(4);
@@ -235,7 +238,7 @@ fn many_hosts_that_return_without_their_data_wait_less_than_a_minute() {
 }
 
 #[test]
-fn at_cluster_version_1_a_new_host_gets_the_usual_refusal_of_its_name() {
+fn at_cluster_version_1_a_new_host_gets_the_usual_name_conflict_error() {
     let mut site = with_lock(3);
     site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
     site.wait(3 * FAILED_MS);
@@ -254,7 +257,7 @@ fn at_cluster_version_1_a_new_host_gets_the_usual_refusal_of_its_name() {
 }
 
 #[test]
-fn an_agent_that_is_heard_again_is_not_replaced_by_a_delayed_entry() {
+fn an_agent_that_resumes_heartbeats_is_not_replaced_by_a_delayed_entry() {
     let mut site = with_lock(3);
     site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
     site.wait(3 * FAILED_MS);
@@ -267,7 +270,7 @@ fn an_agent_that_is_heard_again_is_not_replaced_by_a_delayed_entry() {
 }
 
 #[test]
-fn an_agent_knows_that_it_is_cut_off_long_before_its_sessions_end() {
+fn an_agent_detects_a_partition_long_before_its_sessions_end() {
     for restarts in [false, true] {
         let mut site = with_lock(3);
         let is_cut_off = |site: &Site| site.hosts[0].agent.is_cut_off(site.now());
@@ -323,7 +326,7 @@ fn a_host_that_has_left_is_forgotten_after_three_days() {
 }
 
 #[test]
-fn force_leave_removes_only_a_host_that_is_not_heard_and_that_may_come_back() {
+fn force_leave_removes_only_an_unresponsive_host_which_may_rejoin_later() {
     let mut site = with_lock(3);
     assert_eq!(site.call("PUT", "agent/force-leave/none", "").status, 500);
     site.put("agent/force-leave/h1", "");
@@ -341,7 +344,8 @@ fn force_leave_removes_only_a_host_that_is_not_heard_and_that_may_come_back() {
     }
 }
 
-/// A member's host was two nodes, and a host that had registered nothing was none.
+/// Regression test: a member's host appeared as two nodes, and a host without registrations did not
+/// appear at all.
 #[test]
 fn each_host_is_one_node_and_an_agent_leaves_the_service_of_its_member_alone() {
     let mut site = Site::with_hosts(2);
@@ -355,7 +359,8 @@ fn each_host_is_one_node_and_an_agent_leaves_the_service_of_its_member_alone() {
     assert_eq!(address_count(&site, "consul"), 1);
 }
 
-/// A server that returned at a new address was taken for another host. DNS gave its old address until it had failed.
+/// Regression test: a server that returned at a new address was treated as a different host, and
+/// DNS returned its old address until that host was declared failed.
 #[test]
 fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     let mut site = with_lock(3);
@@ -377,7 +382,7 @@ fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     assert!(!is_refused(&site, 0) && is_locked(&mut site));
 }
 
-/// Restarts the first agent after a pause that is too short for its host to fail.
+/// Restarts the first agent after a pause that is too short for its host to be declared failed.
 fn restart_with_boot_id(site: &mut Site, boot_id: Option<u128>) {
     site.boot_id = boot_id.map(Uuid);
     site.restart_agent(0, 500, &NO_FILES);
@@ -394,7 +399,7 @@ fn has_new_lock(site: &mut Site) -> bool {
     site.get("kv/new")[0]["Session"].is_string()
 }
 
-/// Delivers all heartbeats that the first host has ever sent once more, with the oldest last.
+/// Redelivers all heartbeats that the first host has ever sent, newest first.
 fn deliver_old_heartbeats(site: &mut Site) {
     for call in site.hosts[0].calls.clone().into_iter().rev() {
         if matches!(call, Call::Heartbeat { .. }) {
@@ -435,7 +440,7 @@ fn a_reboot_releases_locks_in_a_full_keyspace() {
 }
 
 #[test]
-fn a_reboot_is_applied_once_even_if_the_agent_crashes_before_or_after_its_heartbeat_arrives() {
+fn a_reboot_is_applied_once_even_if_the_agent_crashes_around_its_heartbeat() {
     for condition in [Condition::CutOff, Condition::Deaf] {
         let mut site = with_lock(3);
         site.boot_id = Some(Uuid(2));
@@ -457,7 +462,7 @@ fn a_delayed_heartbeat_of_the_previous_boot_is_not_another_reboot() {
     let mut site = with_lock(3);
     restart_with_boot_id(&mut site, Some(2));
     take_new_lock(&mut site);
-    // A silent agent's name is open to any run at the same address.
+    // Any agent process at the same address may take over an unresponsive agent's name.
     site.hosts[0].condition = Condition::CutOff;
     site.wait(SILENT_MS);
     deliver_old_heartbeats(&mut site);
@@ -482,7 +487,7 @@ fn boot_ids_are_recorded_only_once_the_upgrade_is_finished() {
     site.add_host(node_at("h1", "10.0.0.1"));
     restart_with_boot_id(&mut site, Some(2));
     take_new_lock(&mut site);
-    // The first renewal of a timer needs an entry.
+    // The first renewal of a timer needs a log entry.
     site.wait(2000);
     let applied = site.machine.applied();
     site.wait(5000);
@@ -508,7 +513,7 @@ fn a_delayed_heartbeat_does_not_undo_force_leave() {
 }
 
 #[test]
-fn a_running_agent_moves_at_once_and_a_delayed_heartbeat_does_not_move_it_back() {
+fn a_running_agent_moves_immediately_and_a_delayed_heartbeat_does_not_move_it_back() {
     let mut site = with_lock(3);
     site.hosts[0].agent.set_node(node_at("h1", "10.0.0.8"));
     site.settle();
@@ -528,7 +533,7 @@ fn an_agent_that_restarts_at_a_new_address_in_the_same_boot_keeps_its_lock() {
 }
 
 #[test]
-fn before_the_upgrade_is_finished_a_moved_host_leaves_dns_and_then_follows() {
+fn during_an_upgrade_a_moved_host_leaves_dns_and_then_returns_at_its_new_address() {
     let mut site = with_lock(3);
     site.version = Version::V2;
     site.hosts[0].agent.set_node(node_at("h1", "10.0.0.8"));
@@ -542,7 +547,7 @@ fn before_the_upgrade_is_finished_a_moved_host_leaves_dns_and_then_follows() {
 }
 
 #[test]
-fn a_host_leaves_dns_while_it_lacks_an_advertised_address_that_it_once_had() {
+fn a_host_leaves_dns_while_its_advertised_address_is_missing() {
     let mut site = with_lock(3);
     for (assigned, instances) in
         [("192.168.0.1", 3), ("10.0.0.1", 3), ("10.0.0.8", 2), ("10.0.0.9", 2), ("10.0.0.1", 3)]
@@ -589,7 +594,8 @@ fn an_address_that_has_reached_the_servers_stays_until_the_host_loses_it() {
     assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn), true), None);
     assert_eq!(tracker.observe(ethernet, &host(&[vpn], vpn), true), Some(vpn));
 
-    // Here the servers can only be reached through the VPN, and the first route was merely the default one.
+    // In this case, the servers are only reachable through the VPN, and the first route was just
+    // the default route.
     let mut tracker = agent::AddressTracker::default();
     assert_eq!(tracker.observe(ethernet, &host(&[ethernet], ethernet), false), None);
     assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn), true), Some(vpn));

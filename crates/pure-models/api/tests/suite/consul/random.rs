@@ -1,4 +1,4 @@
-//! Random and damaged requests.
+//! Tests random and corrupted requests.
 
 use super::{Condition, Site};
 use api::consul::Call;
@@ -7,7 +7,7 @@ use consul::{Response, Uuid, Value, WatchFilter};
 use model::contract::DataModel;
 use std::sync::Arc;
 
-/// In a write, `#` stands for 0, 1 or 2, and `@` for a session.
+/// Templates for writes. `#` is replaced with 0, 1 or 2, and `@` with a session ID.
 const WRITES: &[(&str, &str, &str)] = &[
     ("PUT", "kv/d#/k#", "#"),
     ("PUT", "kv/d#/k#?acquire=@", "#"),
@@ -87,7 +87,8 @@ const READS: &[&str] = &[
     "event/list",
 ];
 
-/// Fills in a write. Ids are counted, so a recent one is often a session's.
+/// Picks a write and fills in its placeholders. IDs are sequential, so a recent ID often belongs to
+/// a session.
 fn draw(prng: &mut Prng) -> (&'static str, String, String) {
     let (method, path, body) = *prng.pick(WRITES).unwrap();
     let mut fill = |it| match it {
@@ -98,7 +99,8 @@ fn draw(prng: &mut Prng) -> (&'static str, String, String) {
     (method, path.chars().map(&mut fill).collect(), body.chars().map(&mut fill).collect())
 }
 
-/// An agent's report of a new output without a new status wakes no query.
+/// Strips check outputs from a response, because a change of output without a change of status
+/// wakes no query.
 fn without_outputs(mut response: Response) -> Response {
     for row in &mut response.rows {
         if let Value::Check(check) = &mut Arc::make_mut(row).value {

@@ -1,4 +1,4 @@
-//! The rights of an agent, and of those who call it.
+//! Tests the permissions of an agent and of its callers.
 
 use super::site::time_at;
 use super::{Site, text_of};
@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 const NODE: &str = r#"node "h1" { policy = "write" }"#;
 const WEB: &str = r#"service "web" { policy = "write" }"#;
 
-/// Makes a token with a policy of this name, and returns its secret.
+/// Creates a token with a policy of this name, and returns its secret.
 fn token(site: &mut Site, name: &str, rules: &str) -> String {
     site.send("acl/policy", &json!({ "Name": name, "Rules": rules }));
     let body = json!({ "Policies": [{ "Name": name }], "ExpirationTTL": "1h" });
@@ -24,7 +24,8 @@ fn set_rules(site: &mut Site, name: &str, rules: &str) {
     site.send(&path, &json!({ "Name": name, "Rules": rules }));
 }
 
-/// The agent may write only its node. The client has the management token.
+/// Returns a site in which the agent may only write its own node, and the client has the management
+/// token.
 fn protected() -> Site {
     let mut site = Site::with_hosts(1);
     site.context.secret = site.put("acl/bootstrap", "")["SecretID"].as_str().map(Into::into);
@@ -37,7 +38,7 @@ fn with_ttl(name: &str) -> Json {
 }
 
 #[test]
-fn heartbeats_need_the_right_to_write_the_node() {
+fn heartbeats_require_node_write_permission() {
     let mut site = protected();
     for (rules, is_denied) in [(r#"node "h1" { policy = "read" }"#, true), (NODE, false)] {
         set_rules(&mut site, "agent", rules);
@@ -48,14 +49,14 @@ fn heartbeats_need_the_right_to_write_the_node() {
 }
 
 #[test]
-fn a_service_is_reconciled_with_its_own_token_and_its_refusal_holds_up_no_other() {
+fn a_service_is_synced_with_its_own_token_and_a_rejection_blocks_no_other_service() {
     let mut site = protected();
     let web = token(&mut site, "web", WEB);
     site.with_secret(&web, |it| it.register(&with_ttl("web")));
     site.register(&with_ttl("www"));
     assert_eq!(site.names("catalog/services"), "web www");
 
-    // The agent's own token is enough to tell the truth about what is stored.
+    // The agent's own token is sufficient to update the status of a service that is already stored.
     set_rules(&mut site, "web", "");
     site.put("agent/check/pass/service:web", "");
     assert_eq!(site.status("h1", "service:web"), "passing");
@@ -75,7 +76,7 @@ fn a_service_is_reconciled_with_its_own_token_and_its_refusal_holds_up_no_other(
 }
 
 #[test]
-fn the_token_of_a_service_cannot_speak_for_the_agent() {
+fn the_token_of_a_service_cannot_act_as_the_agent() {
     let mut site = protected();
     let web = token(&mut site, "web", WEB);
     site.register(&with_ttl("db"));
@@ -94,7 +95,7 @@ fn the_token_of_a_service_cannot_speak_for_the_agent() {
         assert!(matches!(site.link(&web, &call), Err(CallError::Denied(_))), "{call:?}");
     }
     assert_eq!(site.with_secret(&web, |it| it.call("PUT", "agent/force-leave/h1", "")).status, 403);
-    // Nor can it use up the numbers of updates.
+    // The service's token cannot use up the agent's update sequence numbers either.
     let own =
         Service { id: "web".into(), name: "web".into(), weight_passing: 1, ..Service::default() };
     let define = Update::Define { service: Some(own.into()), checks: Vec::new() };
@@ -104,7 +105,7 @@ fn the_token_of_a_service_cannot_speak_for_the_agent() {
 }
 
 #[test]
-fn every_change_at_an_agent_needs_the_right_to_its_service_or_to_the_node() {
+fn every_change_at_an_agent_needs_permission_for_its_service_or_the_node() {
     let mut site = protected();
     let reader = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
     let tokens = [
@@ -151,7 +152,7 @@ fn every_change_at_an_agent_needs_the_right_to_its_service_or_to_the_node() {
     assert!(site.hosts[0].refused.is_empty(), "the servers allow what the agent does");
 }
 
-/// The process checks the right to write the agent for each of them.
+/// The agent process checks `agent:write` permission for each of these requests.
 #[test]
 fn requests_about_the_process_count_as_writes() {
     for path in ["reload", "leave", "token/default", "token/agent"] {
@@ -188,7 +189,7 @@ fn an_agent_shows_only_what_its_caller_may_read() {
     assert_eq!(site.with_secret("", |it| it.get("agent/self"))["Config"]["NodeName"], "h1");
 }
 
-/// The status 200 stands for a permit to write `web`.
+/// Converts a result to a status. 200 means a permit to write `web`.
 fn verdict(result: Result<Permit, Reply>) -> u16 {
     result
         .map_or_else(|it| it.status, |it| if it.writes(Resource::Service, "web") { 200 } else { 0 })
@@ -204,7 +205,7 @@ fn outage() -> Result<consul::Response, CallError> {
 }
 
 #[test]
-fn a_permit_holds_for_five_seconds_and_during_an_outage_until_its_token_expires() {
+fn a_permit_lasts_five_seconds_or_during_an_outage_until_its_token_expires() {
     let mut site = protected();
     let web = token(&mut site, "web", WEB);
     let at = |ms| check_at(&web, ms);
@@ -221,7 +222,7 @@ fn a_permit_holds_for_five_seconds_and_during_an_outage_until_its_token_expires(
 }
 
 #[test]
-fn an_outage_does_not_bring_back_rights_that_were_taken() {
+fn an_outage_does_not_restore_revoked_permissions() {
     let mut site = protected();
     let web = token(&mut site, "web", WEB);
     let check = check_at(&web, 0);
@@ -237,7 +238,7 @@ fn an_outage_does_not_bring_back_rights_that_were_taken() {
 }
 
 #[test]
-fn a_permit_that_was_old_when_the_outage_began_does_not_hold() {
+fn a_permit_that_had_expired_before_the_outage_is_not_honoured() {
     let mut site = protected();
     let web = token(&mut site, "web", WEB);
     for (heard_ms, status) in [(120_000, 200), (120_001, 500)] {
@@ -258,7 +259,7 @@ fn an_agent_without_servers_allows_everything_only_until_it_learns_of_acls() {
 }
 
 #[test]
-fn an_agent_forgets_the_oldest_of_too_many_tokens() {
+fn an_agent_evicts_the_oldest_token_when_its_cache_is_full() {
     let mut permits = Permits::new(true);
     let check = |number: u64| check_at(&number.to_string(), number);
     for number in 0..=1024 {
@@ -267,9 +268,10 @@ fn an_agent_forgets_the_oldest_of_too_many_tokens() {
     assert_eq!([0, 1, 1024].map(|it| permits.knows(&check(it))), [false, true, true]);
 }
 
-/// A user who was denied `catalog/db1/` could read and overwrite that node as `DB1`.
+/// Regression test: a user who was denied access to `catalog/db1/` could read and overwrite that
+/// node as `DB1`.
 #[test]
-fn every_spelling_of_a_node_needs_the_same_permissions_of_a_user() {
+fn every_capitalization_of_a_node_name_needs_the_same_user_permissions() {
     let site = Site::with_hosts(1);
     let needs = |method: &str, path: &str, body: &str| {
         let mut all = Vec::new();

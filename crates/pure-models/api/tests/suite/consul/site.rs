@@ -1,4 +1,5 @@
-//! The state machine with a leader's timers, and the agents of some hosts. Time is virtual, and calls take none.
+//! A test harness with the state machine, a leader's timers, and the agents of several hosts. Time
+//! is simulated, and calls take no time.
 
 use agent::{Agent, CallError, Caller, Change, Options, Outcome, Output, Owner, Probe, Registry};
 use api::consul::{Call, Context, Exchange, Reply, Served, Step, WaitEnd, route};
@@ -19,18 +20,18 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The limit of each agent on the checks that it runs.
+/// The maximum number of checks that each agent runs.
 pub(super) const PROBES_MAX: usize = 16;
-/// No agent needs more calls to come to rest.
+/// The maximum number of polls that an agent may need to become idle.
 const POLLS_MAX: usize = 50_000;
 
 thread_local!(pub(super) static IDS: Cell<u128> = const { Cell::new(100) });
 
 pub(super) struct Site {
     pub(super) machine: Machine,
-    /// That of the client.
+    /// The client's request context.
     pub(super) context: Context,
-    /// The log time, and that of every agent.
+    /// The current log time, which is also the time of every agent.
     pub(super) now_ms: u64,
     pub(super) quota: u64,
     pub(super) version: Version,
@@ -39,7 +40,7 @@ pub(super) struct Site {
     pub(super) hosts: Vec<Host>,
     /// The host whose agent the client calls.
     at: usize,
-    /// When the leader has last renewed each timer. The log does not know that.
+    /// The time at which the leader last renewed each timer. This is not recorded in the log.
     renewed: BTreeMap<i64, u64>,
 }
 
@@ -48,24 +49,24 @@ pub(super) struct Host {
     /// The secret of the agent's own token.
     pub(super) token: String,
     pub(super) condition: Condition,
-    /// What its probes find.
+    /// The result of the host's probes.
     pub(super) health: Health,
-    /// The attempts that it has made.
+    /// The probes that the agent has run.
     pub(super) probes: Vec<Probe>,
-    /// The calls that it has made.
+    /// The calls that the agent has made.
     pub(super) calls: Vec<agent::Call>,
-    /// The services whose refusal it has told the operator.
+    /// The services that the agent has reported to the operator as rejected.
     pub(super) refused: Vec<String>,
-    /// Its saved definitions.
+    /// The agent's saved definitions.
     saved: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Condition {
     Connected,
-    /// Its calls do not arrive.
+    /// The agent's calls are lost.
     CutOff,
-    /// They arrive, and their replies do not.
+    /// The agent's calls arrive, but the responses are lost.
     Deaf,
     Dead,
 }
@@ -85,7 +86,7 @@ pub(super) fn time_at(ms: u64) -> Time {
 }
 
 impl Site {
-    /// An empty keyspace without any agent.
+    /// Creates an empty keyspace without agents.
     pub(super) fn new() -> Self {
         let context = Context {
             settings: Default::default(),
@@ -108,7 +109,8 @@ impl Site {
         }
     }
 
-    /// The hosts are `h1` at 10.0.0.1, and so on. The client is on the first.
+    /// Creates a site with `count` hosts, starting with `h1` at 10.0.0.1. The client is on the
+    /// first host.
     pub(super) fn with_hosts(count: usize) -> Self {
         let mut site = Self::new();
         for number in 1..=count {
@@ -117,7 +119,7 @@ impl Site {
         site
     }
 
-    /// Returns the position of the new host.
+    /// Adds a host and returns its index.
     pub(super) fn add_host(&mut self, node: Node) -> usize {
         let mut saved = Vec::new();
         Registry::default().put(&mut saved);
@@ -147,7 +149,7 @@ impl Site {
         })
     }
 
-    /// Stops an agent, and after a pause starts it from what it has saved and from these files.
+    /// Stops an agent, and restarts it after a pause from its saved state and these files.
     pub(super) fn restart_agent(&mut self, at: usize, pause_ms: u64, files: &Change) {
         let statuses = self.hosts[at].agent.statuses(self.now(), self.now_ms);
         self.hosts[at].condition = Condition::Dead;
@@ -182,7 +184,7 @@ impl Site {
         self.machine.apply(index, self.now_ms, &body, &|| true).unwrap().unwrap().unwrap()
     }
 
-    /// Serves a request, and lets the agents do what follows from it.
+    /// Serves a request, and lets the agents process its effects.
     pub(super) fn call(&mut self, method: &str, path: &str, body: &str) -> Reply {
         let target = format!("/v1/{path}");
         let result = if is_local(target.split('?').next().unwrap()) {
@@ -222,13 +224,13 @@ impl Site {
         Ok(Reply::done())
     }
 
-    /// What the servers tell an agent about the token of its caller.
+    /// Returns the servers' response when an agent looks up its caller's token.
     pub(super) fn own_rights(&mut self, secret: &str, writes: bool) -> Result<Response, CallError> {
         let read = Read::OwnRights { node: self.context.node.clone(), writes };
         self.link(secret, &agent::Call::Read { read, is_stale: false })
     }
 
-    /// Saves a change of an agent's definitions, and makes it.
+    /// Saves and applies a change to an agent's definitions.
     pub(super) fn change(&mut self, at: usize, change: &Change, by: &Caller) -> Result<(), Reply> {
         let now = self.now();
         let host = &mut self.hosts[at];
@@ -239,7 +241,7 @@ impl Site {
         Ok(())
     }
 
-    /// Carries a call of an agent. The servers must understand each one.
+    /// Delivers an agent's call. The servers must be able to decode every call.
     pub(super) fn link(&mut self, secret: &str, call: &agent::Call) -> Result<Response, CallError> {
         let context = Context { secret: Some(secret.into()), ..self.context.clone() };
         let target = link::target(&context.settings) + &link::parameters(call);
@@ -248,7 +250,7 @@ impl Site {
         link::decode(reply.status, reply.body.into())
     }
 
-    /// Lets every agent do what is due.
+    /// Lets every agent perform its pending work.
     pub(super) fn settle(&mut self) {
         for at in 0..self.hosts.len() {
             if self.hosts[at].condition != Condition::Dead {
@@ -257,7 +259,7 @@ impl Site {
         }
     }
 
-    /// Returns whether there was something to do.
+    /// Polls one agent. Returns true if it had work to do.
     fn poll(&mut self, at: usize) -> bool {
         let now = self.now();
         let outputs = self.hosts[at].agent.poll(now);
@@ -314,7 +316,7 @@ impl Site {
         }
     }
 
-    /// Performs the steps up to a wait or the reply.
+    /// Runs an exchange until it has to wait or has a response.
     pub(super) fn advance(&mut self, exchange: &mut Exchange, mut step: Step) -> Step {
         let served = |response| Ok(Served { response, freshness: Freshness::LINEARIZABLE });
         loop {
@@ -355,7 +357,8 @@ impl Site {
         }
     }
 
-    /// As at a leader, only the first renewal of a timer after an election needs an entry.
+    /// Renews a timer. As on a real leader, only the first renewal after an election needs a log
+    /// entry.
     fn renew(&mut self, timer: i64) -> Response {
         let Some(time) = self.machine.sessions().unwrap().time(timer) else {
             return Response { failures: Refusal::Missing.into(), ..Response::default() };
@@ -367,19 +370,20 @@ impl Site {
         Response::default()
     }
 
-    /// A new leader knows nothing of the renewals at the former one.
+    /// Simulates an election. The new leader does not know about renewals on the old one.
     pub(super) fn elect(&mut self) {
         self.renewed.clear();
         self.apply(&Action::Renew { new_leader: true, ids: Vec::new() }.into());
     }
 
-    /// The end of a timer by its last renewal, or 0 if this leader has not renewed it.
+    /// Returns a timer's expiry time based on its last renewal, or 0 if this leader has not renewed
+    /// it.
     fn renewed_end(&self, time: &SessionTime) -> u64 {
         self.renewed.get(&time.id).map_or(0, |at| at + time.ttl_ms)
     }
 
-    /// Lets time pass. At each event the leader proposes the expiry of every timer that it has not renewed, as an eager
-    /// one might.
+    /// Advances time. At each event, the leader eagerly proposes the expiry of every timer that it
+    /// has not renewed.
     pub(super) fn wait(&mut self, ms: u64) {
         let end = self.now_ms + ms;
         while self.now_ms < end {
@@ -424,14 +428,14 @@ impl Site {
         self.put("session/create", body)["ID"].as_str().unwrap().into()
     }
 
-    /// The names in an object, joined by spaces.
+    /// Returns the keys of the JSON object at `path`, joined by spaces.
     #[track_caller]
     pub(super) fn names(&mut self, path: &str) -> String {
         let names: Vec<String> = self.get(path).as_object().unwrap().keys().cloned().collect();
         names.join(" ")
     }
 
-    /// The status of a check in the catalog; empty if it is not there.
+    /// Returns the status of a check in the catalog, or an empty string if it does not exist.
     #[track_caller]
     pub(super) fn status(&mut self, node: &str, id: &str) -> String {
         let checks = self.get(&format!("health/node/{node}"));
@@ -446,7 +450,7 @@ impl Site {
         result
     }
 
-    /// Goes on from a checkpoint.
+    /// Restarts the state machine from a checkpoint.
     pub(super) fn restart(&mut self) {
         let mut frozen = Frozen::of(&self.machine);
         let mut restore = Restore::new(KeyspaceId(2));

@@ -1,4 +1,4 @@
-//! What is written is read back; what was not written never panics.
+//! Tests that encoded commands round-trip, and that decoding arbitrary bytes never panics.
 
 use super::strategy;
 use crate::shortcuts::encode;
@@ -44,7 +44,7 @@ proptest! {
         prop_assert_eq!(decode(longer), Err(CodecError::Trailing { left: 1 }));
     }
 
-    /// What changed bytes say, if anything, has exactly those bytes for its encoding.
+    /// If corrupted bytes decode to a command, that command must encode to exactly those bytes.
     #[test]
     fn corrupted_command_is_rejected_or_round_trips(
         envelope in strategy::envelope(),
@@ -66,7 +66,7 @@ proptest! {
     #[test]
     fn random_bytes_never_panic(tail in vec(any::<u8>(), 0..200), kind in 0u8..11) {
         let _ = decode(Bytes::from(tail.clone()));
-        // Behind an envelope that is right, to get deeper.
+        // Use a valid envelope, to reach deeper into the decoder.
         let mut bytes = vec![2, 0, 0, 0, 0, 0, 1, kind];
         bytes.extend(tail);
         let _ = decode(Bytes::from(bytes));
@@ -103,7 +103,7 @@ fn unknown_command_kind_or_format_is_rejected() {
     assert_eq!(decode(body(1, 1)), Err(CodecError::Invalid { what: "command format", got: 1 }));
 }
 
-/// Stored logs depend on these bytes: a change here is a new format.
+/// Stored logs depend on these bytes, so any change here is a format change.
 #[test]
 fn put_matches_its_golden_bytes() {
     let envelope = Envelope { wall_ms: 300, sequence: Some((7, 8)), ..Envelope::default() };
@@ -120,7 +120,7 @@ fn put_matches_its_golden_bytes() {
     assert_eq!(encode(&envelope, &Command::Put(put)), wanted);
 }
 
-/// The same for everything but data.
+/// Golden bytes for the commands that do not write keys.
 #[test]
 fn compact_lease_and_alarm_commands_match_their_golden_bytes() {
     let alarm = Alarm { member: 3, kind: AlarmKind::Corrupt };

@@ -1,5 +1,5 @@
-//! The machine against a naive one, and the encoding against random commands
-//! and random bytes.
+//! Tests the state machine against a naive model, and the encoding against random commands and
+//! random bytes.
 
 mod encoding;
 mod naive;
@@ -20,7 +20,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::cell::Cell;
 
-/// The log's clock is the index, in seconds.
+/// Applies a command as the next entry. The log time in seconds equals the entry's index.
 fn apply(machine: &mut Machine, command: &Command) -> Response {
     apply_numbered(machine, command, None).unwrap()
 }
@@ -34,7 +34,7 @@ fn apply_numbered(
     machine.run(log_time_at(machine.applied().next()), &body)
 }
 
-/// The log's clock at an index, in milliseconds: a second an entry.
+/// Returns the log time at an index, in milliseconds. It advances by one second per entry.
 const fn log_time_at(index: Index) -> u64 {
     index.0 * 1_000
 }
@@ -52,7 +52,7 @@ fn is_as_at(machine: &Machine, naive: &Naive, revision: Revision) {
     assert_eq!(response.kvs, naive.state(revision).into_values().collect::<Vec<_>>());
 }
 
-/// What a run must have met, or it proves nothing.
+/// The cases that a run must cover to be meaningful.
 #[derive(Default)]
 struct Met {
     changed: Cell<u32>,
@@ -162,7 +162,7 @@ fn assert_all_met(met: &Met) {
     }
 }
 
-/// Leases and alarms.
+/// Asserts that the leases and alarms match the model.
 fn is_same_beside(machine: &Machine, naive: &Naive) {
     assert_eq!(machine.store.compacted(), naive.compacted);
     assert_eq!(machine.summary().alarms, naive.alarms.iter().copied().collect::<Vec<_>>());
@@ -196,8 +196,8 @@ fn note(met: &Met, response: &Response, changed: bool) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Two machines that heard the same have the same fingerprint; one more
-    /// change is another fingerprint.
+    /// Two state machines that applied the same commands have the same hash, and one more change
+    /// gives a different hash.
     #[test]
     fn equal_histories_have_equal_hashes(commands in vec(strategy::command(), 1..30)) {
         let mut machines = [Machine::new(KeyspaceId(0)), Machine::new(KeyspaceId(0))];
@@ -220,7 +220,7 @@ proptest! {
         }
     }
 
-    /// Pages of any size, one after the other, are the whole filtered history.
+    /// Concatenating pages of any size gives the complete filtered history.
     #[test]
     fn watch_pages_of_any_size_add_up_to_the_filtered_history(
         commands in vec(strategy::command(), 1..30),

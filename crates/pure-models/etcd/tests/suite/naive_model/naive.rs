@@ -1,5 +1,5 @@
-//! The keyspace as one would write it in an hour: a list of all changes, and
-//! every state computed from the beginning.
+//! The simplest possible model of a keyspace. It keeps a list of all changes, and computes every
+//! state from scratch.
 
 use base::Revision;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone)]
 pub(crate) struct Naive {
-    /// All of them, whatever was compacted.
+    /// All changes, including compacted ones.
     pub(crate) changes: Vec<Change>,
     pub(crate) revision: Revision,
     pub(crate) compacted: Option<Revision>,
@@ -41,7 +41,7 @@ impl Naive {
         self.compacted.map_or(Revision(1), |compacted| compacted.max(Revision(1)))
     }
 
-    /// The keys that hang on a lease.
+    /// Returns the keys attached to a lease.
     pub(crate) fn hanging(&self, id: i64) -> Vec<Bytes> {
         self.now().into_values().filter(|kv| kv.lease == id).map(|kv| kv.key).collect()
     }
@@ -59,7 +59,7 @@ impl Naive {
         state
     }
 
-    /// What the last transaction's draft sees: everything.
+    /// Returns the latest state, including the changes of the transaction in progress.
     fn now(&self) -> State {
         self.state(Revision(u64::MAX))
     }
@@ -111,7 +111,7 @@ impl Naive {
         }
     }
 
-    /// All but puts, deletions and transactions.
+    /// Applies any command other than a put, delete or transaction.
     fn apply_other(
         &mut self,
         command: &Command,
@@ -198,7 +198,7 @@ impl Naive {
         self.alarms.iter().any(|alarm| alarm.kind == kind)
     }
 
-    /// What an alarm forbids.
+    /// Returns the error if an active alarm forbids the transaction.
     fn alarmed(&self, txn: &Txn) -> Option<KvError> {
         let all = || txn.success.iter().chain(&txn.failure);
         let only_reads = all().all(is_read);
@@ -369,7 +369,7 @@ fn range(now: &State, naive: &Naive, query: &RangeQuery) -> RangeResult {
     kvs.retain(|kv| (query.modified.0..=high(query.modified.1)).contains(&kv.modified.0));
     kvs.retain(|kv| (query.create.0..=high(query.create.1)).contains(&kv.create.0));
     if let Some((target, order)) = query.sort {
-        // Turned before and after, equal ones stay in key order.
+        // Reversing both before and after the sort keeps equal items in key order.
         let descending = order.is_some_and(|order| order.descending);
         if descending {
             kvs.reverse();
@@ -423,7 +423,7 @@ fn holds(state: &State, compare: &Compare) -> bool {
     })
 }
 
-/// A command as a transaction of one operation.
+/// Converts a command to a transaction with one operation.
 fn alone(command: &Command) -> Txn {
     let op = match command {
         Command::Txn(txn) => return txn.clone(),
@@ -445,8 +445,7 @@ fn has_empty_key(txn: &Txn) -> bool {
         })
 }
 
-/// The operations that run together, for every way in which the comparisons
-/// may turn out.
+/// Returns the list of operations that would run for each possible outcome of the comparisons.
 fn worlds(txn: &Txn) -> Vec<Vec<&TxnOp>> {
     [&txn.success, &txn.failure].into_iter().flat_map(|branch| worlds_of(branch)).collect()
 }

@@ -1,4 +1,4 @@
-//! A machine whose values are all on disk, with no cache, against the naive one.
+//! Tests a state machine with all values on disk and no cache against the naive model.
 
 use super::naive::Naive;
 use super::{log_time_at, strategy};
@@ -108,7 +108,8 @@ proptest! {
     }
 }
 
-/// The state must not depend on who waits: a response is cached with all its values, or not at all.
+/// The state must not depend on which replica has a waiting client, so a response is cached either
+/// with all of its values or not at all.
 #[test]
 fn a_replica_without_the_client_reads_only_what_a_cached_response_may_hold() {
     const VALUE_BYTES: u64 = 20 << 10;
@@ -133,7 +134,7 @@ fn a_replica_without_the_client_reads_only_what_a_cached_response_may_hold() {
 }
 
 #[test]
-fn a_range_with_a_limit_finds_the_values_that_a_deletion_before_it_uncovers() {
+fn a_limited_range_finds_the_values_uncovered_by_an_earlier_deletion() {
     let mut replica = Replica::new(true);
     let mut naive = Naive::new();
     let first = TxnOp::Range(RangeQuery { limit: 1, ..query(all()) });
@@ -145,7 +146,7 @@ fn a_range_with_a_limit_finds_the_values_that_a_deletion_before_it_uncovers() {
 }
 
 #[test]
-fn a_comparison_of_a_range_reads_little_beyond_its_first_difference_and_has_a_bound() {
+fn a_range_comparison_stops_soon_after_the_first_difference_and_is_bounded() {
     let mut replica = Replica::new(true);
     for number in 0..66 {
         let value = Some(vec![1; 1 << 20].into());

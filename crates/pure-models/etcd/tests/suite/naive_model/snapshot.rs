@@ -1,4 +1,5 @@
-//! What was frozen and thawed is the same machine, whatever its life was.
+//! Tests that a state machine restored from a snapshot is identical to the original, for any
+//! history.
 
 use super::{apply_numbered, count, everything, strategy};
 use crate::shortcuts::Shortcuts;
@@ -25,7 +26,7 @@ fn restore(chunks: &[Bytes]) -> Result<Machine, SnapshotError> {
     restore.finish()
 }
 
-/// Everything that a client or another replica can ask.
+/// Asserts that two state machines agree on everything that a client or another replica can query.
 fn is_same(one: &Machine, other: &Machine) {
     assert_eq!(one.applied(), other.applied());
     assert_eq!(one.log_time(), other.log_time());
@@ -56,7 +57,7 @@ fn is_same(one: &Machine, other: &Machine) {
     }
 }
 
-/// What a run must have met, or it proves nothing.
+/// The cases that a run must cover to be meaningful.
 #[derive(Default)]
 struct Met {
     unswept: Cell<u32>,
@@ -66,8 +67,8 @@ struct Met {
     refused: Cell<u32>,
 }
 
-/// Three machines hear the same: one sweeps now and then, one never does, and
-/// one is frozen and thawed now and then.
+/// Three state machines apply the same commands. One sweeps occasionally, one never sweeps, and one
+/// is occasionally restored from its own snapshot.
 #[test]
 #[ignore = "long"]
 fn restored_snapshot_behaves_like_the_original_state_machine() {
@@ -123,7 +124,7 @@ fn restored_snapshot_behaves_like_the_original_state_machine() {
     }
 }
 
-/// With a check that fits.
+/// Returns the chunk with a recomputed checksum.
 fn resealed(bytes: &[u8]) -> Bytes {
     let content = bytes.get(..bytes.len().saturating_sub(8)).unwrap_or_default();
     [content, &hash64(content).to_le_bytes()].concat().into()
@@ -166,7 +167,7 @@ proptest! {
     #[test]
     fn random_bytes_are_rejected_as_chunks(tail in vec(any::<u8>(), 0..300), kind in 0u8..7) {
         prop_assert!(restore(&[tail.clone().into()]).is_err());
-        // Behind a head that is right, to get deeper.
+        // Use a valid head chunk, to reach deeper into the decoder.
         let empty = chunks(&Machine::new(KeyspaceId(0)));
         let bytes = [b"TRIMST\x02", &[kind][..], &tail, &[0; 8]].concat();
         prop_assert!(restore(&[empty[0].clone(), resealed(&bytes)]).is_err());

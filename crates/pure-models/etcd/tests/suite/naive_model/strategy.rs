@@ -1,4 +1,4 @@
-//! Random commands over few keys, so that they meet.
+//! Generates random commands over a small set of keys, so that they interact.
 
 use base::{KeyspaceId, Revision};
 use bytes::Bytes;
@@ -96,7 +96,7 @@ fn assemble(op: impl Strategy<Value = TxnOp> + Clone) -> impl Strategy<Value = T
         .prop_map(|(compare, success, failure)| Txn { compare, success, failure })
 }
 
-/// With up to two more levels inside.
+/// Generates a transaction with up to two levels of nesting.
 pub(crate) fn txn() -> impl Strategy<Value = Txn> {
     let leaf = prop_oneof![
         2 => query().prop_map(TxnOp::Range),
@@ -133,7 +133,8 @@ fn alarm() -> impl Strategy<Value = AlarmChange> {
         .prop_map(|(member, kind, raise)| AlarmChange { alarm: Alarm { member, kind }, raise })
 }
 
-/// Who says it, and how far behind its last command the number is: mostly one ahead.
+/// Generates an optional client ID and the offset from that client's last sequence number, which is
+/// usually 1.
 pub(crate) fn numbering() -> impl Strategy<Value = Option<(u64, i64)>> {
     let step = prop_oneof![6 => Just(1i64), 2 => Just(0), 1 => Just(-1), 1 => Just(2)];
     option::weighted(0.3, (0u64..2, step))

@@ -11,55 +11,56 @@ use scenario::faults::{failover, grow, links, replace};
 use scenario::{agents, isolation, kubernetes, proxy, restart, scale, watch, workloads};
 use std::process::ExitCode;
 
-/// Compare Trimaran with etcd, ZooKeeper and Consul. Use an otherwise idle machine.
+/// Benchmark Trimaran against etcd, ZooKeeper and Consul. Run on an otherwise idle machine.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
-    #[command(flatten, next_help_heading = "Programs")]
+    #[command(flatten, next_help_heading = "Binaries")]
     setup: Setup,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Compare every workload with etcd, ZooKeeper and Consul: print tables and draw a chart
+    /// Run all workloads against etcd, ZooKeeper and Consul, print result tables and draw a chart
     Workloads(workloads::Args),
-    /// Compare the latency with etcd's under the load of a large Kubernetes cluster
+    /// Compare latency with etcd under the load of a large Kubernetes cluster
     Kubernetes(kubernetes::Args),
-    /// Compare the agents with Consul's, and measure thousands of idle ones (needs network namespaces)
+    /// Compare Trimaran and Consul agents, and measure the cost of thousands of idle agents
+    /// (requires network namespaces)
     Agents(agents::Args),
-    /// Measure the write outage after the leader is killed or frozen
+    /// Measure the write outage after the leader is killed or paused
     Failover(failover::Args),
-    /// Measure the pause of writes while one member with 300 MB grows to three
+    /// Measure how long writes stall while a 300 MB cluster grows from one member to three
     Grow(grow::Args),
-    /// Measure the latency of an etcd client beside the costliest requests of each API
+    /// Measure how the most expensive requests of each API affect the latency of an etcd client
     Isolation(isolation::Args),
-    /// Measure the effect of slow links and disks (needs root)
+    /// Measure the impact of slow network links and disks (requires root)
     Links(links::Args),
-    /// Measure the cost of many watchers of the same keys
+    /// Measure the cost of many watchers on the same keys
     Watch(watch::Args),
-    /// Compare event latency at a member without the shard and at members with it
+    /// Compare watch latency on members that host the shard and on a member that does not
     Relay(watch::relay::Args),
-    /// Measure the memory, the start and the disk writes of a large store
+    /// Measure the memory usage, restart time and disk writes of a large store
     Restart(restart::Args),
-    /// Measure the replacement of a lost node that holds a gibibyte
+    /// Measure the time to replace a failed node that holds 1 GiB of data
     Replace(replace::Args),
-    /// Measure the cost of many shards and of many nodes
+    /// Measure how costs scale with the number of shards and nodes
     Scale(scale::Args),
-    /// Compare the proxy's CPU time per call with that of etcd's
+    /// Compare the CPU time per request of the Trimaran and etcd proxies
     Proxy(proxy::Args),
-    /// Run the load generator against any server with etcd's API
+    /// Run the load generator against any server that implements the etcd API
     Load(load::plan::Plan),
-    /// Kill one server of a running cluster and measure the write outage
+    /// Kill one server in a running cluster and measure the write outage
     Gap(load::gap::Args),
 }
 
 fn main() -> ExitCode {
     let Cli { command, setup } = Cli::parse();
-    // Thousands of connections need as many files, here and in the servers, which inherit the limit.
+    // Raise the open file limit to allow thousands of connections. The servers inherit this limit.
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(why) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        eprintln!("cannot raise the limit of open files: {why}");
+        eprintln!("failed to raise the open file limit: {why}");
     }
     xtask::exit_code(match &command {
         Command::Workloads(args) => workloads::run(&setup, args),
@@ -83,7 +84,7 @@ fn main() -> ExitCode {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_command_line_is_consistent() {
+    fn the_cli_definition_is_valid() {
         <super::Cli as clap::CommandFactory>::command().debug_assert();
     }
 }

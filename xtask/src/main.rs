@@ -1,4 +1,4 @@
-//! The development tasks of this repository: `cargo xtask help` lists them.
+//! Development tasks for this repository. Run `cargo xtask help` for a list.
 
 mod check;
 mod dist;
@@ -15,37 +15,36 @@ Development tasks for this repository.
 
 Usage: cargo xtask <COMMAND>
 
-Before a commit:
-  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, quick tests
-  fix                    Apply formatting and automatic lint fixes, and update transcripts and references
-  tidy                   Check the repository's rules: imports, layout, invariants, links
-  protos                 Generate the Rust code for the .proto files
+Before committing:
+  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy and quick tests
+  fix                    Apply formatting and lint fixes, and regenerate transcripts and reference pages
+  tidy                   Check the repository rules for imports, layout, invariants and links
+  protos                 Generate Rust code from the .proto files
 
-Further checks:
-  test [FILTER]...       Run every test, also the long ones and those that need tools; see `test --help`
-  docs [FILE]...         Run the `console` blocks of the documentation and compare their output
-  book                   Build the documentation in target/book with mdbook, and check its links
-  upgrade [--old PROGRAM]
-                         Run real processes of this tree together with the previous release
+Additional checks:
+  test [FILTER]...       Run all tests, including those that are slow or need external tools; see `test --help`
+  docs [FILE]...         Run the `console` blocks in the documentation and check their output
+  book                   Build the documentation into target/book with mdBook, and check its links
+  upgrade [--old BINARY] Test mixed-version clusters and upgrades from the previous release
   interop [NAME [FLAG]...]
-                         Install third-party programs and run them against Trimaran: clients
-                         (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
-                         packages, patroni, prometheus, setups or systemd
+                         Install third-party software and test it against Trimaran. NAME is clients
+                         (the default), dashboard, etcd or zookeeper, or one of these suites that
+                         require root: consul, kubernetes, packages, patroni, prometheus, setups, systemd
   mutants [--write] [NAME]...
-                         Check that the tests detect every deliberate bug, or the named ones;
-                         --write records the seeds that did, so that the next check starts there
+                         Check that the tests detect the named mutants (deliberate bugs), or all of them.
+                         --write saves the seeds that detected them, to speed up the next run
 
-For a release:
-  dist [FLAGS]           Build a static program, an archive, a deb and an image; see `dist --help`
+Releasing:
+  dist [FLAGS]           Build a static binary, tarball, Debian package and OCI image; see `dist --help`
 
-Long runs:
-  prove                  Run every test at full size, then `upgrade`, `explore` and `mutants`
-  explore [WORLD]...     Model-check three replicas, for example `paxos` or `paxos/parted`
+Long-running tests:
+  prove                  Run all tests at full size, followed by `upgrade`, `explore` and `mutants`
+  explore [WORLD]...     Model-check a three-replica group; WORLD is, for example, `paxos` or `paxos/parted`
   fuzz [TARGET]...       Fuzz the parsers with libFuzzer; see `fuzz --help`
-  swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
+  swarm <FLAGS>          Run the simulator on many seeds; see `swarm --help`
   partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
-  soak <TEST>            Run a test of real processes for a long time; see `soak --help`
-  lifecycle [FLAGS]      Add, move and remove real members by a script that never waits; see `lifecycle --help`
+  soak <TEST>            Run a soak test against real processes; see `soak --help`
+  lifecycle [FLAGS]      Run back-to-back membership changes against real processes; see `lifecycle --help`
 
 Examples:
   cargo xtask verify tidy clippy

@@ -1,4 +1,5 @@
-//! Long runs of the simulator, and of tests that `cargo xtask test` runs briefly.
+//! Long-running simulations and soak tests. `cargo xtask test` runs short versions of the same
+//! tests.
 
 use crate::test_binaries::PROTOCOL;
 use std::collections::BTreeMap;
@@ -8,29 +9,31 @@ const SOAK_HELP: &str = "\
 Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
        cargo xtask soak <TEST> [--times N] [--protocol raft|paxos|zab]
 
-  --minutes  a mixed load on three real processes, two of which are killed in turn. Fails
-             if the third one's memory, threads, open files, metric series or disk use keep
-             growing, or, in runs of 10 minutes or more, the put latency
+  --minutes  Run a mixed workload against three nodes for N minutes, alternately killing two of
+             them. Fails if the third node's memory, threads, open files, metric series or disk
+             usage keep growing. Runs of 10 minutes or more also fail if put latency keeps growing
 
-  failover   N rounds of writes to real processes whose leader is killed with kill -9.
-             Every acknowledged write must survive, and writes must resume within a
-             second (20 rounds by default)
-  stop       N rounds in which the leader of three processes is frozen with SIGSTOP.
-             Writes must resume within 2.5 seconds in each (20)
-  torture    N rounds of kill -9 or SIGSTOP of a node, the leader half of the time, with
-             writers, readers, watchers, compactions and leases; their results are
-             checked (200). TRIMARAN_SOAK_SEED selects the faults. With 20 rounds or more
-             it fails if nothing was compacted, resumed, leased or checkpointed, and with
-             100 if no checkpoint was installed from another node
-  chaos      N minutes with nine encrypted nodes and twelve shards. Nodes are killed, frozen, restarted,
-             drained, replaced, added and removed while clients increment their own keys and
-             check every read (60). TRIMARAN_SOAK_SEED selects the faults
-  growth     a cluster in three zones grows to N processes under checked load, loses a zone
-             for good, repairs itself and shrinks to five (30)
-  outage     N kills and N freezes of a node that leads a third of twelve shards; measures how
-             long each shard is unavailable (30)
-  stutter    N minutes in which every process is repeatedly frozen for 80 ms. No shard may
-             change its leader or move (10)
+Tests:
+  failover   Kill the leader with SIGKILL under write load, N times. Every acknowledged write
+             must survive, and writes must resume within one second [default: 20]
+  stop       Pause the leader of a three-node cluster with SIGSTOP, N times. Writes must resume
+             within 2.5 seconds [default: 20]
+  torture    Kill or pause a node N times, picking the leader half of the time, while checking
+             the results of writes, reads, watches, compactions and leases. With 20 or more
+             rounds, the test fails unless it covered compactions, watch resumption, leases and
+             checkpoints. With 100 or more, it must also cover installing a checkpoint from
+             another node [default: 200]
+  chaos      Run nine encrypted nodes with twelve shards for N minutes. Nodes are killed, paused,
+             restarted, drained, replaced, added and removed while clients increment their own
+             keys and verify every read [default: 60]
+  growth     Grow a three-zone cluster to N nodes under a verified workload, permanently remove
+             one zone, wait for the cluster to recover, and shrink it to five nodes [default: 30]
+  outage     Kill and pause a node that leads four of twelve shards, N times each, and measure
+             how long each shard is unavailable [default: 30]
+  stutter    Repeatedly pause every node for 80 ms, for N minutes. No shard may change its leader
+             or move to another node [default: 10]
+
+Set TRIMARAN_SOAK_SEED to choose the random seed for the faults in `torture` and `chaos`.
 ";
 
 const SWARM_HELP: &str = "\
@@ -38,42 +41,48 @@ Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--
                          [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency|repair|zookeeper|consul|apis|impatient|health|startup|space|clients]
                          [--network tcp|lossy]
 
-  --minutes  runs the simulator for this long, starting at seed 1000000 (--from), two seeds
-             at a time (--jobs). Ends with one table: checked requests, faults by kind, the
-             expected totals for this number of seeds, coverage marks, rates, and the
-             command that replays each failed seed
-  --seeds    the same for these seeds. With 100000 or more, it also fails if a total is too low
-  --results  appends a line to a file: commit, seeds, operations, faults, trace, result
+  Runs the simulator on many seeds and prints a summary. The summary shows the number of checked
+  requests, faults by kind, the expected totals for the number of seeds, coverage marks, rates,
+  and the command to replay each failed seed.
+
+  --minutes  Run for this many minutes
+  --seeds    Run this range of seeds. With 100000 or more seeds, also fail if a total is lower
+             than expected
+  --from     The first seed to run with --minutes [default: 1000000]
+  --jobs     The number of seeds to run in parallel [default: 2]
+  --results  Append the commit, seeds, operations, faults, trace hash and result to this file
 ";
 
 const PARTITIONS_HELP: &str = "\
 Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
 
-  Simulates each partial and one-way partition with 3 and 5 nodes. Within four election
-  timeouts of the cut, there must be a stable leader and an acknowledged write. Prints a
-  table. The default is seeds 0..1000 under Raft.
+  Simulates every partial and one-way partition of 3-node and 5-node clusters, and prints a table
+  of results. The cluster must have a stable leader and acknowledge a write within four election
+  timeouts after the partition starts. By default, runs seeds 0..1000 with Raft.
 ";
 
 const LIFECYCLE_HELP: &str = "\
 Usage: cargo xtask lifecycle [--dialect NAME,…] [--steps N] [--seed S] [--program FILE]
                              [--tls off,on] [--jobs N] [--protocol raft|paxos|zab]
 
-  Adds, promotes, moves, removes, empties, replaces and kills real processes in a random order,
-  while a client checks its writes. The script acts at once on each reply and each green probe.
+  Adds, promotes, moves, removes, wipes, replaces and kills members in random order, while a
+  client verifies its writes. Each step starts as soon as the previous command has returned and
+  the health probe passes.
 
-  --dialect  trimaran, etcd, zookeeper and consul (the default), or real-etcd, which runs the
-             script of the dialect etcd on etcd itself
-  --steps    the steps of each dialect (100)
-  --seed     selects the steps (1)
-  --tls      whether the servers use TLS between them; one run for each value (off,on)
-  --program  tests this build of trimaran, and compiles only the unoptimised tests
-  --jobs     how many dialects run at once (all)
+  --dialect  The administration interfaces to test [default: trimaran,etcd,zookeeper,consul].
+             Use real-etcd to run the etcd script against a real etcd cluster
+  --steps    The number of steps for each dialect [default: 100]
+  --seed     The random seed for choosing the steps [default: 1]
+  --tls      Whether to use TLS between servers. Runs once for each value [default: off,on]
+  --program  Test this trimaran binary, and build the tests without optimisation
+  --jobs     The number of dialects to test in parallel [default: all]
 ";
 
 const DIALECTS: &str = "trimaran,etcd,zookeeper,consul";
 const REAL_ETCD: &str = "real-etcd";
 
-/// Name, the variable that sets its length, the default length, and the filter that selects the test.
+/// The available soak tests, as tuples of name, environment variable for the run length, default
+/// length, and test filter.
 const TESTS: &[(&str, &str, &str, &str)] = &[
     ("--minutes", "TRIMARAN_SOAK_MINUTES", "1", "soak::steady"),
     ("failover", "TRIMARAN_SOAK_TIMES", "20", "failover::"),
@@ -157,7 +166,8 @@ pub(crate) fn partitions(args: &[&str]) -> Result {
     run_test(&env, "-p sim", "partitions::")
 }
 
-/// Runs the integration tests of a package that match `filter`, optimised. Fails if there is none.
+/// Runs a package's integration tests that match `filter`, in release mode. Returns an error if no
+/// test matches.
 fn run_test(env: &[(&str, &str)], package: &str, filter: &str) -> Result {
     let test = format!("cargo test --release {package} --test suite {filter} -- --include-ignored");
     shell::run(&[], &format!("cargo test --release {package} --test suite --no-run"))?;
@@ -167,7 +177,8 @@ fn run_test(env: &[(&str, &str)], package: &str, filter: &str) -> Result {
     shell::run(env, &format!("{test} --nocapture"))
 }
 
-/// Parses flags with one value each: `--protocol` and those in `known`.
+/// Parses `--flag value` pairs. Accepts `--protocol` and the space-separated flags in `known`, and
+/// returns `None` for anything else.
 fn parse<'a>(args: &[&'a str], known: &str) -> Option<BTreeMap<&'a str, &'a str>> {
     let flag = |pair: &[&'a str]| match *pair {
         [flag @ "--protocol", name @ ("raft" | "paxos" | "zab")] => Some((flag, name)),
@@ -181,7 +192,8 @@ fn parse<'a>(args: &[&'a str], known: &str) -> Option<BTreeMap<&'a str, &'a str>
 mod tests {
     use super::*;
 
-    /// A filter that selects no test would pass.
+    /// `cargo test` succeeds if its filter matches nothing, so a renamed test would otherwise go
+    /// unnoticed.
     #[test]
     fn each_dialect_has_a_test() {
         let tests = shell::read("crates/cli/tests/suite/lifecycle/mod.rs").unwrap();

@@ -1,16 +1,17 @@
-//! Builds test binaries, to run them without cargo.
+//! Builds test binaries so that they can be run directly, without Cargo.
 
 use serde_json::Value;
 use std::path::PathBuf;
 use xtask::{Result, shell};
 
-/// The environment variable that selects the protocol of test clusters.
+/// The environment variable that selects the consensus protocol for test clusters.
 pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
 
-/// The environment variable, with its value, that makes the simulator's tests run all their seeds.
+/// The environment variable and value that make the simulator tests run their full set of seeds.
 pub(crate) const FULL_SIZE: (&str, &str) = ("TRIMARAN_FULL_SIZE", "1");
 
-/// Builds what a `cargo test` command line would run. Returns each binary's root source file and path.
+/// Builds the tests for a `cargo test` command line without running them. Returns the root source
+/// file and the executable path of each test binary.
 pub(crate) fn build(line: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
     let messages = format!("{line} --no-run --message-format json-render-diagnostics");
     Ok(shell::output(&messages)?.lines().filter_map(test_binary).collect())
@@ -19,7 +20,7 @@ pub(crate) fn build(line: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
 fn test_binary(line: &str) -> Option<(PathBuf, PathBuf)> {
     let message: Value = serde_json::from_str(line).ok()?;
     let path = |pointer| message.pointer(pointer)?.as_str().map(PathBuf::from);
-    // Cargo also builds the programs that the tests run.
+    // Skip the regular binaries, which Cargo also builds for use by integration tests.
     let is_test = message.pointer("/profile/test")?.as_bool()?;
     path("/target/src_path").zip(path("/executable")).filter(|_| is_test)
 }

@@ -1,4 +1,5 @@
-//! A cluster of processes on this machine, three at first. Dropping it kills them and deletes their data.
+//! Runs a cluster of local server processes, three by default. Dropping the cluster kills the
+//! processes and deletes their data.
 
 use super::setup::{Setup, work_dir};
 use crate::load::gap::send_signal;
@@ -21,18 +22,19 @@ use std::time::{Duration, Instant};
 use xtask::{Result, shell};
 
 pub(crate) const NODES: usize = 3;
-/// The flag for stores that may exceed the default quota of 2 GiB.
+/// A server flag that raises the storage quota, for stores that may exceed the default of 2 GiB.
 pub(crate) const LARGEST_QUOTA: &str = "--quota-backend-bytes 68719476736";
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The ports of a node. For Trimaran and etcd: clients, peers, and up to two further listeners.
+/// The ports of a node. Trimaran and etcd use them for clients, peers, and up to two additional
+/// listeners.
 pub(super) type Ports = [u16; 4];
 
-/// The server to measure.
+/// The system under test.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum System<'a> {
     Trimaran,
-    /// Another build of Trimaran.
+    /// A different Trimaran binary to compare against.
     Baseline(&'a Path),
     Etcd,
 }
@@ -48,9 +50,10 @@ impl System<'_> {
 }
 
 pub(crate) struct Cluster {
-    /// The client for status queries and administration, also of etcd. ZooKeeper and Consul have none.
+    /// The `trimaran` binary, which serves as the admin client for both Trimaran and etcd. Empty
+    /// for ZooKeeper and Consul.
     trimaran: PathBuf,
-    /// The server, and the arguments that all members get.
+    /// The server binary and the arguments common to all members.
     program: (PathBuf, Vec<String>),
     pub(crate) dir: PathBuf,
     pub(crate) nodes: Vec<Node>,
@@ -60,7 +63,7 @@ pub(crate) struct Node {
     command: Command,
     child: Child,
     pub(crate) endpoint: String,
-    /// The addresses for the clients of ZooKeeper or Consul.
+    /// The listen addresses for ZooKeeper or Consul clients.
     pub(crate) listeners: Vec<String>,
     pub(crate) data: PathBuf,
 }
@@ -69,7 +72,7 @@ pub(crate) struct Node {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Status {
     pub(crate) term: u64,
-    /// 0 if unknown.
+    /// The leader's member ID, or 0 if unknown.
     leader: u64,
     pub(crate) revision: u64,
 }
@@ -80,12 +83,12 @@ impl Cluster {
         Self::start_with(setup, system, "")
     }
 
-    /// The same with further flags for all members.
+    /// Like [`Self::start`], but passes additional flags to all members.
     pub(crate) fn start_with(setup: &Setup, system: System<'_>, flags: &str) -> Result<Self> {
         Self::launch(setup, system, flags, &[])
     }
 
-    /// A cluster with an empty folder, and no members yet.
+    /// Creates a cluster with an empty directory and no members.
     pub(crate) fn empty(name: &str) -> Result<Self> {
         let dir = work_dir()?.join(name);
         let _ = fs::remove_dir_all(&dir);
@@ -93,7 +96,8 @@ impl Cluster {
         Ok(Self { trimaran: PathBuf::new(), program: Default::default(), dir, nodes: Vec::new() })
     }
 
-    /// Starts a cluster with further flags and listeners, each listener given as `FLAG=SCHEME`.
+    /// Starts a cluster with additional flags and listeners. Each listener is given as
+    /// `FLAG=SCHEME`.
     pub(crate) fn launch(
         setup: &Setup,
         system: System<'_>,
@@ -103,7 +107,7 @@ impl Cluster {
         Self::of_size(NODES, setup, system, flags, listeners)
     }
 
-    /// The same with this many members.
+    /// Like [`Self::launch`], but with the given number of members.
     pub(crate) fn of_size(
         nodes: usize,
         setup: &Setup,
@@ -136,39 +140,43 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds members of Trimaran, one after the other, until there are `count`.
+    /// Adds Trimaran members one at a time until the cluster has `count` members.
     pub(crate) fn grow_to(&mut self, count: usize) -> Result {
         while self.nodes.len() < count {
-            let ports = free_ports(1)?.pop().ok_or("no port is free")?;
+            let ports = free_ports(1)?.pop().ok_or("no free port available")?;
             self.spawn(ports, &[], &format!("--join {}", self.endpoints().join(",")))?;
             self.nodes.last().map_or(Ok(()), |node| self.wait_until_serving(node))?;
         }
         Ok(())
     }
 
-    /// Adds a learner in etcd's way and starts it. Returns its id.
+    /// Adds a learner with the etcd-style `member add` command and starts it. Returns its member
+    /// ID.
     pub(crate) fn add_learner(&mut self) -> Result<u64> {
-        let ports @ [_, peer, ..] = free_ports(1)?.pop().ok_or("no port is free")?;
+        let ports @ [_, peer, ..] = free_ports(1)?.pop().ok_or("no free port available")?;
         let name = format!("n{}", self.nodes.len() + 1);
         let add = format!("member add {name} --learner --peer-urls http://{}", address(peer));
         let added = self.repeat_at_first(&add)?;
-        let id = added.split_whitespace().nth(1).ok_or("`member add` prints no id")?;
+        let id =
+            added.split_whitespace().nth(1).ok_or("no member ID in the output of `member add`")?;
         let members = added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
-        let members = members.ok_or("`member add` prints no members")?.trim_matches('"');
+        let members =
+            members.ok_or("no initial cluster in the output of `member add`")?.trim_matches('"');
         let membership = format!("--initial-cluster {members} --initial-cluster-state existing");
         self.spawn(ports, &[], &membership)?;
         Ok(u64::from_str_radix(id, 16)?)
     }
 
-    /// Promotes the learner that was added last as soon as the cluster allows it, and waits until it serves.
+    /// Promotes the most recently added learner as soon as the cluster allows it, and waits until
+    /// it serves requests.
     pub(crate) fn promote(&self, id: u64) -> Result {
         self.repeat_at_first(&format!("member promote {id:x}"))?;
         self.nodes.last().map_or(Ok(()), |node| self.wait_until_serving(node))
     }
 
-    /// Repeats a client command at the first member until it succeeds.
+    /// Retries a client command against the first member until it succeeds.
     fn repeat_at_first(&self, args: &str) -> Result<String> {
-        let first = self.nodes.first().ok_or("the cluster has no member")?;
+        let first = self.nodes.first().ok_or("the cluster has no members")?;
         self.wait(&format!("accept `{args}`"), || {
             client(&self.trimaran, &first.endpoint, args).ok()
         })
@@ -177,7 +185,7 @@ impl Cluster {
     fn spawn(&mut self, ports: Ports, listeners: &[&str], membership: &str) -> Result {
         let [client, peer, further @ ..] = ports.map(address);
         let name = format!("n{}", self.nodes.len() + 1);
-        // Both systems run with their defaults, except that both keep an hour of history.
+        // Both systems use their default settings, except that both retain one hour of history.
         let flags = format!(
             "--name {name} --log-level warn --auto-compaction-retention=1h \
              --listen-client-urls http://{client} --advertise-client-urls http://{client} \
@@ -202,7 +210,7 @@ impl Cluster {
         self.nodes.iter().map(Node::pid).collect()
     }
 
-    /// Runs the load generator with these arguments of `bench load`.
+    /// Runs the load generator against this cluster, with the given `bench load` arguments.
     pub(crate) fn load(&self, args: &str) -> Result<Report> {
         let mut plan = Plan::from_args(args)?;
         plan.endpoints = self.endpoints();
@@ -210,12 +218,12 @@ impl Cluster {
         Ok(measure(&plan).map_err(|error| format!("{error}\n{}", self.log_tails()))?)
     }
 
-    /// Runs a client command of `trimaran`.
+    /// Runs a `trimaran` client command against this cluster.
     pub(crate) fn client(&self, args: &str) -> Result<String> {
         client(&self.trimaran, &self.endpoints().join(","), args)
     }
 
-    /// A member's status, and whether it leads.
+    /// Returns a member's status and whether it is the leader.
     fn status(&self, node: &Node) -> Option<(Status, bool)> {
         let json = client(&self.trimaran, &node.endpoint, "endpoint status -w json").ok()?;
         let json: Value = serde_json::from_str(&json).ok()?;
@@ -228,26 +236,26 @@ impl Cluster {
 
     pub(crate) fn leader(&self) -> Result<&Node> {
         let leads = |node: &&Node| matches!(self.status(node), Some((_, true)));
-        Ok(self.nodes.iter().find(leads).ok_or("no member is the leader")?)
+        Ok(self.nodes.iter().find(leads).ok_or("no leader found")?)
     }
 
-    /// The leader of a keyspace with one shard.
+    /// Returns the leader of a single-shard keyspace.
     pub(crate) fn leader_of(&self, keyspace: &str) -> Result<&Node> {
         let output = self.client(&format!("keyspace show {keyspace} -w json"))?;
         let shards: Value = serde_json::from_str(output.lines().last().unwrap_or_default())?;
         let name = shards.pointer("/0/leader").and_then(Value::as_str);
         let leads = |node: &&Node| name.is_some_and(|name| node.data.ends_with(name));
-        Ok(self.nodes.iter().find(leads).ok_or("no member is the leader")?)
+        Ok(self.nodes.iter().find(leads).ok_or("no leader found")?)
     }
 
     pub(crate) fn follower(&self) -> Result<&Node> {
         let follows = |node: &&Node| matches!(self.status(node), Some((_, false)));
-        Ok(self.nodes.iter().find(follows).ok_or("no member is a follower")?)
+        Ok(self.nodes.iter().find(follows).ok_or("no follower found")?)
     }
 
-    /// The leader's revision.
+    /// Returns the leader's current revision.
     pub(crate) fn revision(&self) -> Result<u64> {
-        Ok(self.status(self.leader()?).ok_or("the leader reports no status")?.0.revision)
+        Ok(self.status(self.leader()?).ok_or("failed to get the leader's status")?.0.revision)
     }
 
     pub(crate) fn wait_until_serving(&self, node: &Node) -> Result {
@@ -263,8 +271,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until the work that a fill has left is done, so that it does not count in the run. It gives up on
-    /// members that stay busy for ten seconds.
+    /// Waits for background work from the initial data load to finish, so that it does not affect
+    /// the measurement. Stops waiting after ten seconds.
     pub(crate) fn settle(&self) -> Result {
         const STEP: Duration = Duration::from_millis(250);
         self.wait_until_converged()?;
@@ -278,7 +286,7 @@ impl Cluster {
         Ok(syncfs(File::open(&self.dir)?)?)
     }
 
-    /// Asks all members to stop, and waits for them.
+    /// Sends SIGTERM to all members and waits for them to exit.
     fn terminate(&mut self) {
         let start = Instant::now();
         for node in &mut self.nodes {
@@ -291,7 +299,8 @@ impl Cluster {
         }
     }
 
-    /// Polls until there is a value. `what` completes "the cluster does not".
+    /// Calls `poll` until it returns a value. On timeout, `what` completes the error message "timed
+    /// out waiting for the cluster to ...".
     pub(crate) fn wait<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
@@ -300,19 +309,20 @@ impl Cluster {
             }
             thread::sleep(Duration::from_millis(20));
         }
-        Err(format!("the cluster does not {what}\n{}", self.log_tails()).into())
+        Err(format!("timed out waiting for the cluster to {what}\n{}", self.log_tails()).into())
     }
 
-    /// Kills this process if it still runs, and starts its member again.
+    /// Restarts the member with the given process ID, killing it first if it is still running.
+    /// Returns the member's index.
     pub(crate) fn restart(&mut self, pid: u32) -> Result<usize> {
         let found = self.nodes.iter_mut().enumerate().find(|(_, node)| node.pid() == pid);
-        let (index, node) = found.ok_or("no such member")?;
+        let (index, node) = found.ok_or("no member has this process ID")?;
         node.kill();
         node.child = node.command.spawn()?;
         Ok(index)
     }
 
-    /// Kills all members, and then starts them again.
+    /// Kills all members, then restarts them.
     pub(crate) fn restart_all(&mut self) -> Result {
         self.nodes.iter_mut().for_each(Node::kill);
         for node in &mut self.nodes {
@@ -321,7 +331,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Replaces the data of every member by a backup, and starts them again.
+    /// Kills all members, restores each one from a backup, and restarts them.
     pub(crate) fn restore(&mut self, backup: &Path) -> Result {
         const FLAGS: [&str; 4] =
             ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"];
@@ -346,8 +356,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// The bytes that all processes have written to the cluster's block device, after a sync. A process's own
-    /// `write_bytes` is useless here: it counts a whole folio of the page cache for every small change.
+    /// Syncs the file system and returns the total number of bytes written to the cluster's block
+    /// device, by any process.
+    ///
+    /// The per-process `write_bytes` counter is not accurate enough, because it counts an entire
+    /// page cache folio for every small write.
     pub(crate) fn device_bytes(&self) -> Result<f64> {
         syncfs(File::open(&self.dir)?)?;
         let device = fs::metadata(&self.dir)?.dev();
@@ -368,7 +381,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // An instrumented program writes its profile when it exits, and not when it is killed.
+        // An instrumented binary only writes its profile if it exits cleanly.
         if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
             self.terminate();
         }
@@ -389,11 +402,14 @@ impl Node {
                 command.env_remove(name);
             }
         }
-        // The scenarios use etcd's API beside the others. A baseline that lacks the flag ignores the variable.
+        // The scenarios use the etcd API alongside the other APIs. This is set through the
+        // environment because an older baseline binary ignores an unknown variable, but would
+        // reject an unknown flag.
         command.env("TRIMARAN_OPEN", "true");
         let log = File::create(data.with_extension("log"))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
+        let child =
+            command.spawn().map_err(|error| format!("failed to run {command:?}: {error}"))?;
         Ok(Self { command, child, endpoint, listeners, data })
     }
 
@@ -401,7 +417,8 @@ impl Node {
         self.child.id()
     }
 
-    /// The address of a listener for ZooKeeper's or Consul's clients, or else that of etcd's API.
+    /// Returns the address of the given ZooKeeper or Consul listener, falling back to the etcd
+    /// endpoint if there is none.
     pub(crate) fn address(&self, listener: usize) -> String {
         self.listeners.get(listener).unwrap_or(&self.endpoint).clone()
     }
@@ -415,15 +432,16 @@ impl Node {
         let _ = self.child.wait();
     }
 
-    /// The value of a metric, summed over its labels.
+    /// Returns the value of a metric, summed across all label values.
     pub(crate) fn metric(&self, name: &str) -> Result<f64> {
-        // With HTTP/1.0 the response is not chunked and ends with the connection.
+        // Use HTTP/1.0 so that the response is not chunked and the server closes the connection
+        // afterwards.
         let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", self.endpoint);
         Ok(sum_metric(&ask(&self.endpoint, &request)?, name))
     }
 }
 
-/// Sends a request, and reads until the server closes the connection.
+/// Sends a raw request and reads the response until the server closes the connection.
 pub(crate) fn ask(address: &str, request: &str) -> Result<String> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
@@ -441,30 +459,32 @@ fn sum_metric(page: &str, name: &str) -> f64 {
     page.lines().filter_map(value).sum()
 }
 
-/// Runs a client command of `trimaran` and returns its output.
+/// Runs a `trimaran` client command and returns its output.
 pub(crate) fn client(trimaran: &Path, endpoints: &str, args: &str) -> Result<String> {
     let flags = ["--endpoints", endpoints, "--command-timeout", "60s"];
     shell::capture(Command::new(trimaran).args(args.split(' ')).args(flags))
 }
 
-/// The resident memory of a process in bytes.
+/// Returns the resident memory of a process in bytes.
 pub(crate) fn memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status_field(&status, "VmRSS:") << 10
 }
 
-/// The same without the pages of mapped files, which the kernel can take back.
+/// Returns the anonymous resident memory of a process in bytes. This excludes memory-mapped files,
+/// which the kernel can reclaim.
 pub(crate) fn anonymous_memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status_field(&status, "RssAnon:") << 10
 }
 
-/// Runs `work` and samples the peak resident memory of each process meanwhile.
+/// Runs `work` while sampling memory usage. Returns its result and the peak resident memory of each
+/// process.
 pub(crate) fn peak_memory<T>(pids: &[u32], work: impl FnOnce() -> T) -> (T, Vec<u64>) {
     peak_of(memory, pids, work)
 }
 
-/// The same with another measure of memory.
+/// Like [`peak_memory`], but uses the given function to measure memory.
 pub(crate) fn peak_of<T>(
     memory: fn(u32) -> u64,
     pids: &[u32],
@@ -488,18 +508,20 @@ pub(crate) fn peak_of<T>(
     })
 }
 
-/// The mean of these numbers of bytes, in mebibytes.
+/// Returns the mean of the given byte counts, in MiB.
 pub(crate) fn mean_mib(sizes: &[u64]) -> f64 {
     sizes.iter().sum::<u64>() as f64 / (sizes.len() << 20) as f64
 }
 
-/// A number in a `status` file of proc(5), or 0.
+/// Parses a numeric field from the contents of `/proc/<pid>/status`. Returns 0 if the field is
+/// missing.
 pub(crate) fn status_field(status: &str, name: &str) -> u64 {
     let value = |line: &str| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok();
     status.lines().find_map(value).unwrap_or(0)
 }
 
-/// The ports of `nodes` nodes. All are bound at the same time, so that they differ.
+/// Finds free ports for the given number of nodes. The ports are all bound at the same time to
+/// ensure that they are distinct.
 pub(super) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
     let bind = |_| TcpListener::bind(address(0));
     let listeners: Vec<_> =
@@ -512,12 +534,14 @@ pub(super) fn address(port: u16) -> String {
     format!("{}:{port}", host())
 }
 
-/// Whether this process runs in the world of `tests/machines.sh`.
+/// Returns true if this process is running inside the virtual network created by
+/// `tests/machines.sh`.
 pub(crate) fn is_among_machines() -> bool {
     std::env::var_os("MACHINES").is_some()
 }
 
-/// The IP address of all servers. Among machines it is one that those can reach.
+/// Returns the IP address that the servers listen on. Inside `tests/machines.sh`, this is an
+/// address that the other machines can reach.
 pub(crate) fn host() -> &'static str {
     if is_among_machines() { "10.0.0.251" } else { "127.0.0.1" }
 }
@@ -533,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_field_is_found_by_its_whole_name() {
+    fn a_status_field_must_match_its_full_name() {
         let status = "nonvoluntary_ctxt_switches:\t3\nvoluntary_ctxt_switches:\t12\n";
         assert_eq!(status_field(status, "voluntary_ctxt_switches:"), 12);
         assert!(memory(std::process::id()) > 0);

@@ -1,4 +1,5 @@
-//! Compacts a cluster's history periodically. Without compactions, minutes of full load would exceed the quota.
+//! Periodically compacts a cluster's history. Without compaction, a few minutes at full load would
+//! exceed the storage quota.
 
 use super::cluster::Cluster;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -6,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 use xtask::Result;
 
-/// Runs `work`, and compacts at the newest revision after each interval meanwhile. The second result is that of the
-/// compactions, which end at their first error.
+/// Runs `work` while compacting to the latest revision at the given interval. Returns the result of
+/// `work` and the result of the compactions, which stop at the first error.
 pub(crate) fn with_compactions<T>(
     cluster: &Cluster,
     interval: Duration,
@@ -23,6 +24,6 @@ pub(crate) fn with_compactions<T>(
         });
         let result = work();
         drop(running);
-        (result, compactor.join().unwrap_or_else(|_| Err("the compactor has panicked".into())))
+        (result, compactor.join().unwrap_or_else(|_| Err("the compaction thread panicked".into())))
     })
 }

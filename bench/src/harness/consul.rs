@@ -1,4 +1,4 @@
-//! Starts three Consul servers, tuned for speed, and finds their leader.
+//! Starts a three-server Consul cluster that is tuned for speed, and finds its leader.
 
 use super::cluster::{Cluster, NODES, Node, address, ask, free_ports, host};
 use super::setup::Setup;
@@ -7,15 +7,18 @@ use std::fs;
 use std::process::Command;
 use xtask::Result;
 
-/// Consul's default factor for Raft's timeouts. With a smaller one, full load can cost a leader its role.
+/// The default Consul `raft_multiplier`. With a lower value, the leader may lose leadership under
+/// full load.
 pub(crate) const FOR_LOAD: u8 = 5;
-/// The shortest timeouts that Consul allows: an election after one to two seconds.
+/// The lowest `raft_multiplier` that Consul allows, which triggers an election after one to two
+/// seconds.
 pub(crate) const FOR_FAILOVER: u8 = 1;
 
-/// The listener that agents join.
+/// The index of the gossip listener, which agents use to join.
 pub(crate) const GOSSIP: usize = 2;
 
-/// Starts the servers and does not wait for them. Their listeners are HTTP, DNS and gossip.
+/// Starts the servers without waiting for them to be ready. Each server has HTTP, DNS and gossip
+/// listeners, in that order.
 pub(crate) fn start(setup: &Setup, raft_multiplier: u8) -> Result<Cluster> {
     let program = setup.consul()?;
     let mut cluster = Cluster::empty("consul")?;
@@ -45,7 +48,7 @@ pub(crate) fn start(setup: &Setup, raft_multiplier: u8) -> Result<Cluster> {
         fs::write(data.with_extension("json"), config.to_string())?;
         let mut command = Command::new(&program);
         command.args(["agent", "-config-file"]).arg(data.with_extension("json"));
-        // Fewer garbage collections, for more memory.
+        // Trade memory for fewer garbage collections.
         command.env("GOGC", "400");
         let listeners = vec![address(http), address(dns), address(serf)];
         cluster.nodes.push(Node::start(command, address(server), listeners, data)?);
@@ -53,12 +56,12 @@ pub(crate) fn start(setup: &Setup, raft_multiplier: u8) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// The server that names its own Raft address as the leader's.
+/// Returns the server that reports its own Raft address as the leader address.
 pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
     let leads = |node: &&Node| {
         let request = "GET /v1/status/leader HTTP/1.0\r\n\r\n";
         let response = node.listeners.first().and_then(|http| ask(http, request).ok());
         response.is_some_and(|it| it.contains(&format!("\"{}\"", node.endpoint)))
     };
-    Ok(cluster.nodes.iter().find(leads).ok_or("no member is the leader")?)
+    Ok(cluster.nodes.iter().find(leads).ok_or("no leader found")?)
 }

@@ -1,17 +1,17 @@
-//! A `trimaran dev` cluster, for scenarios that need its faults or more than three nodes.
+//! Runs a `trimaran dev` cluster, for scenarios that need fault injection or more than three nodes.
 
 use super::setup::{Setup, work_dir};
 use std::path::PathBuf;
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// Dropping it stops the nodes and deletes their data.
+/// A `trimaran dev` cluster. Dropping it stops the nodes and deletes their data.
 pub(crate) struct Dev {
     pub(crate) trimaran: PathBuf,
     dir: PathBuf,
 }
 
-/// A running node in the output of `dev list`.
+/// A running node, as reported by `dev list`.
 pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) pid: u32,
@@ -19,7 +19,7 @@ pub(crate) struct DevNode {
 }
 
 impl Dev {
-    /// Starts a cluster on free ports, with these further flags of `trimaran dev`.
+    /// Starts a cluster on free ports, passing additional `flags` to `trimaran dev`.
     pub(crate) fn start(setup: &Setup, name: &str, flags: &str) -> Result<Self> {
         let dev = Self { trimaran: setup.trimaran()?, dir: work_dir()?.join(name) };
         dev.run(&format!("-d --ports auto {flags}"))?;
@@ -55,7 +55,7 @@ mod tests {
     use super::parse_node;
 
     #[test]
-    fn only_the_lines_of_running_nodes_are_parsed() {
+    fn only_running_nodes_are_parsed() {
         let node = parse_node("n4  running  42  a:5  a:6  term 2").unwrap();
         assert_eq!((&*node.name, node.pid, &*node.endpoint), ("n4", 42, "a:5"));
         assert!(parse_node("MEMBER STATE PID ETCD API PEER").is_none());

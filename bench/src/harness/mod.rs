@@ -1,4 +1,5 @@
-//! What the scenarios share: the programs under test, their clusters, and tables and charts of results. It may use `load`.
+//! Infrastructure shared by the scenarios: the binaries under test, their clusters, and result
+//! tables and charts. This module may use `load`.
 
 pub(crate) mod cluster;
 pub(crate) mod compaction;

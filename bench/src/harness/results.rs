@@ -2,7 +2,7 @@
 
 use crate::load::stats::report::Report;
 
-/// A figure of a run, with its name.
+/// A named value that can be extracted from a run's report.
 #[derive(Clone, Copy)]
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
@@ -18,7 +18,7 @@ const ERRORS: Metric = Metric { name: "errors", value: |run| run.errors as f64 }
 const METRICS: [Metric; 6] = [THROUGHPUT, P50, P99, CPU, CLIENT_CPU, ERRORS];
 
 struct Run {
-    /// What is compared, such as a program or a protocol.
+    /// The thing being compared, such as a binary or a protocol.
     subject: &'static str,
     load: &'static str,
     report: Report,
@@ -28,7 +28,7 @@ struct Run {
 pub(crate) struct Results(Vec<Run>);
 
 impl Results {
-    /// Prints and stores a run.
+    /// Prints and records the results of a run.
     pub(crate) fn add(&mut self, subject: &'static str, load: &'static str, report: Report) {
         let figures = METRICS.map(|Metric { name, value }| format!("{name} {:.1}", value(&report)));
         println!("  {subject}, {load}: {}", figures.join("  "));
@@ -40,12 +40,12 @@ impl Results {
         median(runs.map(|run| (metric.value)(&run.report)).collect())
     }
 
-    /// The median of `subject` divided by that of `reference`.
+    /// Returns the median for `subject` divided by the median for `reference`.
     pub(crate) fn ratio(&self, subject: &str, reference: &str, load: &str, metric: Metric) -> f64 {
         self.median(subject, load, metric) / self.median(reference, load, metric)
     }
 
-    /// Prints the medians of all subjects, and their ratios to those of `reference`.
+    /// Prints the medians for all subjects, along with their ratios to `reference`.
     pub(crate) fn print(&self, reference: &str) {
         let subjects = distinct(self.0.iter().map(|run| run.subject));
         let header: Vec<_> = subjects.iter().map(|name| format!("{name:>21}")).collect();
@@ -72,7 +72,8 @@ pub(crate) fn format_ratio(ratio: f64) -> String {
     if ratio.is_finite() { format!("{ratio:.2}x") } else { "-".into() }
 }
 
-/// The items, starting with a different one in each round, because the first run finds a cooler machine.
+/// Iterates over the items, starting with a different one in each round. This avoids bias, since
+/// the first run benefits from a cooler machine.
 pub(crate) fn rotated<T>(items: &[T], round: usize) -> impl Iterator<Item = &T> {
     items.iter().cycle().skip(round).take(items.len())
 }
@@ -92,7 +93,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     #[test]
-    fn the_median_of_an_even_count_is_the_mean_of_the_middle() {
+    fn the_median_of_an_even_count_averages_the_middle_values() {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
         assert!(median(Vec::new()).is_nan());

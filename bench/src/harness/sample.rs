@@ -1,4 +1,5 @@
-//! What one run of a row measures, and the medians of both systems. A value that was not measured is NaN.
+//! Measurements from a single run of a workload, and their medians for both systems. Values that
+//! were not measured are NaN.
 
 use super::results::median;
 use crate::load::stats::timing::Timing;
@@ -14,7 +15,7 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// The value with its unit, or nothing if it was not measured.
+    /// Formats a value with its unit. Returns an empty string if the value was not measured.
     pub(crate) fn format(self, value: f64) -> String {
         match self {
             _ if value.is_nan() => String::new(),
@@ -27,13 +28,14 @@ impl Unit {
     }
 }
 
-/// One run of one system.
+/// The measurements from one run against one system.
 pub(crate) struct Sample {
-    /// The first figure describes the workload; the others add details.
+    /// The measurements, as name, unit and value. The first is the main result and is named after
+    /// the workload. The rest are details.
     figures: Vec<(String, Unit, f64)>,
-    /// The CPU time of all nodes per operation.
+    /// The total CPU time of all nodes per operation, in microseconds.
     pub(crate) cpu_us: f64,
-    /// The mean resident memory of the nodes.
+    /// The mean resident memory per node, in MiB.
     pub(crate) memory_mib: f64,
 }
 
@@ -46,12 +48,12 @@ impl Sample {
         }
     }
 
-    /// Throughput and CPU time.
+    /// Creates a sample that reports throughput and CPU time.
     pub(crate) fn throughput(workload: impl Into<String>, timing: Timing) -> Self {
         Self { cpu_us: timing.cpu_us, ..Self::new(workload, Unit::PerSecond, timing.per_second) }
     }
 
-    /// Median latency and CPU time.
+    /// Creates a sample that reports median latency and CPU time.
     pub(crate) fn latency(workload: impl Into<String>, timing: Timing) -> Self {
         Self {
             cpu_us: timing.cpu_us,
@@ -91,7 +93,7 @@ impl fmt::Display for Sample {
     }
 }
 
-/// The medians of one figure.
+/// The medians of one measurement, for Trimaran and for the system it is compared with.
 #[derive(Clone, Copy)]
 pub(crate) struct Medians {
     pub(crate) unit: Unit,
@@ -100,7 +102,8 @@ pub(crate) struct Medians {
 }
 
 impl Medians {
-    /// Trimaran's cost divided by the peer's, so less is always better. A throughput counts as time per operation.
+    /// Returns Trimaran's cost divided by the other system's cost, so lower is always better.
+    /// Throughput is converted to time per operation.
     pub(crate) fn ratio(self) -> f64 {
         match self.unit {
             Unit::PerSecond => self.theirs / self.ours,
@@ -109,17 +112,18 @@ impl Medians {
     }
 }
 
-/// The result of a row.
+/// The results of one workload for both systems.
 pub(crate) struct Comparison {
     pub(crate) name: &'static str,
-    /// Empty if the row has failed.
+    /// The medians of each measurement. Empty if the workload failed.
     pub(crate) figures: Vec<(String, Medians)>,
     pub(crate) cpu: Medians,
     pub(crate) memory: Medians,
 }
 
 impl Comparison {
-    /// `runs` are those of Trimaran and those of the peer.
+    /// Computes the medians. `runs` holds the Trimaran samples followed by the other system's
+    /// samples.
     pub(crate) fn of(name: &'static str, runs: &[Vec<Sample>; 2]) -> Self {
         let medians = |unit, value: &dyn Fn(&Sample) -> f64| {
             let [ours, theirs] =
@@ -140,13 +144,14 @@ impl Comparison {
     }
 }
 
-/// The rows that compare Trimaran with one peer.
+/// The results of all workloads that compare Trimaran with one other system.
 pub(crate) struct Section {
     pub(crate) peer: String,
     pub(crate) rows: Vec<Comparison>,
 }
 
-/// About three significant digits, or a whole number with separators.
+/// Formats a number with about three significant digits. Large numbers are rounded to integers with
+/// thousands separators.
 fn number(value: f64) -> String {
     let whole = value.round() as u64;
     match whole {
@@ -156,7 +161,7 @@ fn number(value: f64) -> String {
     }
 }
 
-/// A whole number with separators.
+/// Formats an integer with thousands separators.
 pub(crate) fn count(count: u64) -> String {
     match count {
         ..1000 => count.to_string(),
@@ -164,7 +169,7 @@ pub(crate) fn count(count: u64) -> String {
     }
 }
 
-/// The size of a value.
+/// Formats a value size in bytes or kB.
 pub(crate) fn size(bytes: usize) -> String {
     if bytes < 10_000 {
         format!("{} bytes", count(bytes as u64))

@@ -1,4 +1,4 @@
-//! The programs under test, and the flags that the scenarios share.
+//! Locates the binaries under test, and defines the flags shared by the scenarios.
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
@@ -6,19 +6,19 @@ use std::path::{self, Path, PathBuf};
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// The programs are built or installed when they are first needed.
+/// The binaries under test, which are built or installed on first use.
 #[derive(clap::Args)]
 pub(crate) struct Setup {
-    /// Measure this program instead of a new `dist` build
+    /// Benchmark this Trimaran binary instead of building one with the `dist` profile
     #[arg(long, global = true, value_name = "PROGRAM")]
     trimaran: Option<PathBuf>,
-    /// Measure this program instead of a new build of the version in interop/etcd/go.mod
+    /// Benchmark this etcd binary instead of building the version in interop/etcd/go.mod
     #[arg(long, global = true, value_name = "PROGRAM")]
     etcd: Option<PathBuf>,
-    /// Measure the jars in this folder instead of ZooKeeper from Maven
+    /// Benchmark the ZooKeeper jars in this directory instead of downloading them from Maven
     #[arg(long, global = true, value_name = "FOLDER")]
     zookeeper: Option<PathBuf>,
-    /// Measure this program instead of Consul from conda-forge
+    /// Benchmark this Consul binary instead of installing one from conda-forge
     #[arg(long, global = true, value_name = "PROGRAM")]
     consul: Option<PathBuf>,
     #[arg(skip)]
@@ -38,7 +38,8 @@ impl Setup {
         Ok(shell::target()?.join("dist/trimaran"))
     }
 
-    /// The build that `cargo xtask interop etcd` uses too. It needs Go.
+    /// Returns the etcd binary, building it with Go if necessary. The build is shared with
+    /// `cargo xtask interop etcd`.
     pub(crate) fn etcd(&self) -> Result<PathBuf> {
         if let Some(program) = &self.etcd {
             return Ok(path::absolute(program)?);
@@ -52,7 +53,8 @@ impl Setup {
         Ok(program)
     }
 
-    /// The folder of ZooKeeper's jars, which `cargo xtask interop zookeeper` uses too.
+    /// Returns the directory of ZooKeeper jars, which is shared with
+    /// `cargo xtask interop zookeeper`.
     pub(crate) fn zookeeper(&self) -> Result<PathBuf> {
         if let Some(jars) = &self.zookeeper {
             return Ok(path::absolute(jars)?);
@@ -60,7 +62,7 @@ impl Setup {
         let script = "import harness, zk.tools; print(zk.tools.jars(harness.INSTALLED / 'zookeeper', 'zookeeper'))";
         let mut python = shell::command("python3 -B -c");
         python.arg(script).current_dir(shell::root().join("interop/programs"));
-        Ok(shell::capture(&mut python)?.lines().last().ok_or("ZooKeeper is not installed")?.into())
+        Ok(shell::capture(&mut python)?.lines().last().ok_or("failed to install ZooKeeper")?.into())
     }
 
     pub(crate) fn consul(&self) -> Result<PathBuf> {
@@ -75,7 +77,8 @@ impl Setup {
         Ok(prefix.join("bin/consul"))
     }
 
-    /// Provides Trimaran and Consul, and returns the flags that name those which the user has not named.
+    /// Builds Trimaran and installs Consul, unless the user supplied them. Returns the flags that
+    /// point to the newly provided binaries.
     pub(crate) fn missing_for_consul(&self) -> Result<Vec<OsString>> {
         let mut flags = Vec::new();
         if self.trimaran.is_none() {
@@ -88,14 +91,15 @@ impl Setup {
     }
 }
 
-/// The last word of the first line that `--version` prints.
+/// Returns the version of a binary, taken from the last word of the first line of its `--version`
+/// output.
 pub(crate) fn version(program: &Path) -> Result<String> {
     let output = shell::capture(Command::new(program).arg("--version"))?;
     let word = output.lines().next().and_then(|line| line.rsplit(' ').next());
-    Ok(word.ok_or("the program prints no version")?.trim_start_matches('v').into())
+    Ok(word.ok_or("`--version` produced no output")?.trim_start_matches('v').into())
 }
 
-/// One of the two systems of a comparison.
+/// One of the two systems being compared.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subject {
     Trimaran,
@@ -103,29 +107,29 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// Both, unless `only` names one.
+    /// Returns the system specified by `only`, or both systems if it is `None`.
     pub(crate) fn selected(only: Option<Self>) -> Vec<Self> {
         only.map_or(vec![Self::Trimaran, Self::Peer], |only| vec![only])
     }
 
-    /// Its item of a pair, in which Trimaran's is the first.
+    /// Selects this system's element from a `[trimaran, peer]` pair.
     pub(crate) fn pick<T>(self, [ours, theirs]: [T; 2]) -> T {
         if self == Self::Trimaran { ours } else { theirs }
     }
 }
 
-/// The folder for data directories and results.
+/// Returns the working directory for cluster data and results, creating it if needed.
 pub(crate) fn work_dir() -> Result<PathBuf> {
     let dir = shell::target()?.join("bench");
     std::fs::create_dir_all(&dir)?;
     Ok(dir)
 }
 
-/// The flags of `bench load` that a user may change in a scenario.
+/// The `bench load` flags that can be overridden in a scenario.
 #[derive(clap::Args)]
 #[command(next_help_heading = "Load (see `bench load --help`)")]
 pub(crate) struct LoadFlags {
-    /// Duration of each run
+    /// Duration of each run, in seconds
     #[arg(long)]
     pub(crate) seconds: Option<u64>,
     /// Maximum number of operations in flight
@@ -134,7 +138,7 @@ pub(crate) struct LoadFlags {
     /// Number of connections
     #[arg(long)]
     conns: Option<u64>,
-    /// Size of a value
+    /// Size of each value
     #[arg(long, value_name = "BYTES")]
     val_size: Option<u64>,
     /// Number of keys
@@ -143,7 +147,7 @@ pub(crate) struct LoadFlags {
 }
 
 impl LoadFlags {
-    /// The scenario's defaults, followed by the flags that override them.
+    /// Returns the scenario's default flags, followed by the user's overrides.
     pub(crate) fn over(&self, defaults: &str) -> String {
         let flags = [
             ("seconds", self.seconds),

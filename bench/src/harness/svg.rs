@@ -1,11 +1,11 @@
-//! The parts of an SVG chart: a page for light and dark backgrounds, bars and text.
+//! Building blocks for SVG charts: bars, text, and a page that supports light and dark themes.
 
 pub(crate) const WIDTH: f64 = 900.0;
 const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1b1b1b}.b{font-weight:bold}.s{fill:#595959}\
 .paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}}";
 
-/// A whole chart, with its title as the first line.
+/// Renders a complete chart, with the title as its first line.
 pub(crate) fn page(title: &str, height: f64, content: &str) -> String {
     let heading = text("b", 12.0, 8.0, title);
     format!(
@@ -22,7 +22,8 @@ pub(crate) fn rectangle(colour: &str, x: f64, y: f64, width: f64, height: f64) -
     )
 }
 
-/// Text on the height of a bar at `y`. The classes are `b` (bold) and `s` (grey).
+/// Renders text that is vertically aligned with a bar at `y`. `class` may be `b` (bold) or `s`
+/// (grey).
 pub(crate) fn text(class: &str, x: f64, y: f64, text: &str) -> String {
     format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{}\">{}</text>\n", y + 16.0, escaped(text))
 }

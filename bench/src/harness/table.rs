@@ -1,13 +1,13 @@
-//! Formats the comparisons as Markdown tables with one number in a cell, and names the worst rows.
+//! Formats comparisons as Markdown tables, and summarizes the worst results.
 
 use super::sample::{Comparison, Medians, Section, Unit};
 
-/// The first two lines of the table of throughputs and latencies.
+/// Returns the header of the throughput and latency table.
 pub(crate) fn header(peer: &str) -> String {
     format!("| row | workload | Trimaran | {peer} | ratio |\n|---|---|---|---|---|")
 }
 
-/// One line for the workload, and one for each of its details that was measured.
+/// Formats one table row for the workload, plus one for each detail that was measured.
 pub(crate) fn lines(row: &Comparison) -> String {
     let Some(((workload, first), details)) = row.figures.split_first() else {
         return format!("| `{}` | **FAILED** | | | |\n", row.name);
@@ -19,7 +19,8 @@ pub(crate) fn lines(row: &Comparison) -> String {
     first + &measured.map(detail).collect::<String>()
 }
 
-/// The table of CPU time per operation and memory per node, for the rows that measure them.
+/// Formats the table of CPU time per operation and memory per node. Workloads without these
+/// measurements are omitted.
 pub(crate) fn resources(section: &Section) -> String {
     let peer = &section.peer;
     let header = format!(
@@ -36,7 +37,7 @@ pub(crate) fn resources(section: &Section) -> String {
     }
 }
 
-/// Both values and their ratio, which is bold if Trimaran is behind.
+/// Formats both values and their ratio. The ratio is bold if Trimaran performed worse.
 fn cells(medians: Medians) -> String {
     let [ours, theirs] = [medians.ours, medians.theirs].map(|value| medians.unit.format(value));
     let ratio = match medians.ratio() {
@@ -47,7 +48,7 @@ fn cells(medians: Medians) -> String {
     format!("{ours} | {theirs} | {ratio}")
 }
 
-/// A list item that names the rows with the highest ratios of time, CPU time and memory.
+/// Formats a Markdown list item with the workloads that have the worst time, CPU and memory ratios.
 pub(crate) fn worst_rows(section: &Section) -> String {
     let mut all = Vec::new();
     for row in &section.rows {
@@ -70,7 +71,7 @@ pub(crate) fn worst_rows(section: &Section) -> String {
     ];
     match kinds.into_iter().filter_map(worst).collect::<Vec<_>>().join(", ") {
         worst if worst.is_empty() => worst,
-        worst => format!("- The worst ratios compared with {}: {worst}.\n", section.peer),
+        worst => format!("- Worst ratios compared with {}: {worst}.\n", section.peer),
     }
 }
 
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_shows_medians_and_marks_where_trimaran_is_behind() {
+    fn a_row_shows_medians_and_highlights_worse_results() {
         let row = row("put", &[(1.0, 3.0), (4000.0, 3.0), (9000.0, 3.0)], &[(1000.0, 2.0)]);
         assert_eq!(
             lines(&row),
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_have_one_number_in_a_cell_and_omit_rows_without_cpu_time() {
+    fn resource_table_omits_rows_without_cpu_time() {
         let mut put = row("put", &[(1.0, 1.0)], &[(1.0, 1.0)]);
         let kill = row("kill", &[], &[]);
         put.cpu = Medians { unit: Unit::Micros, ours: 50.0, theirs: 200.0 };

@@ -1,4 +1,4 @@
-//! Starts an ensemble of ZooKeeper, tuned for a small machine, and finds its leader.
+//! Starts a ZooKeeper ensemble that is tuned for a small machine, and finds its leader.
 
 use super::cluster::{Cluster, NODES, Node, Ports, address, ask, free_ports};
 use super::setup::Setup;
@@ -7,19 +7,22 @@ use std::fs;
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// A fixed heap, and the collector that needs the least CPU time.
+/// JVM options for speed: a fixed-size heap and the garbage collector with the lowest CPU overhead.
 pub(crate) const FOR_SPEED: &str = "-XX:+UseParallelGC -Xms1g -Xmx1g -XX:+AlwaysPreTouch";
-/// A heap that a full collection shrinks to little more than the live objects, and watches stored as bit sets.
+/// JVM options for low memory usage. A full collection shrinks the heap to little more than the
+/// live objects, and watches are stored as bitsets.
 pub(crate) const FOR_MEMORY: &str = "-XX:+UseG1GC -Xms64m -Xmx4g -XX:MinHeapFreeRatio=5 \
     -XX:MaxHeapFreeRatio=10 \
     -Dzookeeper.watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized";
 
-/// Fewer hand-offs between threads, no digest of the tree, and rare snapshots. Every write is synced, as by default.
+/// ZooKeeper tuning: fewer thread handoffs, no data tree digest, and infrequent snapshots. Every
+/// write is still synced to disk.
 const PROPERTIES: &str = "-Dzookeeper.nio.numWorkerThreads=0 \
     -Dzookeeper.commitProcessor.numWorkerThreads=0 -Dzookeeper.digest.enabled=false \
     -Dzookeeper.snapCount=1000000";
 
-/// The timeouts are those of ZooKeeper's `zoo_sample.cfg`, if the tick is 2,000 ms.
+/// Common server settings. With a tick of 2,000 ms, the timeouts match those in ZooKeeper's
+/// `zoo_sample.cfg`.
 const SETTINGS: &str = "initLimit=10
 syncLimit=5
 maxClientCnxns=0
@@ -28,13 +31,14 @@ clientPortAddress=127.0.0.1
 admin.enableServer=false
 metricsProvider.className=org.apache.zookeeper.metrics.impl.NullMetricsProvider";
 
-/// For jars that include logback, as those of a release do. Without a configuration, it logs every request.
+/// The logback configuration. ZooKeeper releases include logback, which logs every request unless
+/// it is configured.
 const LOGBACK: &str = r#"<configuration>
 <appender name="out" class="ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %m%n</pattern></encoder></appender>
 <root level="ERROR"><appender-ref ref="out"/></root>
 </configuration>"#;
 
-/// Starts three servers with these options for Java, and does not wait for them.
+/// Starts three servers with the given JVM options, without waiting for them to be ready.
 pub(crate) fn start(setup: &Setup, tick_ms: u32, java_options: &str) -> Result<Cluster> {
     let jars = setup.zookeeper()?;
     let mut cluster = Cluster::empty("zookeeper")?;
@@ -65,7 +69,7 @@ pub(crate) fn start(setup: &Setup, tick_ms: u32, java_options: &str) -> Result<C
     Ok(cluster)
 }
 
-/// The version in the name of a jar.
+/// Returns the ZooKeeper version, taken from the name of a jar file.
 pub(crate) fn version(setup: &Setup) -> Result<String> {
     let version = |jar: fs::DirEntry| {
         Some(
@@ -75,16 +79,16 @@ pub(crate) fn version(setup: &Setup) -> Result<String> {
     Ok(fs::read_dir(setup.zookeeper()?)?
         .flatten()
         .find_map(version)
-        .ok_or("ZooKeeper's jars are missing")?)
+        .ok_or("ZooKeeper jars not found")?)
 }
 
 pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
     let leads =
         |node: &&Node| ask(&node.endpoint, "srvr").is_ok_and(|it| it.contains("Mode: leader"));
-    Ok(cluster.nodes.iter().find(leads).ok_or("no member is the leader")?)
+    Ok(cluster.nodes.iter().find(leads).ok_or("no leader found")?)
 }
 
-/// Runs a full garbage collection in every server.
+/// Triggers a full garbage collection on every server.
 pub(crate) fn collect_garbage(cluster: &Cluster) -> Result {
     let collect = |pid| shell::output(&format!("jcmd {pid} GC.run")).map(drop);
     cluster.pids().into_iter().try_for_each(collect)

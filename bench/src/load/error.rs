@@ -1,4 +1,4 @@
-//! The kinds of errors that a run counts.
+//! The error categories that the load generator counts.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum CallError {
@@ -51,7 +51,7 @@ const CODES: [&str; 17] = [
 impl std::fmt::Display for CallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Connect => f.write_str("cannot connect"),
+            Self::Connect => f.write_str("connection failed"),
             Self::Connection => f.write_str("connection lost"),
             Self::Reset => f.write_str("stream reset"),
             Self::Http(status) => write!(f, "http {status}"),
@@ -63,7 +63,7 @@ impl std::fmt::Display for CallError {
             Self::NoKey => f.write_str("no such key"),
             Self::Unfinished => f.write_str("unfinished"),
             Self::MissedEvent => f.write_str("missed events"),
-            Self::Watch => f.write_str("watch broken"),
+            Self::Watch => f.write_str("watch failed"),
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Measures how long writes are unavailable after a server is killed or frozen, or during other work.
+//! Measures how long writes are unavailable after a server is killed or paused, or during some
+//! other operation.
 //!
-//! A put starts at every member at a fixed interval, whatever became of earlier ones: a node may hold a write until it
-//! knows a leader. The outage lasts from the signal until a put that started after it is acknowledged.
+//! A put is sent to every member at a fixed interval, without waiting for earlier puts, because a
+//! node may hold on to a write until it knows the leader. The outage is the time from the signal
+//! until the first acknowledgement of a put that started after the signal.
 
 use super::plan::endpoint;
 use client::Client;
@@ -14,21 +16,22 @@ use xtask::Result;
 
 const PUT_INTERVAL: Duration = Duration::from_millis(10);
 const PUT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long puts run before the signal.
+/// How long to send puts before the signal.
 const WARMUP: Duration = Duration::from_secs(1);
-/// How long puts go on after the work, whose effects may come late.
+/// How long to keep sending puts after the operation, in case it has delayed effects.
 const AFTERMATH: Duration = Duration::from_secs(1);
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// All members of the cluster
+    /// Endpoints of all cluster members
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = endpoint,
         required = true)]
     endpoints: Vec<String>,
-    /// The server process to kill
+    /// Process ID of the server to kill
     pid: u32,
-    /// Freeze it with SIGSTOP instead; send it SIGCONT yourself
+    /// Pause the server with SIGSTOP instead of killing it. You must resume it with SIGCONT
+    /// afterwards
     #[arg(long)]
     stop: bool,
 }
@@ -45,14 +48,14 @@ pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<
     measure_with(clients, put, || Ok(pid), signal)
 }
 
-/// Writes at one member during `work`, and returns the longest time without an acknowledgement. A pause that outlasts
-/// the work counts in full.
+/// Sends writes to one member while `work` runs, and returns the longest time between
+/// acknowledgements. A stall that continues after `work` returns is counted in full.
 pub(crate) fn longest_pause(endpoint: &str, work: impl FnOnce() -> Result) -> Result<Duration> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let _context = runtime.enter();
     let mut writer = Writer::new(vec![connect(endpoint)?], put);
-    let silent = || format!("no write was accepted within {OUTAGE_MAX:?}");
+    let silent = || format!("no write succeeded within {OUTAGE_MAX:?}");
     let start = Instant::now();
     let first = runtime.block_on(writer.next_success(start, start + OUTAGE_MAX));
     let mut last = first.ok_or_else(silent)?;
@@ -82,7 +85,8 @@ async fn put(client: Client, number: u64) -> Result {
     Ok(client.send(request).await.map(drop)?)
 }
 
-/// Measures with any kind of client. `put` gets a client and a new number; `victim` names the process to signal.
+/// Measures an outage with any type of client. `put` is called with a client and a unique number,
+/// and `victim` returns the ID of the process to signal.
 pub(super) fn measure_with<C: Clone, F: Future<Output = Result> + Send + 'static>(
     clients: Vec<C>,
     put: fn(C, u64) -> F,
@@ -99,29 +103,30 @@ pub(super) fn measure_with<C: Clone, F: Future<Output = Result> + Send + 'static
             accepted = true;
         }
         if !accepted {
-            return Err("no write was accepted before the signal".into());
+            return Err("no write succeeded before the fault was injected".into());
         }
         let pid = victim()?;
         let signalled = Instant::now();
         writer.ticks.reset_immediately();
         send_signal(pid, signal)?;
         let resumed = writer.next_success(signalled, signalled + OUTAGE_MAX).await;
-        Ok(resumed.ok_or(format!("no write was accepted within {OUTAGE_MAX:?}"))? - signalled)
+        Ok(resumed.ok_or(format!("no write succeeded within {OUTAGE_MAX:?}"))? - signalled)
     });
     runtime.shutdown_background();
     outage
 }
 
 pub(crate) fn send_signal(pid: u32, signal: Signal) -> Result {
-    let process = Pid::from_raw(pid.try_into()?).ok_or("0 is not a process id")?;
-    Ok(kill_process(process, signal).map_err(|error| format!("cannot signal {pid}: {error}"))?)
+    let process = Pid::from_raw(pid.try_into()?).ok_or("invalid process ID 0")?;
+    Ok(kill_process(process, signal)
+        .map_err(|error| format!("failed to signal process {pid}: {error}"))?)
 }
 
 struct Writer<C, F> {
     clients: Vec<C>,
     put: fn(C, u64) -> F,
     ticks: Interval,
-    /// A successful put yields its start and end.
+    /// The puts in flight. Each yields its start and end time if it succeeds.
     puts: JoinSet<Option<(Instant, Instant)>>,
     next_key: u64,
 }
@@ -133,7 +138,8 @@ impl<C: Clone, F: Future<Output = Result> + Send + 'static> Writer<C, F> {
         Self { clients, put, ticks, puts: JoinSet::new(), next_key: 0 }
     }
 
-    /// Writes until a put that started at or after `since` succeeds, and returns when it did.
+    /// Sends puts until one that started at or after `since` succeeds, and returns its completion
+    /// time. Returns `None` if the deadline passes first.
     async fn next_success(&mut self, since: Instant, deadline: Instant) -> Option<Instant> {
         while Instant::now() < deadline {
             tokio::select! {

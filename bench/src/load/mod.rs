@@ -1,7 +1,9 @@
-//! The load generator, for any server with etcd's API, and in `plain` for ZooKeeper's and Consul's. It uses no other folder.
+//! The load generator. It supports any server that implements the etcd API, and `plain` adds the
+//! ZooKeeper and Consul protocols. This module does not depend on its sibling modules.
 //!
-//! It usually shares a machine with the servers, so it must be cheap. It has its own HTTP/2 client (`wire`), patches
-//! requests instead of encoding them, checks responses without decoding them, and runs on one thread.
+//! The generator usually runs on the same machine as the servers, so it must use as little CPU as
+//! possible. It runs on a single thread, has its own HTTP/2 client (`wire`), patches pre-encoded
+//! requests instead of encoding each one, and checks responses without fully decoding them.
 
 pub(crate) mod error;
 pub(crate) mod gap;

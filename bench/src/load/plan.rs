@@ -1,14 +1,15 @@
-//! The parameters of one run, which are also the flags of `bench load`.
+//! The parameters of a load run, which double as the `bench load` flags.
 
 use clap::{Parser, ValueEnum, value_parser};
 use serde::Serialize;
 use xtask::Result;
 
-/// As many keys as ten digits can tell apart.
+/// The maximum number of keys, since key names have ten digits.
 const KEYS_MAX: u64 = 10_000_000_000;
-/// About eleven days.
+/// The maximum duration of a run, which is about eleven days.
 const SECONDS_MAX: u64 = 1_000_000;
-/// The value of a watched key begins with this many bytes: its intended send time.
+/// The size in bytes of the timestamp at the start of each watched value. It holds the scheduled
+/// send time.
 pub(crate) const STAMP: usize = 8;
 
 #[derive(Parser, Serialize, Clone, Debug)]
@@ -22,56 +23,56 @@ pub(crate) const STAMP: usize = 8;
   bench load watch --watchers 1000 --rate 500"
 )]
 pub(crate) struct Plan {
-    /// The workload
+    /// Workload to run
     #[arg(value_enum)]
     pub(crate) verb: Verb,
-    /// Members of the cluster
+    /// Endpoints of the cluster members
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = endpoint,
         default_value = "127.0.0.1:2379")]
     pub(crate) endpoints: Vec<String>,
-    /// The members that receive requests
+    /// Which members to send requests to
     #[arg(long, value_enum, default_value = "all")]
     pub(crate) to: To,
-    /// The keyspace to use instead of `default`
+    /// Keyspace to use instead of `default`
     #[arg(long, value_name = "NAME", value_parser = keyspace)]
     pub(crate) keyspace: Option<String>,
     /// Maximum number of operations in flight
     #[arg(long, default_value_t = 256)]
     pub(crate) clients: usize,
-    /// Number of connections [default: 16, or --clients if that is less]
+    /// Number of connections [default: 16, or --clients if lower]
     #[arg(long)]
     pub(crate) conns: Option<usize>,
     /// Start this many operations per second (open loop) [default: closed loop]
     #[arg(long, value_parser = value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
-    /// Duration of the measurement
+    /// Duration of the measurement, in seconds
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-    /// Seconds of load before the measurement
+    /// Duration of the warm-up before the measurement, in seconds
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
     pub(crate) warmup: u64,
-    /// Size of a value
+    /// Size of each value
     #[arg(long, value_name = "BYTES", default_value_t = 256)]
     pub(crate) val_size: usize,
-    /// Number of keys, named from bench/0000000000 on
+    /// Number of keys, starting at bench/0000000000
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(1..=KEYS_MAX))]
     pub(crate) keys: u64,
     /// Write every key once before the run
     #[arg(long)]
     pub(crate) preload: bool,
-    /// Consistency of reads
+    /// Read consistency level
     #[arg(long, value_enum, default_value = "l")]
     pub(crate) consistency: Consistency,
-    /// Number of watchers for `watch` and `listen`, on one stream per connection
+    /// Number of watchers for `watch` and `listen`. Watchers on the same connection share a stream
     #[arg(long, default_value_t = 100)]
     pub(crate) watchers: usize,
-    /// Seed for the choice of keys
+    /// Random seed for key selection
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// The server processes whose CPU time is measured
+    /// Process IDs of the servers, used to measure their CPU time
     #[arg(long, value_name = "PID,…", value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
-    /// Print the result as one line of JSON
+    /// Print the result as a single line of JSON
     #[arg(long)]
     #[serde(skip)]
     pub(crate) json: bool,
@@ -88,9 +89,9 @@ pub(crate) enum Verb {
     Mixed,
     /// Compare and swap random keys
     Txn,
-    /// Write watched keys and measure the delay of their events
+    /// Write watched keys and measure event latency
     Watch,
-    /// Only watch, and print event counts as lines of JSON
+    /// Watch without writing, and print event counts as JSON lines
     Listen,
 }
 
@@ -111,7 +112,7 @@ pub(crate) enum Consistency {
 }
 
 impl Plan {
-    /// Parses the arguments of `bench load`. Of two equal flags, the later one counts.
+    /// Parses `bench load` arguments. If a flag is repeated, the last value wins.
     pub(crate) fn from_args(args: &str) -> Result<Self> {
         let plan = Self::try_parse_from(["load"].into_iter().chain(args.split_whitespace()))?;
         plan.check()?;
@@ -126,19 +127,23 @@ impl Plan {
         matches!(self.verb, Verb::Watch | Verb::Listen)
     }
 
-    /// Checks the flags that depend on each other.
+    /// Validates constraints that involve more than one flag.
     pub(crate) fn check(&self) -> Result {
         if !(1..=self.clients).contains(&self.conns()) {
             return Err("--conns must be between 1 and --clients".into());
         }
         if self.has_watchers() && (self.watchers == 0 || self.val_size < STAMP) {
-            return Err(format!("watches need a watcher and values of {STAMP} bytes").into());
+            return Err(format!(
+                "watch workloads require --watchers of at least 1 and --val-size of at least \
+                 {STAMP}"
+            )
+            .into());
         }
         Ok(())
     }
 }
 
-/// The size of part number `index` when `whole` is split evenly.
+/// Returns the size of part `index` when `whole` is split evenly into `parts` parts.
 pub(crate) fn share(whole: usize, parts: usize, index: usize) -> usize {
     whole.saturating_sub(index).div_ceil(parts.max(1))
 }

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 use xtask::Result;
 
-/// How long after the end of the run a response may still arrive.
+/// How long to wait for outstanding responses after the run ends.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const PRELOAD_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The first operation is due this long after the setup.
+/// The delay between the end of setup and the first operation.
 const START_DELAY: Duration = Duration::from_millis(20);
-const NO_TEMPLATE: &str = "cannot build a request with this --val-size";
+const NO_TEMPLATE: &str = "failed to build a request with this --val-size";
 
 /// Runs `bench load` and prints its result.
 pub(crate) fn command(plan: &Plan) -> Result {
@@ -48,13 +48,13 @@ pub(crate) fn measure(plan: &Plan) -> Result<Report> {
     Ok(report)
 }
 
-/// Runs a future, and the tasks that it spawns, on the calling thread.
+/// Runs a future, and any tasks it spawns, on the calling thread.
 pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, future)
 }
 
-/// What the workers of one phase (the preload or the measurement) share.
+/// State shared by the workers during one phase, which is either the preload or the measurement.
 struct Phase<'a> {
     plan: &'a Plan,
     targets: &'a [String],
@@ -95,7 +95,8 @@ async fn run(plan: &Plan) -> Result<Report> {
 }
 
 impl Phase<'_> {
-    /// Starts one worker per connection. `work` gets its number.
+    /// Starts one worker per connection. `work` is called with the worker number to create its
+    /// workload.
     fn spawn(&self, work: impl Fn(u64) -> Option<(Workload, Pace)>) -> Result<JoinSet<()>> {
         let mut workers = JoinSet::new();
         for (index, endpoint) in self.targets.iter().cycle().take(self.plan.conns()).enumerate() {
@@ -115,7 +116,8 @@ impl Phase<'_> {
         Ok(workers)
     }
 
-    /// Waits until every watcher has the event of every acknowledged write. Missing events are errors.
+    /// Waits until every watcher has received an event for every acknowledged write. Events still
+    /// missing at the deadline are counted as errors.
     async fn wait_for_events(&self) {
         let watchers = if self.plan.has_watchers() { self.plan.watchers as u64 } else { 0 };
         let missing = || {
@@ -147,6 +149,6 @@ async fn preload(plan: &Plan, targets: &[String]) -> Result {
     }
     match phase.recorder.borrow().errors().first_key_value() {
         None => Ok(()),
-        Some((error, count)) => Err(format!("cannot preload {count} keys: {error}").into()),
+        Some((error, count)) => Err(format!("failed to preload {count} keys: {error}").into()),
     }
 }

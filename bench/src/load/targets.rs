@@ -1,4 +1,4 @@
-//! Selects the members that receive the load: all that were named, or their leader.
+//! Selects the members to send load to, either all given endpoints or only the leader.
 
 use super::error::CallError;
 use super::plan::{Plan, To};
@@ -13,7 +13,7 @@ use prost::Message;
 use std::time::Instant;
 use xtask::Result;
 
-/// Fails if a member that is needed cannot be reached.
+/// Returns the endpoints to send load to. Fails if a required member is unreachable.
 pub(crate) async fn find(plan: &Plan) -> Result<Vec<String>> {
     for endpoint in &plan.endpoints {
         let hint = "check --endpoints, or start a cluster with `trimaran dev`";
@@ -27,7 +27,9 @@ pub(crate) async fn find(plan: &Plan) -> Result<Vec<String>> {
     }
     match plan.to {
         To::All => Ok(plan.endpoints.clone()),
-        To::Leader => Err("none of the endpoints is the leader; name all members".into()),
+        To::Leader => {
+            Err("none of the endpoints is the leader; list all members in --endpoints".into())
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! One module for each command of `bench`. It may use `harness` and `load`.
+//! The benchmark scenarios, with one module for each `bench` command. This module may use `harness`
+//! and `load`.
 
 pub(crate) mod agents;
 pub(crate) mod faults;

@@ -12,7 +12,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// The gets are linearizable, because etcd's proxy answers serializable ones from a cache.
+/// The workloads to run. The gets are linearizable because the etcd proxy serves serializable reads
+/// from its cache.
 const LOADS: [(&str, &str); 3] =
     [("get", "get"), ("put", "put"), ("get, 1000/s", "get --rate 1000")];
 
@@ -20,7 +21,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Duration of each run
+    /// Duration of each run, in seconds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
 }
@@ -47,16 +48,19 @@ impl Proxy {
         let begun = Instant::now();
         while client(&setup.trimaran()?, &proxy.endpoint, "get ready").is_err() {
             if proxy.child.try_wait()?.is_some() || begun.elapsed() > START_TIMEOUT {
-                return Err(
-                    format!("{command:?} does not serve:\n{}", read_to_string(path)?).into()
-                );
+                return Err(format!(
+                    "{command:?} failed to start serving:\n{}",
+                    read_to_string(path)?
+                )
+                .into());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(proxy)
     }
 
-    /// Runs the load generator, a client that knows nothing of balancing. The CPU time is that of the proxy.
+    /// Runs the load generator against the proxy, without client-side load balancing. The report
+    /// contains the proxy's CPU time.
     fn load(&self, args: &str) -> Result<Report> {
         let endpoint = &self.endpoint;
         let pid = self.child.id();
@@ -75,7 +79,10 @@ impl Drop for Proxy {
 
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let cluster = Cluster::start(setup, System::Trimaran)?;
-    println!("\nCPU of the proxy per call in µs, both in front of the same Trimaran cluster");
+    println!(
+        "\nProxy CPU time per request in µs, with both proxies in front of the same Trimaran \
+         cluster"
+    );
     println!("{:<14}{:>10}{:>10}{:>8}", "", "trimaran", "etcd", "errors");
     for (name, load) in LOADS {
         let load = format!("{load} --seconds {}", args.seconds);

@@ -1,7 +1,9 @@
-//! Compares a large store with etcd's: its memory, the time from a start to serving, the bytes that updates write, and reads.
+//! Compares Trimaran and etcd with a large data set, measuring memory usage, restart time, write
+//! amplification and read throughput.
 //!
-//! The systems run one after the other. Each is filled and restarted, then updated at random and restarted again, and
-//! then read. Memory is that which the kernel cannot take back: both systems also use its page cache.
+//! The systems run one after the other. Each one is filled and restarted, then updated at random
+//! and restarted again, and finally read. Only anonymous memory is counted, because both systems
+//! also use the page cache, which the kernel can reclaim.
 
 use crate::harness::cluster::{
     Cluster, LARGEST_QUOTA, NODES, System, anonymous_memory, mean_mib, peak_of,
@@ -23,34 +25,37 @@ use std::thread;
 use std::time::{Duration, Instant};
 use xtask::{Result, shell};
 
-/// How long the servers are idle before their memory is read.
+/// How long to leave the servers idle before measuring their memory.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// How long each kind of read is measured.
+/// How long to measure each type of read.
 const READ_TIME: Duration = Duration::from_secs(10);
 
-/// A few clients first update for so long. Each of their puts has nearly a sync of its own.
+/// The number of clients and the duration of the first update phase. With so few clients, nearly
+/// every put needs its own sync.
 const FEW_CLIENTS: usize = 4;
 const FEW_CLIENTS_TIME: Duration = Duration::from_secs(40);
 
-/// A list has pages of the size that Kubernetes asks for, and a few clients.
+/// The page size for lists, which matches Kubernetes, and the number of clients that list
+/// concurrently.
 const PAGE_KEYS: i64 = 500;
 const LIST_CLIENTS: usize = 4;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
-  bench restart --updates 0                         a million keys of 256 bytes
-  bench restart --keys 200000 --val-size 15000      3 GB under updates
+  bench restart --updates 0                         one million 256-byte values
+  bench restart --keys 200000 --val-size 15000      3 GB with updates
   bench restart --keys 1070000 --val-size 15000 --nodes 1 --encrypted --updates 0
-                                                    16 GB, which need 33 GB of disk")]
+                                                    16 GB (needs 33 GB of disk space)")]
 pub(crate) struct Args {
     /// Number of keys
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
-    /// Size of a value
+    /// Size of each value
     #[arg(long, value_name = "BYTES", default_value_t = 256)]
     val_size: usize,
-    /// Number of puts of random keys; too few may end before the first checkpoint
+    /// Number of puts to random keys. If this is too low, the run may end before the first
+    /// checkpoint
     #[arg(long, default_value_t = 200_000)]
     updates: u64,
     /// Compact the history after this many updates
@@ -60,13 +65,13 @@ pub(crate) struct Args {
     /// Number of updates in flight
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Restarts whose median counts, before and after the updates
+    /// Number of restarts before and after the updates. The median time is reported
     #[arg(long, default_value_t = 3)]
     times: usize,
     /// Number of members
     #[arg(long, default_value_t = NODES)]
     nodes: usize,
-    /// Encrypt Trimaran's data directories
+    /// Enable encryption at rest for Trimaran
     #[arg(long)]
     encrypted: bool,
     /// Measure only one system
@@ -74,7 +79,7 @@ pub(crate) struct Args {
     only: Option<Subject>,
 }
 
-/// The named figures of one system.
+/// The named measurements for one system.
 #[derive(Default)]
 struct Figures(Vec<(&'static str, f64)>);
 
@@ -157,13 +162,14 @@ fn measure_few_clients(cluster: &Cluster, args: &Args, figures: &mut Figures) ->
     Ok(())
 }
 
-/// The sum of `write_bytes` of proc(5). It counts a whole folio of the page cache for each change, and so more than a device writes.
+/// Returns the sum of the `write_bytes` counters of the server processes. This overestimates device
+/// writes, because it counts an entire page cache folio for each change.
 fn charged_bytes(cluster: &Cluster) -> Result<f64> {
     let mut bytes = 0.0;
     for pid in cluster.pids() {
         let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
         let count = counters.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-        bytes += count.ok_or("the kernel does not count write_bytes")?.parse::<f64>()?;
+        bytes += count.ok_or("the kernel does not report write_bytes")?.parse::<f64>()?;
     }
     Ok(bytes)
 }
@@ -175,7 +181,7 @@ fn measure_updates(cluster: &mut Cluster, args: &Args, figures: &mut Figures) ->
         block_on(update(plan, args, Until::Count(args.updates)))
     });
     let timing = timing?;
-    // A checkpoint that the last updates have caused counts too.
+    // Wait so that any checkpoint triggered by the last updates is included.
     thread::sleep(SETTLE);
     let put = args.updates as f64 * (args.val_size * args.nodes) as f64;
     figures.add("bytes that a node writes per byte put", (cluster.device_bytes()? - before) / put);
@@ -196,7 +202,8 @@ fn plan(cluster: &Cluster, args: &Args) -> Result<Plan> {
     Ok(Plan { endpoints, pids: cluster.pids(), ..Plan::from_args(&flags)? })
 }
 
-/// Puts random keys, and compacts as Kubernetes does, so that the store keeps its size.
+/// Writes random keys, compacting periodically as Kubernetes does so that the store size stays
+/// constant.
 async fn update(plan: Plan, args: &Args, until: Until) -> Result<Timing> {
     let value = value(args.val_size, false);
     let random = RefCell::new(Prng::new(plan.seed));
@@ -212,14 +219,14 @@ async fn update(plan: Plan, args: &Args, until: Until) -> Result<Timing> {
     Clients::connect(plan).await?.run(until, operation).await
 }
 
-/// Gets random keys, and then lists pages from random keys on.
+/// Measures gets of random keys, followed by page-sized lists that start at random keys.
 async fn read([gets, lists]: [Plan; 2], args: &Args) -> Result<[Timing; 2]> {
     let random = RefCell::new(Prng::new(gets.seed));
     let any_key = || range(random.borrow_mut().below(args.keys), false);
     let read = async |channel: &Channel, request: RangeRequest| -> Result {
         let kvs = channel.call(&request).await?.kvs;
         let is_whole = !kvs.is_empty() && kvs.iter().all(|it| it.value.len() == args.val_size);
-        is_whole.then_some(()).ok_or_else(|| "a read lacks a value".into())
+        is_whole.then_some(()).ok_or_else(|| "a read returned a missing or truncated value".into())
     };
     let get = async |turn: Turn<'_>| read(turn.channel, any_key()).await;
     let list = async |turn: Turn<'_>| {
@@ -230,7 +237,8 @@ async fn read([gets, lists]: [Plan; 2], args: &Args) -> Result<[Timing; 2]> {
     Ok([gets, Clients::connect(lists).await?.run(Until::Elapsed(READ_TIME), list).await?])
 }
 
-/// Kills and starts all nodes. Returns the median time until each serves a linearizable get; it must have all keys.
+/// Kills and restarts all nodes, and checks that no keys were lost. Returns the median time in
+/// seconds until every node serves a linearizable get.
 fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
     let mut times = Vec::new();
     for _ in 0..args.times {
@@ -238,7 +246,7 @@ fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
         cluster.restart_all()?;
         let start = Instant::now();
         for endpoint in cluster.endpoints() {
-            // The client library would add its pauses between retries to the time.
+            // Avoid the client library, since its retry backoff would inflate the measurement.
             let get =
                 async || Ok(Channel::dial(&endpoint, None).await?.call(&range(0, false)).await?);
             cluster.wait("serve", || block_on(get()).ok())?;
@@ -250,6 +258,6 @@ fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
             })?;
         }
     }
-    eprintln!("  starts took {times:.2?} s");
+    eprintln!("  restarts took {times:.2?} s");
     Ok(median(times))
 }

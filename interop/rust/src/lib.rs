@@ -1,7 +1,7 @@
-//! A `trimaran dev` cluster for third-party clients, gone when the value is.
+//! Runs a `trimaran dev` cluster for testing third-party clients.
 //!
-//! `cargo xtask interop` builds the program and names it by `TRIMARAN`. If `INTEROP_PROXY` is set, the clients
-//! get a proxy in place of each node.
+//! `cargo xtask interop` builds the binary and passes its path in `TRIMARAN`. If `INTEROP_PROXY` is
+//! set, clients connect through proxies instead of directly to the nodes.
 
 pub mod etcd;
 
@@ -10,27 +10,28 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a condition may take on a very slow machine.
+/// The timeout for any wait. It is generous enough for very slow machines.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A cluster of real processes in the background.
+/// A cluster of background processes, which is stopped when dropped.
 pub struct Cluster {
     program: PathBuf,
     dir: PathBuf,
-    /// Each with its address.
+    /// The proxy processes and their addresses.
     proxies: Vec<(Child, String)>,
 }
 
 impl Cluster {
-    /// Starts one on free ports, with its data in a directory of its own.
+    /// Starts a cluster on free ports, with its own data directory.
     pub fn up(name: &str, nodes: usize) -> Self {
-        let program = std::env::var_os("TRIMARAN").expect("`cargo xtask interop` sets TRIMARAN");
+        let program =
+            std::env::var_os("TRIMARAN").expect("TRIMARAN is not set; run `cargo xtask interop`");
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target-data").join(name);
         let mut cluster = Self { program: program.into(), dir, proxies: Vec::new() };
-        // Left by a test that was stopped in the middle.
+        // Clean up any cluster left behind by an interrupted test.
         if cluster.dir.exists() {
             cluster.try_dev(&["stop"]);
-            std::fs::remove_dir_all(&cluster.dir).expect("the old directory goes");
+            std::fs::remove_dir_all(&cluster.dir).expect("failed to remove the old directory");
         }
         cluster.dev(&["-d", "--ports", "auto", "-n", &nodes.to_string()]);
         if std::env::var_os("INTEROP_PROXY").is_some() {
@@ -42,20 +43,21 @@ impl Cluster {
     fn proxy(&self) -> (Child, String) {
         let mut command = Command::new(&self.program);
         command.args(["proxy", "--listen=127.0.0.1:0", "--endpoints", &self.nodes().join(",")]);
-        let mut proxy = command.stdout(Stdio::piped()).spawn().expect("trimaran runs");
-        let mut lines = BufReader::new(proxy.stdout.take().expect("a pipe")).lines();
-        let line = lines.next().expect("it listens").expect("text");
-        (proxy, line.rsplit("://").next().expect("its address").to_owned())
+        let mut proxy = command.stdout(Stdio::piped()).spawn().expect("failed to run trimaran");
+        let mut lines = BufReader::new(proxy.stdout.take().expect("stdout is not piped")).lines();
+        let line = lines.next().expect("proxy exited").expect("failed to read stdout");
+        (proxy, line.rsplit("://").next().expect("missing proxy address").to_owned())
     }
 
-    /// Whether [`Self::endpoints`] are proxies.
+    /// Returns true if [`Self::endpoints`] are proxies.
     pub fn is_proxied(&self) -> bool {
         !self.proxies.is_empty()
     }
 
-    /// Runs `trimaran dev WORDS` and demands that it goes well.
+    /// Runs `trimaran dev` with the given arguments and returns its output. Panics if the command
+    /// fails.
     pub fn dev(&self, words: &[&str]) -> String {
-        let done = self.command(words).output().expect("trimaran runs");
+        let done = self.command(words).output().expect("failed to run trimaran");
         let said = String::from_utf8_lossy(&done.stdout).into_owned();
         assert!(
             done.status.success(),
@@ -75,7 +77,8 @@ impl Cluster {
         command
     }
 
-    /// Where clients call: the nodes in the order of their names, or as many proxies.
+    /// Returns the client endpoints. These are the nodes in name order or, in proxy mode, the same
+    /// number of proxies.
     pub fn endpoints(&self) -> Vec<String> {
         let proxies = self.proxies.iter().map(|(_, address)| address.clone());
         if self.is_proxied() { proxies.collect() } else { self.nodes() }
@@ -100,17 +103,17 @@ impl Drop for Cluster {
     }
 }
 
-/// Waits until `holds` says so; the message says what did not come to be.
+/// Polls `holds` until it returns true. Panics on timeout, using `what` to describe the condition.
 pub async fn wait_until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
     let until = Instant::now() + PATIENCE;
     while !holds().await {
-        assert!(Instant::now() < until, "waited in vain until {what}");
+        assert!(Instant::now() < until, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// The value, or a panic if it takes too long.
+/// Awaits a future and returns its output. Panics on timeout.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     let answer = tokio::time::timeout(PATIENCE, future).await;
-    answer.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+    answer.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }

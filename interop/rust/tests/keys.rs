@@ -1,4 +1,4 @@
-//! Keys and transactions, by the crate `etcd-client`.
+//! Tests key-value operations and transactions with the `etcd-client` crate.
 
 use etcd_client::{
     Client, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions, PutOptions,
@@ -6,7 +6,7 @@ use etcd_client::{
 };
 use interop::Cluster;
 
-/// The pairs of an answer as text.
+/// Returns the key-value pairs in a response as strings.
 fn pairs(answer: &etcd_client::GetResponse) -> Vec<(String, String)> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     answer.kvs().iter().map(|kv| (text(kv.key()), text(kv.value()))).collect()
@@ -19,18 +19,18 @@ fn keys(answer: &etcd_client::GetResponse) -> String {
 #[tokio::test]
 async fn put_get_and_delete_options_work_with_etcd_client() {
     let cluster = Cluster::up("keys", 1);
-    let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
+    let mut client = Client::connect(cluster.endpoints(), None).await.expect("connect");
     assert!(client.put("a", "1", None).await.expect("put").prev_key().is_none());
     let options = PutOptions::new().with_prev_key();
     let answer = client.put("a", "2", Some(options)).await.expect("put");
-    let before = answer.prev_key().expect("there was a pair");
+    let before = answer.prev_key().expect("previous value");
     assert_eq!((before.value(), before.mod_revision(), before.version()), (&b"1"[..], 2, 1));
     let lease = client.lease_grant(60, None).await.expect("grant").id();
     let options = PutOptions::new().with_lease(lease).with_ignore_value();
     client.put("a", "", Some(options)).await.expect("put");
     client.put("a", "3", Some(PutOptions::new().with_ignore_lease())).await.expect("put");
     let answer = client.get("a", None).await.expect("get");
-    let kv = answer.kvs().first().expect("it is there");
+    let kv = answer.kvs().first().expect("key should exist");
     assert_eq!((kv.value(), kv.lease(), kv.version()), (&b"3"[..], lease, 4));
     assert_eq!((kv.create_revision(), kv.mod_revision()), (2, 5));
     let refused = client.put("none", "", Some(PutOptions::new().with_ignore_value())).await;
@@ -71,10 +71,11 @@ async fn put_get_and_delete_options_work_with_etcd_client() {
     let answer = client.delete("a", Some(options)).await.expect("delete");
     assert_eq!((answer.deleted(), answer.prev_kvs().len()), (2, 2));
     assert_eq!(client.delete("a", None).await.expect("delete").deleted(), 0);
-    let answer = client.get("", Some(all().with_revision(8))).await.expect("history is kept");
+    let answer =
+        client.get("", Some(all().with_revision(8))).await.expect("get at an old revision");
     assert_eq!(keys(&answer), "a b c d");
     client.compact(9, Some(CompactionOptions::new().with_physical())).await.expect("compact");
-    let gone = client.get("", Some(all().with_revision(8))).await.expect_err("it is gone");
+    let gone = client.get("", Some(all().with_revision(8))).await.expect_err("request should fail");
     assert!(gone.to_string().contains("required revision has been compacted"), "{gone}");
     let options = DeleteOptions::new().with_all_keys();
     assert_eq!(client.delete("", Some(options)).await.expect("delete").deleted(), 2);
@@ -83,7 +84,7 @@ async fn put_get_and_delete_options_work_with_etcd_client() {
 #[tokio::test]
 async fn nested_transaction_commits_at_one_revision() {
     let cluster = Cluster::up("txn", 3);
-    let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
+    let mut client = Client::connect(cluster.endpoints(), None).await.expect("connect");
     client.put("k", "v", None).await.expect("put");
     let inner = Txn::new()
         .when([
@@ -111,19 +112,23 @@ async fn nested_transaction_commits_at_one_revision() {
     let [TxnOpResponse::Put(put), TxnOpResponse::Txn(inner), TxnOpResponse::Delete(delete)] =
         responses.as_slice()
     else {
-        panic!("three answers: {responses:?}");
+        panic!("expected three responses, got {responses:?}");
     };
     assert_eq!(put.prev_key().map(|kv| kv.value()), Some(&b"v"[..]));
     assert_eq!(delete.deleted(), 0);
-    // Compares saw the state before the transaction, operations what came before them.
+    // Comparisons see the state before the transaction, while operations see the effects of earlier
+    // operations.
     assert!(inner.succeeded());
     let responses = inner.op_responses();
     let [TxnOpResponse::Put(_), TxnOpResponse::Get(get)] = responses.as_slice() else {
-        panic!("two answers: {responses:?}");
+        panic!("expected two responses, got {responses:?}");
     };
     assert_eq!(pairs(get), [("k".to_owned(), "w".to_owned())]);
     let answer = client.get("", Some(GetOptions::new().with_all_keys())).await.expect("get");
-    assert!(answer.kvs().iter().all(|kv| kv.mod_revision() == 3), "one revision for all of it");
+    assert!(
+        answer.kvs().iter().all(|kv| kv.mod_revision() == 3),
+        "all writes should have the same revision"
+    );
 
     let failing = Txn::new()
         .when([Compare::value("k", CompareOp::Equal, "v")])
@@ -131,6 +136,6 @@ async fn nested_transaction_commits_at_one_revision() {
     let answer = client.txn(failing).await.expect("txn");
     assert!(!answer.succeeded() && answer.op_responses().len() == 1);
     let twice = Txn::new().and_then([TxnOp::put("k", "1", None), TxnOp::put("k", "2", None)]);
-    let refused = client.txn(twice).await.expect_err("one key, two puts");
+    let refused = client.txn(twice).await.expect_err("duplicate puts should fail");
     assert!(refused.to_string().contains("duplicate key given in txn request"), "{refused}");
 }

@@ -1,13 +1,14 @@
-//! Watches, by the crate `etcd-client`.
+//! Tests watches with the `etcd-client` crate.
 
 use etcd_client::{Client, EventType, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
 use interop::{Cluster, soon};
 
-/// Events as text: sign, key, revision, and the value before if it was asked for.
+/// Formats each event as `+key@revision` for a put or `-key@revision` for a delete, followed by the
+/// previous value if it was requested.
 fn told(answer: &WatchResponse) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let event = |event: &etcd_client::Event| {
-        let kv = event.kv().expect("an event has a pair");
+        let kv = event.kv().expect("key-value pair");
         let sign = if event.event_type() == EventType::Put { '+' } else { '-' };
         let before = event.prev_kv().map(|kv| format!(" was {}", text(kv.value())));
         format!("{sign}{}@{}{}", text(kv.key()), kv.mod_revision(), before.unwrap_or_default())
@@ -16,11 +17,11 @@ fn told(answer: &WatchResponse) -> Vec<String> {
 }
 
 async fn next(stream: &mut WatchStream) -> WatchResponse {
-    let answer = soon("an answer", stream.message()).await.expect("no error");
-    answer.expect("the stream goes on")
+    let answer = soon("a watch response", stream.message()).await.expect("receive");
+    answer.expect("stream should stay open")
 }
 
-/// So many events, over as many answers as they need.
+/// Collects at least `count` events, which may span several responses.
 async fn events(stream: &mut WatchStream, count: usize) -> Vec<String> {
     let mut all = Vec::new();
     while all.len() < count {
@@ -32,7 +33,7 @@ async fn events(stream: &mut WatchStream, count: usize) -> Vec<String> {
 #[tokio::test]
 async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     let cluster = Cluster::up("watches", 1);
-    let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
+    let mut client = Client::connect(cluster.endpoints(), None).await.expect("connect");
     client.put("p/a", "1", None).await.expect("put");
     client.put("q", "1", None).await.expect("put");
     client.put("p/b", "2", None).await.expect("put");
@@ -46,7 +47,7 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     client.put("p/b", "3", None).await.expect("put");
     assert_eq!(events(&mut stream, 1).await, ["+p/b@6 was 2"]);
 
-    // Two more on the same stream, with ids of their own.
+    // Create two more watches on the same stream, with explicit IDs.
     let none = WatchFilterType::NoDelete;
     let options = WatchOptions::new().with_start_revision(2).with_filters([none]).with_watch_id(7);
     stream.watch("p/a", Some(options)).await.expect("watch");
@@ -60,11 +61,11 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     assert!(next(&mut stream).await.created());
     assert_eq!(told(&next(&mut stream).await), ["-p/a@5"]);
 
-    stream.request_progress().await.expect("asked");
+    stream.request_progress().await.expect("send request");
     let progress = next(&mut stream).await;
     assert_eq!((progress.watch_id(), told(&progress).len()), (-1, 0));
     assert_eq!(progress.header().map(|header| header.revision()), Some(6));
-    stream.cancel(7).await.expect("asked");
+    stream.cancel(7).await.expect("send request");
     let canceled = next(&mut stream).await;
     assert_eq!((canceled.watch_id(), canceled.canceled()), (7, true));
 
@@ -80,9 +81,9 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
 async fn watch_resumes_at_another_node_from_its_last_revision() {
     let cluster = Cluster::up("watch-kill", 3);
     let endpoints = cluster.endpoints();
-    let [first, rest @ ..] = endpoints.as_slice() else { panic!("three nodes") };
-    let mut doomed = Client::connect([first], None).await.expect("a client");
-    let mut others = Client::connect(rest, None).await.expect("a client");
+    let [first, rest @ ..] = endpoints.as_slice() else { panic!("expected three nodes") };
+    let mut doomed = Client::connect([first], None).await.expect("connect");
+    let mut others = Client::connect(rest, None).await.expect("connect");
     let from = |revision| WatchOptions::new().with_prefix().with_start_revision(revision);
     let mut stream = doomed.watch("k", Some(from(1))).await.expect("watch");
     assert!(next(&mut stream).await.created());
@@ -94,11 +95,12 @@ async fn watch_resumes_at_another_node_from_its_last_revision() {
         others.put("k2", "b", None).await.expect("put");
         return assert_eq!(events(&mut stream, 1).await, ["+k2@3"]);
     }
-    let end = soon("its end", stream.message()).await;
-    assert!(!matches!(end, Ok(Some(_))), "a stream does not outlive its node: {end:?}");
+    let end = soon("the stream to close", stream.message()).await;
+    assert!(!matches!(end, Ok(Some(_))), "the stream should end when its node dies: {end:?}");
 
-    // This client does not resume by itself: it is done by hand, as its users do.
-    interop::wait_until("the others take writes", async || {
+    // This client does not resume watches automatically, so resume it manually as an application
+    // would.
+    interop::wait_until("a new leader is elected", async || {
         others.clone().get("k1", None).await.is_ok()
     })
     .await;

@@ -1,4 +1,5 @@
-//! Generates the Rust code of the .proto files, without protoc. `cargo xtask protos` runs it.
+//! Generates Rust code from the .proto files, without requiring protoc. Invoked by
+//! `cargo xtask protos`.
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 use protox::prost_reflect::prost_types::{FileDescriptorSet, MethodDescriptorProto};
@@ -28,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Every .proto file, in an order that does not depend on the file system.
+/// Returns all .proto files, sorted so that the output does not depend on directory order.
 fn protos(source: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for folder in fs::read_dir(source)? {
@@ -40,13 +41,16 @@ fn protos(source: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The JSON form of etcd's messages. etcd writes the names of the .proto files and also reads their camel case. The
-/// generator writes the camel case and also reads the names, so the two change places.
+/// Generates JSON serialization for the etcd messages.
+///
+/// etcd writes the field names from the .proto files and also accepts their camelCase forms. The
+/// generator does the opposite, so we swap the two names of each field first.
 fn json(files: FileDescriptorSet, folder: PathBuf) -> std::io::Result<()> {
     let mut builder = pbjson_build::Builder::new();
     for mut file in files.file {
         for field in file.message_type.iter_mut().flat_map(|message| &mut message.field) {
-            // Where our .proto files give a JSON name, it is etcd's name.
+            // These fields have an explicit JSON name in our .proto files that already matches
+            // etcd.
             if !field.json_name().ends_with("URLs") {
                 std::mem::swap(&mut field.name, &mut field.json_name);
             }
@@ -57,7 +61,7 @@ fn json(files: FileDescriptorSet, folder: PathBuf) -> std::io::Result<()> {
     builder.out_dir(folder).ignore_unknown_fields().build(&packages)
 }
 
-/// One `stub!` for each service: see `crates/pure-models/proto/src/client.rs`.
+/// Generates a `stub!` invocation for each service. See `crates/pure-models/proto/src/client.rs`.
 fn stubs(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
     let mut stubs = String::new();
     for file in &files.file {
@@ -76,7 +80,8 @@ fn stubs(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
     Ok(stubs)
 }
 
-/// The path in `proto` of a message such as `.etcdserverpb.HashKVRequest`.
+/// Returns the Rust path, within the `proto` crate, of a message such as
+/// `.etcdserverpb.HashKVRequest`.
 fn rust_type(message: &str) -> String {
     let (package, name) = message.rsplit_once('.').unwrap_or_default();
     let module =
@@ -93,7 +98,7 @@ fn kind(method: &MethodDescriptorProto) -> &'static str {
     }
 }
 
-/// A list of all calls: service, method and kind.
+/// Generates a list of all RPCs, as tuples of service, method and streaming kind.
 fn calls(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
     let services =
         files.file.iter().flat_map(|file| file.service.iter().map(move |service| (file, service)));

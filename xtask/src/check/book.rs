@@ -1,7 +1,8 @@
-//! Builds the documentation as a book, and checks the links in its HTML.
+//! Builds the documentation with mdBook and checks the links in the generated HTML.
 //!
-//! The pages are written for a repository browser: their links lead from file to file, and some chapters are outside
-//! `docs`. mdBook calls [`preprocess`], which gives those chapters a path in the book and adapts the links.
+//! The pages are written to be read in a repository browser, so their links are relative file
+//! paths, and some chapters live outside `docs`. mdBook calls [`preprocess`], which assigns those
+//! chapters a path in the book and rewrites the links to match.
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +10,15 @@ use std::path::Path;
 use std::{fs, io};
 use xtask::{Result, shell};
 
-/// `build-dir` in book.toml.
+/// The output directory. Must match `build-dir` in book.toml.
 const OUTPUT: &str = "target/book";
 
 const SUMMARY: &str = "docs/SUMMARY.md";
 
 /// Builds the book. Fails if a link is broken or a page is missing from the table of contents.
 pub(crate) fn build() -> Result {
-    shell::output("mdbook --version").map_err(|_| "mdbook 0.5 is missing from the PATH")?;
+    shell::output("mdbook --version")
+        .map_err(|_| "mdbook not found in PATH; install mdbook 0.5")?;
     shell::run(&[], "mdbook build")?;
     let output = shell::root().join(OUTPUT);
     let mut pages = BTreeMap::new();
@@ -29,26 +31,31 @@ pub(crate) fn build() -> Result {
     if !problems.is_empty() {
         return Err(problems.join("\n").into());
     }
-    println!("book: {} pages in {OUTPUT}, no broken link", pages.len());
+    println!("book: built {} pages in {OUTPUT}, no broken links", pages.len());
     Ok(())
 }
 
-/// mdBook's protocol for preprocessors: it asks `supports RENDERER`, then sends `[context, book]` and reads the book.
+/// Implements the mdBook preprocessor protocol. mdBook first invokes the preprocessor with
+/// `supports RENDERER`. It then invokes it again with `[context, book]` on stdin, and reads the
+/// modified book from stdout.
 pub(crate) fn preprocess(args: &[&str]) -> Result {
     if let ["supports", _] = args {
         return Ok(());
     }
     let mut input: Value = serde_json::from_reader(io::stdin().lock())?;
-    let book = input.get_mut(1).ok_or("expected mdBook's input")?;
+    let book = input.get_mut(1).ok_or("invalid preprocessor input: expected `[context, book]`")?;
     let repository = Repository {
         chapters: chapters(&shell::read(SUMMARY)?),
         exists: &|path| shell::root().join(path).exists(),
     };
-    repository.adapt_items(book.get_mut("items").ok_or("expected a book of mdBook 0.5")?);
+    repository.adapt_items(
+        book.get_mut("items").ok_or("unsupported book format: mdBook 0.5 is required")?,
+    );
     Ok(serde_json::to_writer(io::stdout().lock(), book)?)
 }
 
-/// The files with this extension anywhere in `folder`, as sorted paths from `root`.
+/// Recursively lists the files under `folder` with the given extension. The paths are sorted and
+/// relative to `root`.
 pub(super) fn files(root: &Path, folder: &str, extension: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root.join(folder))? {
@@ -64,7 +71,7 @@ pub(super) fn files(root: &Path, folder: &str, extension: &str) -> Result<Vec<St
     Ok(found)
 }
 
-/// The files that the table of contents lists, as paths from the root.
+/// Returns the files listed in the table of contents, relative to the repository root.
 fn chapters(summary: &str) -> BTreeSet<String> {
     let links = summary.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     links.filter(|link| !link.is_empty()).map(|link| resolve(SUMMARY, link)).collect()
@@ -76,7 +83,7 @@ fn unlisted(summary: &str, pages: &[String]) -> Vec<String> {
     missing.map(|page| format!("{page} is missing from {SUMMARY}")).collect()
 }
 
-/// What a link can lead to. All paths are from the root.
+/// The possible link targets. All paths are relative to the repository root.
 struct Repository<'a> {
     chapters: BTreeSet<String>,
     exists: &'a dyn Fn(&str) -> bool,
@@ -86,7 +93,7 @@ impl Repository<'_> {
     fn adapt_items(&self, items: &mut Value) {
         let items = items.as_array_mut().into_iter().flatten();
         for chapter in items.filter_map(|item| item.get_mut("Chapter")?.as_object_mut()) {
-            // A heading without a page has no path.
+            // Draft chapters, which have a title but no page, have no path.
             if let Some(path) = chapter.get("path").and_then(Value::as_str) {
                 let file = resolve(SUMMARY, path);
                 let text = chapter.get("content").and_then(Value::as_str).unwrap_or_default();
@@ -102,7 +109,7 @@ impl Repository<'_> {
     /// Rewrites each `[label](link)` that is not in a code span or a code block.
     fn adapt_links(&self, file: &str, mut text: &str) -> String {
         let mut adapted = String::new();
-        // The positions in `adapted` of the brackets that are open.
+        // Offsets of the unclosed opening brackets in `adapted`.
         let mut brackets = Vec::new();
         while let Some(first) = text.chars().next() {
             let mut length = first.len_utf8();
@@ -128,7 +135,9 @@ impl Repository<'_> {
         adapted
     }
 
-    /// A link to a file that the book lacks becomes its path. A broken link stays, so that [`build`] reports it.
+    /// Rewrites a single link. If the target is not part of the book, the link is replaced by the
+    /// target's path as inline code. Broken links are left unchanged so that [`build`] reports
+    /// them.
     fn adapt_link(&self, file: &str, label: &str, link: &str) -> String {
         let (path, fragment) = link.split_at(link.find('#').unwrap_or(link.len()));
         let mut target = resolve(file, path);
@@ -151,14 +160,15 @@ impl Repository<'_> {
     }
 }
 
-/// The length of the code span or block at the start of the text: up to the next run of as many backticks.
+/// Returns the length of the code span or block at the start of `text`, including the closing
+/// backticks.
 fn code_length(text: &str) -> usize {
     let rest = text.trim_start_matches('`');
     let ticks = text.len() - rest.len();
     ticks + rest.find(&"`".repeat(ticks)).map_or(0, |end| end + ticks)
 }
 
-/// Where a file of the repository is in the book.
+/// Maps a repository path to the corresponding path in the book.
 fn book_path(file: &str) -> String {
     let path = file.strip_prefix("docs/").map_or(format!("repository/{file}"), String::from);
     path.strip_suffix("README.md").map_or(path.clone(), |folder| format!("{folder}index.md"))
@@ -168,12 +178,12 @@ fn is_external(link: &str) -> bool {
     link.contains("://") || link.starts_with("mailto:")
 }
 
-/// The path to which a link in `file` leads.
+/// Resolves a link relative to the file that contains it.
 fn resolve(file: &str, link: &str) -> String {
     normalize(&format!("{file}/../{link}"))
 }
 
-/// Removes `.` and `..`. A path that leaves its root keeps `..` at its start.
+/// Removes `.` and `..` components. A path that escapes the root keeps its leading `..`.
 fn normalize(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
@@ -186,7 +196,8 @@ fn normalize(path: &str) -> String {
     parts.join("/")
 }
 
-/// Checks each link, anchor and image. `pages` has the HTML for each path, and `exists` knows the other files.
+/// Returns an error message for each broken link, anchor or image. `pages` maps paths to HTML, and
+/// `exists` checks whether any other file exists.
 fn broken_links(pages: &BTreeMap<String, String>, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut broken = Vec::new();
     for (page, html) in pages {
@@ -206,7 +217,7 @@ fn broken_links(pages: &BTreeMap<String, String>, exists: &dyn Fn(&str) -> bool)
     broken
 }
 
-/// The values that follow `start` inside tags.
+/// Returns the values of the HTML attributes that begin with `start`, such as ` href="`.
 fn attributes<'a>(html: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
     let tags = html.split('<').filter_map(|rest| rest.split('>').next());
     tags.filter_map(move |tag| tag.split_once(start)?.1.split('"').next())
@@ -225,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_to_the_path_in_the_book() {
+    fn links_are_rewritten_to_book_paths() {
         let adapt = |text| repository().adapt_links("docs/a/b.md", text);
         assert_eq!(adapt("[x](../../SECURITY.md#y)"), "[x](../repository/SECURITY.md#y)");
         assert_eq!(adapt("[`x`\ny](../README.md)"), "[`x`\ny](../index.md)");
@@ -241,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn code_and_other_links_stay() {
+    fn code_spans_and_external_links_are_unchanged() {
         for text in [
             "`[x](../README.md)` ``a ` [x](../README.md)``",
             "```text\n` [x](../README.md)\n```",

@@ -1,12 +1,14 @@
-//! Tests the documentation by running the commands in README and the guides.
+//! Tests the documentation by running the commands in the README and the guides.
 //!
-//! Only blocks tagged `console` are run. A line that begins with `$ ` is a command, and `> ` continues it. Other lines
-//! are the expected output, in order. `…` or `...` matches any text, and on a line of its own any lines. Every command
-//! must exit with 0. `console n1 n2` runs a block on the machines n1 and n2.
+//! Only code blocks tagged `console` are run. A line that starts with `$ ` is a command, and `> `
+//! continues the command on the next line. All other lines are expected output, and must appear in
+//! order. `…` or `...` matches any text, or any number of lines if it is on a line by itself. Every
+//! command must exit with status 0. A block tagged `console n1 n2` runs on the machines n1 and n2.
 //!
-//! All blocks of a page share one shell. `tests/machines.sh` gives it its own network, and ends all its processes
-//! afterwards. It starts in an empty home directory, with `trimaran` on the PATH. If a command names a file in `docs/`,
-//! that folder is there too, as in a clone.
+//! All blocks on a page share one shell. `tests/machines.sh` gives the shell an isolated network
+//! and kills any remaining processes afterwards. The shell starts in an empty home directory, with
+//! `trimaran` on the PATH. If a command refers to a file in `docs/`, that directory is linked into
+//! the home directory, as if it were a clone of the repository.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -18,29 +20,33 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 use xtask::{Result, shell};
 
-/// The time limit for all commands of one page.
+/// The total time limit for the commands on one page.
 const LIMIT: Duration = Duration::from_secs(5 * 60);
 
-/// A page mostly waits for its cluster.
+/// The number of pages to run concurrently per core. Pages spend most of their time waiting for
+/// their cluster.
 const PAGES_PER_CORE: usize = 2;
 
-/// A separator printed before the output of each command. No program prints it.
+/// A separator that is printed before each command's output. It never occurs in real output.
 const MARK: &str = "\u{1e}xtask";
 
-/// `zkCli.sh` ends too soon to gain from Java's optimising compiler.
+/// `zkCli.sh` is too short-lived to benefit from the JVM's optimising compiler.
 const JAVA_FLAGS: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
-/// The programs that pages may use and that a minimal system lacks.
+/// External tools that pages may use, but that are not installed on a minimal system.
 const TOOLS: &[Tool] = &[
-    Tool { name: "age-keygen", source: "Debian's age" },
-    Tool { name: "consul", source: "conda-forge's consul=1.7.3" },
-    Tool { name: "curl", source: "Debian's curl" },
-    Tool { name: "dig", source: "Debian's bind9-dnsutils" },
-    Tool { name: "etcdctl", source: "Debian's etcd-client" },
-    Tool { name: "jq", source: "Debian's jq" },
-    Tool { name: "openssl", source: "Debian's openssl" },
-    Tool { name: "rclone", source: "Debian's rclone" },
-    Tool { name: "zkCli.sh", source: "Debian's zookeeper, in /usr/share/zookeeper/bin" },
+    Tool { name: "age-keygen", source: "the Debian package age" },
+    Tool { name: "consul", source: "the conda-forge package consul=1.7.3" },
+    Tool { name: "curl", source: "the Debian package curl" },
+    Tool { name: "dig", source: "the Debian package bind9-dnsutils" },
+    Tool { name: "etcdctl", source: "the Debian package etcd-client" },
+    Tool { name: "jq", source: "the Debian package jq" },
+    Tool { name: "openssl", source: "the Debian package openssl" },
+    Tool { name: "rclone", source: "the Debian package rclone" },
+    Tool {
+        name: "zkCli.sh",
+        source: "the Debian package zookeeper, and add /usr/share/zookeeper/bin to the PATH",
+    },
 ];
 
 struct Tool {
@@ -48,11 +54,11 @@ struct Tool {
     source: &'static str,
 }
 
-/// A command and what it must print.
+/// A command and its expected output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Example {
     line: usize,
-    /// The machine that runs it; `None` is the local one.
+    /// The machine to run the command on, or `None` for the local machine.
     machine: Option<String>,
     command: String,
     output: Vec<String>,
@@ -63,22 +69,23 @@ struct Page {
     examples: Vec<Example>,
 }
 
-/// What the shell of a page did.
+/// The output and exit status of a page's shell.
 struct Transcript {
     printed: String,
-    /// `None` if it timed out.
+    /// The exit status, or `None` if the shell timed out.
     status: Option<ExitStatus>,
 }
 
-/// What all pages share.
+/// State shared by all page runs.
 struct Runner {
-    /// Has the log of each page, and the home directory of each page that has failed.
+    /// The directory that holds each page's log. The home directories of failed pages are also kept
+    /// here for debugging.
     folder: PathBuf,
-    /// The PATH of the pages.
+    /// The PATH under which the commands run.
     path: OsString,
 }
 
-/// Runs the named files, or README.md, SECURITY.md and everything in `docs`.
+/// Tests the given files. Defaults to README.md, SECURITY.md and all pages in `docs`.
 pub(crate) fn run(files: &[&str]) -> Result {
     let pages = read_pages(files)?;
     require_tools(&pages, &env::var_os("PATH").unwrap_or_default())?;
@@ -96,7 +103,8 @@ pub(crate) fn run(files: &[&str]) -> Result {
     Err(format!("\n{}\n\n{summary}, {count} failed; see {logs}", failures.join("\n\n")).into())
 }
 
-/// The pages that have commands, the slowest first: those that run the simulator, and then the longest.
+/// Returns the pages that contain commands, slowest first. Pages that run the simulator come first,
+/// followed by those with the most commands.
 fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
     let mut names: Vec<String> = files.iter().map(ToString::to_string).collect();
     if names.is_empty() {
@@ -111,13 +119,13 @@ fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
         }
     }
     if pages.is_empty() {
-        return Err("no page has a `console` block".into());
+        return Err("no `console` blocks found in the given pages".into());
     }
     pages.sort_by_key(|page| std::cmp::Reverse((page.uses("sim"), page.examples.len())));
     Ok(pages)
 }
 
-/// The program that `TRIMARAN_PROGRAM` names, or else a new build.
+/// Returns the binary specified by `TRIMARAN_PROGRAM`, or builds one if the variable is unset.
 fn program() -> Result<PathBuf> {
     if let Some(program) = env::var_os("TRIMARAN_PROGRAM") {
         let found = fs::canonicalize(&program);
@@ -150,12 +158,14 @@ impl Runner {
         Ok(Self { folder, path })
     }
 
-    /// Fails once, and not for each page, if this machine cannot run them.
+    /// Checks up front that this machine can create the required namespaces, to avoid reporting the
+    /// same error for every page.
     fn require_namespaces(&self, pages: &[Page]) -> Result {
         shell::execute(self.world(pages.iter().any(Page::needs_machines)).arg("true"))
     }
 
-    /// A command that runs its arguments in new namespaces, without the caller's variables.
+    /// Returns a wrapper command that runs its arguments in new namespaces, with a clean
+    /// environment.
     fn world(&self, with_machines: bool) -> Command {
         let mut world = Command::new(shell::root().join("tests/machines.sh"));
         world.env_clear().env("PATH", &self.path).env("LANG", "C.UTF-8").stdin(Stdio::null());
@@ -165,7 +175,7 @@ impl Runner {
         world
     }
 
-    /// Runs several pages at a time, and returns their failures.
+    /// Runs the pages concurrently and returns the failure messages.
     fn run_all(&self, pages: &[Page]) -> Result<Vec<String>> {
         let queue = Mutex::new(pages.iter());
         let next = || queue.lock().ok()?.next();
@@ -177,7 +187,7 @@ impl Runner {
             let workers: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
             let mut failures = Vec::new();
             for worker in workers {
-                failures.extend(worker.join().map_err(|_| "a thread has panicked")?);
+                failures.extend(worker.join().map_err(|_| "a worker thread panicked")?);
             }
             Ok(failures)
         })
@@ -225,10 +235,10 @@ impl Page {
     }
 }
 
-/// The commands of a page, in order.
+/// Extracts the commands from a page, in order.
 fn extract(text: &str) -> Vec<Example> {
     let mut examples: Vec<Example> = Vec::new();
-    // The tags and the examples of the open block.
+    // The tags of the current code block and the examples collected from it so far.
     let mut inside: Option<(Vec<&str>, Vec<Example>)> = None;
     for (number, line) in text.lines().enumerate() {
         let fence = line.trim_start().strip_prefix("```");
@@ -270,7 +280,8 @@ fn add(examples: &mut Vec<Example>, line: usize, text: &str) {
     }
 }
 
-/// Runs the commands in one shell, which `wrapper` starts from its further arguments.
+/// Runs the commands in a single shell and records the output. The shell's command line is appended
+/// to `wrapper`.
 fn record(
     mut wrapper: Command,
     examples: &[Example],
@@ -278,7 +289,7 @@ fn record(
     limit: Duration,
 ) -> Result<Transcript> {
     let file = File::create(log)?;
-    // In the foreground, Ctrl-C reaches the shell.
+    // `--foreground` allows Ctrl-C to reach the shell.
     wrapper.args(["timeout", "--foreground", "--signal=KILL", &limit.as_secs_f64().to_string()]);
     wrapper.args(["bash", "-c", &script(examples)]).stdout(file.try_clone()?).stderr(file);
     let start = Instant::now();
@@ -289,21 +300,24 @@ fn record(
     })
 }
 
-/// Finds the first command that failed or printed something else. The error begins with its line number.
+/// Returns an error for the first command that failed or printed unexpected output. The error
+/// starts with the command's line number.
 fn judge(examples: &[Example], transcript: &Transcript) -> Result<(), String> {
     let parts: Vec<&str> = transcript.printed.split(MARK).skip(1).collect();
     for (index, example) in examples.iter().enumerate() {
         let printed = parts.get(index).copied().unwrap_or(&transcript.printed);
         let is_last = index + 1 == parts.len();
         let outcome = match transcript.status {
-            _ if index >= parts.len() => Err("it was not run".into()),
-            None if is_last => Err("it timed out".into()),
-            Some(status) if is_last && !status.success() => Err(format!("it ended with {status}")),
+            _ if index >= parts.len() => Err("command was not run".into()),
+            None if is_last => Err("command timed out".into()),
+            Some(status) if is_last && !status.success() => {
+                Err(format!("command failed with {status}"))
+            }
             _ => compare(&example.output, printed),
         };
         let Example { line, command, .. } = example;
         let printed = printed.trim();
-        outcome.map_err(|error| format!("{line}: `{command}`: {error}\nit printed:\n{printed}"))?;
+        outcome.map_err(|error| format!("{line}: `{command}`: {error}\noutput:\n{printed}"))?;
     }
     Ok(())
 }
@@ -316,19 +330,19 @@ fn script(examples: &[Example]) -> String {
                 format!("terminal {machine} '{}'", example.command.replace('\'', r"'\''"))
             }
         };
-        // Without the last line, `set -e` would ignore a failure of `a` in `a && b`.
+        // The final `(exit $?)` is needed because `set -e` ignores a failure of `a` in `a && b`.
         format!("printf '{MARK}\\n'\n{command}\n(exit $?)\n")
     };
     format!("set -e\n{}", examples.iter().map(one).collect::<String>())
 }
 
-/// Every expected line must be found in the output, in order.
+/// Checks that every expected line appears in the output, in order.
 fn compare(expected: &[String], printed: &str) -> Result<(), String> {
     let mut lines = printed.lines();
     for wanted in expected.iter().map(|line| line.trim()).filter(|line| !line.is_empty()) {
         let pieces = pieces(wanted);
         if !pieces.is_empty() && !lines.any(|line| fits(line, &pieces)) {
-            return Err(format!("`{wanted}` is not printed, or not after the lines before it"));
+            return Err(format!("expected output `{wanted}` is missing or out of order"));
         }
     }
     Ok(())
@@ -339,7 +353,7 @@ fn pieces(wanted: &str) -> Vec<String> {
     text.split('…').map(str::trim).filter(|piece| !piece.is_empty()).map(String::from).collect()
 }
 
-/// Whether the line contains the pieces in this order.
+/// Returns true if the line contains all pieces in order.
 fn fits(line: &str, pieces: &[String]) -> bool {
     let mut rest = Some(line);
     for piece in pieces {
@@ -415,12 +429,12 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_page_is_reported_with_the_line() {
+    fn a_failure_is_reported_with_its_line_number() {
         for (commands, expected) in [
-            ("$ echo yes\nno", "2: `echo yes`: `no` is not printed"),
-            ("$ true\n$ false\n$ true", "3: `false`: it ended with"),
-            ("$ false && true\n$ true", "2: `false && true`: it ended with"),
-            ("$ exit 0\n$ true", "3: `true`: it was not run"),
+            ("$ echo yes\nno", "2: `echo yes`: expected output `no` is missing"),
+            ("$ true\n$ false\n$ true", "3: `false`: command failed with"),
+            ("$ false && true\n$ true", "2: `false && true`: command failed with"),
+            ("$ exit 0\n$ true", "3: `true`: command was not run"),
         ] {
             let page = format!("```console\n{commands}\n```\n");
             let error = run_page("wrong", &page, LIMIT).unwrap_err();
@@ -429,11 +443,11 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_script_is_stopped() {
+    fn a_hanging_script_times_out() {
         let page = "```console\n$ exec sleep 1000\n```\n";
         let error = run_page("endless", page, Duration::from_millis(50)).unwrap_err();
-        // On a busy machine the shell may be killed before its first command.
-        assert!(error.contains("it timed out") || error.contains("it was not run"), "{error}");
+        // On a busy machine, the shell may be killed before it runs its first command.
+        assert!(error.contains("timed out") || error.contains("was not run"), "{error}");
     }
 
     #[test]

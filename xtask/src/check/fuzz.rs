@@ -1,24 +1,26 @@
-//! Builds the targets of the crate `fuzz` with coverage instrumentation, and runs them under libFuzzer.
+//! Builds the targets in the `fuzz` crate with coverage instrumentation and runs them under
+//! libFuzzer.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use xtask::{Result, shell};
 
 const HELP: &str = "\
-Run fuzz targets under libFuzzer, one after the other. Building libFuzzer needs a C++ compiler.
+Run fuzz targets under libFuzzer, one at a time. Building libFuzzer requires a C++ compiler.
 
 Usage: cargo xtask fuzz [TARGET]... [--minutes N]
 
-  TARGET        A folder of tests/fuzz/corpus [default: all]
-  --minutes N   The time for each target [default: 5]
+  TARGET        The name of a directory in tests/fuzz/corpus [default: all]
+  --minutes N   How long to fuzz each target [default: 5]
 
-New inputs stay in target/fuzz/corpus, and the next run goes on from them. An input that shows a defect is written to
-target/fuzz/findings: copy it to the target's folder in tests/fuzz/corpus, and `cargo test -p fuzz` replays it.
+New inputs are saved in target/fuzz/corpus and reused by the next run. Inputs that trigger a bug are saved in
+target/fuzz/findings. Copy them to the target's directory in tests/fuzz/corpus to have `cargo test -p fuzz` replay them.
 ";
 
 const CORPUS: &str = "tests/fuzz/corpus";
 
-/// What cargo-fuzz passes without a sanitizer, which safe code does not need. The stable toolchain has all of it.
+/// The flags that cargo-fuzz uses when sanitizers are disabled. Safe Rust does not need a
+/// sanitizer, and these flags all work on the stable toolchain.
 const RUSTFLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares";
@@ -35,10 +37,14 @@ pub(crate) fn run(args: &[&str]) -> Result {
         [wanted @ .., "--minutes", minutes] => (wanted, minutes.parse().ok()),
         wanted => (wanted, Some(5u32)),
     };
-    let minutes = minutes.filter(|it| *it > 0).ok_or("--minutes takes a whole number above 0")?;
+    let minutes = minutes.filter(|it| *it > 0).ok_or("--minutes must be a positive integer")?;
     let mut targets = targets()?;
     if let Some(unknown) = wanted.iter().find(|name| !targets.iter().any(|it| it == *name)) {
-        return Err(format!("`{unknown}` is none of {}\n\n{HELP}", targets.join(", ")).into());
+        return Err(format!(
+            "unknown target `{unknown}`; expected one of: {}\n\n{HELP}",
+            targets.join(", ")
+        )
+        .into());
     }
     targets.retain(|name| wanted.is_empty() || wanted.contains(&name.as_str()));
     let folder = shell::target()?.join("fuzz");
@@ -61,17 +67,19 @@ fn targets() -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Builds the program in `folder`, and returns its path.
+/// Builds the fuzzer binary in `folder` and returns its path.
 fn build(folder: &Path) -> Result<PathBuf> {
     let compiler = std::env::var("CXX").unwrap_or_else(|_| "c++".into());
     shell::output(&format!("{compiler} --version")).map_err(|_| {
         format!(
-            "libFuzzer needs a C++ compiler, and `{compiler}` does not run: install g++, or set CXX"
+            "libFuzzer requires a C++ compiler, but `{compiler}` could not be run\n  \
+             try: install g++, or set CXX"
         )
     })?;
-    // The libraries get the versions that the product has.
+    // Use the same dependency versions as the main workspace.
     fs::copy(shell::root().join("Cargo.lock"), shell::root().join("tests/fuzz/Cargo.lock"))?;
-    // With a named platform, build scripts and macros are not instrumented.
+    // Passing an explicit `--target` keeps build scripts and procedural macros from being
+    // instrumented.
     let platform = shell::output("rustc --print host-tuple")?;
     let platform = platform.trim();
     let mut cargo = shell::command("cargo build --release --manifest-path tests/fuzz/Cargo.toml");

@@ -1,10 +1,13 @@
-//! Tests compatibility with third-party clients: the crate `etcd-client` and etcd's Go client, also through
-//! `trimaran proxy`. Whole programs, such as Kubernetes, have a script each in `interop/programs`.
+//! Tests compatibility with third-party software.
+//!
+//! The `etcd-client` crate and the etcd Go client are tested both directly and through
+//! `trimaran proxy`. Complete applications, such as Kubernetes, each have a script in
+//! `interop/programs`.
 
 use std::path::PathBuf;
 use xtask::{Result, etcd, shell};
 
-/// The Rust client's tests are a workspace of their own.
+/// The Cargo flags for the Rust client tests, which are in a separate workspace.
 const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
@@ -22,7 +25,8 @@ const PROGRAMS: [&str; 10] = [
     "zookeeper",
 ];
 
-/// The program that `TRIMARAN_PROGRAM` names, or else a new build that is fast enough for the timeouts of real programs.
+/// Returns the binary specified by `TRIMARAN_PROGRAM`, or builds one if the variable is unset. The
+/// build is optimised because a debug build is too slow for the timeouts of real applications.
 fn trimaran() -> Result<PathBuf> {
     if let Some(program) = std::env::var_os("TRIMARAN_PROGRAM") {
         return Ok(std::path::absolute(program)?);
@@ -31,12 +35,14 @@ fn trimaran() -> Result<PathBuf> {
     Ok(shell::target()?.join("checked/trimaran"))
 }
 
-/// Runs the script of a program.
+/// Runs the named script in `interop/programs`.
 pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
     if !PROGRAMS.contains(&name) {
-        return Err(
-            format!("unknown program `{name}`; expected clients, {}", PROGRAMS.join(", ")).into()
-        );
+        return Err(format!(
+            "unknown test suite `{name}`; expected one of: clients, {}",
+            PROGRAMS.join(", ")
+        )
+        .into());
     }
     let trimaran = trimaran()?;
     shell::execute(
@@ -48,14 +54,14 @@ pub(crate) fn clients() -> Result {
     let target = shell::target()?.display().to_string();
     let etcd = ("TRIMARAN_ETCD", &*etcd::install()?.display().to_string());
     let trimaran = ("TRIMARAN", &*trimaran()?.display().to_string());
-    // The build script of etcd-client needs a `protoc`, so a stand-in is built first.
+    // The etcd-client build script needs `protoc`, so build our replacement for it first.
     let dir = ("CARGO_TARGET_DIR", &*format!("{target}/interop"));
     let protoc = ("PROTOC", &*format!("{target}/interop/debug/protoc"));
     shell::run(&[dir], &format!("cargo build {RUST} -p protoc"))?;
     let test = format!("cargo test {RUST} -p interop");
     shell::run(&[dir, protoc, etcd, trimaran], &test)?;
     shell::run(&[dir, protoc, etcd, trimaran, PROXY], &test)?;
-    // Go would otherwise cache the results, although the server may have changed.
+    // `-count=1` disables Go's test cache, which does not notice changes to the server binary.
     let test = "go test -C interop/go -count=1 ./...";
     shell::run(&[trimaran], test)?;
     shell::run(&[trimaran, PROXY], test)

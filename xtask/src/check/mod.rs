@@ -1,4 +1,4 @@
-//! The checks that build or run something. It may use `tidy` and `test_binaries`.
+//! Checks that build or run code. This module may use `tidy` and `test_binaries`.
 
 pub(crate) mod book;
 pub(crate) mod docs;

@@ -1,47 +1,50 @@
-//! Runs the tiers of tests above `cargo test`: `cargo xtask test` and `cargo xtask prove`.
+//! Runs the test tiers beyond `cargo test`, namely `cargo xtask test` and `cargo xtask prove`.
 //!
-//! cargo-nextest gives each test a process, and runs tests that wait together with those that compute.
-//! `.config/nextest.toml` has its settings.
+//! These tiers use cargo-nextest, which runs each test in its own process, so that tests that
+//! mostly wait can overlap with CPU-bound tests. It is configured in `.config/nextest.toml`.
 
 use super::traces;
 use crate::test_binaries::{FULL_SIZE, PROTOCOL};
 use serde_json::Value;
 use xtask::{Result, etcd, shell};
 
-/// Every build of these tiers selects the same packages and features, so that nothing is compiled twice.
+/// The package and feature selection for all builds in these tiers. Using the same selection
+/// everywhere avoids recompilation.
 const CHECKED: &str = "--locked --workspace --features cli/jemalloc";
 
 const HELP: &str = "\
-Usage: cargo xtask test [FILTER | FLAG OF NEXTEST]...
+Usage: cargo xtask test [FILTER | NEXTEST_FLAG]...
        cargo xtask test --long | --build
 
-  Runs every test, also the long ones and those that need a tool, in the profile `checked`.
-  Then repeats the tests of `node` under Multi-Paxos and Zab, and compares traces.
-  CONTRIBUTING.md lists the tools. Only `cargo xtask mutants` runs the search for mutants.
+  Runs all tests with the `checked` profile, including long tests and tests that need external
+  tools (see CONTRIBUTING.md). Then reruns the `node` tests under Multi-Paxos and Zab, and checks
+  that debug and optimised builds produce the same simulator traces. Mutation tests are not
+  included; use `cargo xtask mutants` for those.
 
-  --long   leaves out the tests that `cargo test --workspace` runs
-  --build  only builds the integration tests and the programs that they run
-  FILTER   runs only the tests whose names contain it
+  --long   Skip the tests that `cargo test --workspace` runs
+  --build  Only build the integration tests and the binaries they depend on
+  FILTER   Only run tests whose names contain this string
 
-  TRIMARAN_FULL_SIZE=1 runs all of the simulator's seeds, as `cargo xtask prove` does.
-  TRIMARAN_SOAK_PROTOCOL=paxos or zab selects the protocol of test clusters.
+  Set TRIMARAN_FULL_SIZE=1 to run the full set of simulator seeds, as `cargo xtask prove` does.
+  Set TRIMARAN_SOAK_PROTOCOL to paxos or zab to change the protocol of the test clusters.
 
 Examples:
   cargo xtask test compare::
   cargo xtask test -E 'package(sim)'
 ";
 
-/// The flags of nextest that select every test. They name the programs, because a plain `cargo test` leaves some out.
+/// The nextest flags that select every test. The targets are listed explicitly because a plain
+/// `cargo test` skips some of them.
 const ALL: &[&str] = &["--run-ignored=all", "--lib", "--bins", "--test=suite"];
 
-/// `cargo xtask test`.
+/// Implements `cargo xtask test`.
 pub(crate) fn run(args: &[&str]) -> Result {
     if let ["--help" | "-h"] = args {
         print!("{HELP}");
         return Ok(());
     }
     if let ["--build"] = args {
-        // It installs nothing, because `.ci/run` may kill it at any moment.
+        // Do not install anything here, because `.ci/run` may kill this command at any time.
         return build_suites();
     }
     let nextest = Nextest::prepare()?;
@@ -57,7 +60,8 @@ pub(crate) fn run(args: &[&str]) -> Result {
     traces::compare(traces::Size::Short)
 }
 
-/// The tests of `cargo xtask prove`: all of them at full size, and those of clusters under each protocol.
+/// Runs the tests for `cargo xtask prove`. All tests run at full size, and the cluster tests are
+/// repeated for each protocol.
 pub(crate) fn run_full_size() -> Result {
     let nextest = Nextest::prepare()?;
     nextest.run(&[FULL_SIZE], ALL)?;
@@ -66,25 +70,25 @@ pub(crate) fn run_full_size() -> Result {
     traces::compare(traces::Size::Full)
 }
 
-/// Builds the integration tests, and the programs that they run.
+/// Builds the integration tests and the binaries they depend on.
 fn build_suites() -> Result {
     shell::run(&[], &format!("cargo build --profile checked {CHECKED} --examples --test suite"))
 }
 
-/// nextest cannot run them.
+/// Runs the doctests with `cargo test`, since nextest does not support them.
 fn run_doc_tests() -> Result {
     shell::run(&[], &format!("cargo test --doc --profile checked {CHECKED}"))
 }
 
-/// cargo-nextest, with the programs that tests run.
+/// A cargo-nextest runner, along with the external binaries that the tests need.
 struct Nextest {
-    /// The path of etcd.
+    /// The path to the etcd binary.
     etcd: String,
 }
 
 impl Nextest {
     fn prepare() -> Result<Self> {
-        let missing = "cargo-nextest is missing\n  try: cargo install --locked cargo-nextest";
+        let missing = "cargo-nextest is not installed\n  try: cargo install --locked cargo-nextest";
         shell::output("cargo nextest --version").map_err(|_| missing)?;
         let etcd = match std::env::var("TRIMARAN_ETCD") {
             Ok(path) => path,
@@ -105,19 +109,22 @@ impl Nextest {
     fn run_long(&self) -> Result {
         let quick = shell::output("cargo nextest list --locked --workspace --message-format json")?;
         let long = LongTests::beside(&serde_json::from_str(&quick)?)
-            .ok_or("nextest's list of tests has an unknown format")?;
-        // In the profile `dev`, where the quick tier has compiled most of these programs already.
+            .ok_or("failed to parse the output of `cargo nextest list`")?;
+        // Use the `dev` profile, since the quick tier has already compiled most of these binaries
+        // with it.
         let mut units = shell::command("cargo nextest run --locked --workspace --lib --bins");
         shell::execute(units.args(["-E", &long.units]))?;
         let mut flags = vec!["--run-ignored=all", "--test=suite"];
         for filter in &long.suites {
             flags.extend(["-E", filter]);
         }
-        // The error would repeat the command, with the name of every quick test.
-        self.run(&[], &flags).map_err(|_| "the long tests have failed".into())
+        // Replace the original error, which includes the command line and therefore the name of
+        // every quick test.
+        self.run(&[], &flags).map_err(|_| "long tests failed".into())
     }
 
-    /// Repeats the integration tests that `filter` selects under Multi-Paxos and Zab. Their default is Raft.
+    /// Reruns the integration tests that match `filter` under Multi-Paxos and Zab. By default, they
+    /// run under Raft.
     fn run_other_protocols(&self, env: &[(&str, &str)], filter: &str) -> Result {
         for protocol in ["paxos", "zab"] {
             println!("test: {filter} under {protocol}");
@@ -128,16 +135,20 @@ impl Nextest {
     }
 }
 
-/// Filters of nextest for the long tier. They subtract the quick tests, so no test can fall between the tiers.
+/// The nextest filters for the long tier. They are defined as all tests minus the quick tests, so
+/// that every test belongs to one of the tiers.
 struct LongTests {
-    /// Selects whole programs of unit tests. `tidy` allows no ignored test in them.
+    /// The filter for unit tests. It selects entire binaries, which works because `tidy` forbids
+    /// ignored unit tests.
     units: String,
-    /// Their union selects the integration tests. A single filter could exceed the size of an argument.
+    /// The filters for integration tests. There are several because a single filter could exceed
+    /// the maximum argument length.
     suites: Vec<String>,
 }
 
 impl LongTests {
-    /// `quick` is nextest's list of the programs that `cargo test --workspace` builds.
+    /// Builds the filters from `quick`, the nextest listing of the test binaries that
+    /// `cargo test --workspace` builds.
     fn beside(quick: &Value) -> Option<Self> {
         let mut units = String::from("all()");
         let mut suites = Vec::new();
@@ -167,7 +178,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_long_tier_leaves_out_only_what_the_quick_one_has_run() {
+    fn the_long_tier_skips_only_the_quick_tests() {
         let tests =
             json!({"a": {"ignored": false}, "b": {"ignored": true}, "c": {"ignored": false}});
         let quick = json!({"rust-suites": {

@@ -1,18 +1,19 @@
-//! Checks that a seed produces the same simulation with and without optimisation.
+//! Checks that a seed produces the same simulation in optimised and unoptimised builds.
 
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// How much is compared.
+/// The extent of the comparison.
 #[derive(Clone, Copy)]
 pub(super) enum Size {
-    /// A few seeds, in the builds that the tests have made.
+    /// A few seeds, reusing the builds from the test run.
     Short,
-    /// Enough seeds to include every theme, and the fully optimised build.
+    /// Enough seeds to cover every theme, using the release build.
     Full,
 }
 
-/// Expects the simulator of the profile `checked` to be built.
+/// Compares the traces of a debug build and an optimised build. The simulator must already be built
+/// with the `checked` profile.
 pub(super) fn compare(size: Size) -> Result {
     shell::run(&[], "cargo test --quiet --locked --workspace --no-run")?;
     let (seeds, optimised) = match size {
@@ -23,15 +24,21 @@ pub(super) fn compare(size: Size) -> Result {
         }
     };
     let is_same = trace("debug", seeds)? == trace(optimised, seeds)?;
-    if is_same { Ok(()) } else { Err("the builds give different runs".into()) }
+    if is_same {
+        Ok(())
+    } else {
+        Err("the debug and optimised builds produced different traces".into())
+    }
 }
 
-/// Runs the seeds with the simulator in this folder of the target folder, and returns the hash of their traces.
+/// Runs the seeds with the simulator binary from the `build` subdirectory of the target directory,
+/// and returns the combined trace hash.
 fn trace(build: &str, seeds: &str) -> Result<String> {
     let mut sim = Command::new(shell::target()?.join(build).join("sim"));
     let output = String::from_utf8(sim.args(["--seeds", seeds]).output()?.stdout)?;
     let trace = output.lines().find_map(|line| line.strip_prefix("trace "));
-    let trace = trace.ok_or(format!("the simulator printed no trace:\n{output}"))?.trim();
+    let trace =
+        trace.ok_or(format!("no trace hash found in the simulator output:\n{output}"))?.trim();
     println!("traces: seeds {seeds}, {build}: {trace}");
     Ok(trace.into())
 }

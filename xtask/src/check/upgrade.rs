@@ -1,4 +1,5 @@
-//! Builds this tree and the previous release, and runs `tests/upgrade.sh` and `interop/programs/upgrade.py` with them.
+//! Tests upgrades from the previous release. Builds both versions, then runs `tests/upgrade.sh` and
+//! `interop/programs/upgrade.py` against them.
 
 use std::fs;
 use std::path::{self, PathBuf};
@@ -7,7 +8,8 @@ use xtask::{Result, shell};
 /// The commit of the previous release, 0.2.0.
 const PREVIOUS: &str = "23e6bb3efd6c1ff9eae769be7263e10f5be4f4c6";
 
-/// `old` names a program of the previous release, which then is not built.
+/// Runs the upgrade tests. `old` is the path to a binary of the previous release, which is built
+/// from source if `None`.
 pub(crate) fn run(old: Option<&str>) -> Result {
     let old = match old {
         Some(program) => path::absolute(program)?,
@@ -19,7 +21,8 @@ pub(crate) fn run(old: Option<&str>) -> Result {
     shell::execute(shell::command("python3 -B interop/programs/upgrade.py").args([old, new]))
 }
 
-/// Builds the previous release from the repository's history, unless an earlier run has. Only the program is kept.
+/// Builds the previous release from the Git history, or reuses the binary from an earlier run. The
+/// other build artifacts are deleted.
 fn build_previous() -> Result<PathBuf> {
     let folder = shell::target()?.join("xtask-upgrade").join(PREVIOUS);
     let program = folder.join("trimaran");
@@ -31,9 +34,10 @@ fn build_previous() -> Result<PathBuf> {
     fs::create_dir_all(&source)?;
     let mut archive = shell::command(&format!("git archive {PREVIOUS} --output"));
     shell::execute(archive.arg(source.join("source.tar")))
-        .map_err(|why| format!("{why}\n  try: git fetch --unshallow, or --old PROGRAM"))?;
+        .map_err(|why| format!("{why}\n  try: git fetch --unshallow, or --old BINARY"))?;
     shell::execute(shell::command("tar -xf source.tar").current_dir(&source))?;
-    // In a shared target folder, cargo could take the crates of one tree for those of the other.
+    // Use a separate target directory, since Cargo could otherwise mix up the crates of the two
+    // versions.
     let build = "cargo build --quiet --locked -p cli --target-dir target";
     shell::execute(shell::command(build).current_dir(&source))?;
     fs::rename(source.join("target/debug/trimaran"), &program)?;

@@ -1,4 +1,5 @@
-//! `cargo xtask verify` runs the checks without changing the tree; `cargo xtask fix` applies automatic fixes.
+//! Implements `cargo xtask verify`, which runs read-only checks, and `cargo xtask fix`, which
+//! applies automatic fixes.
 
 use crate::tidy;
 use std::time::Instant;
@@ -6,7 +7,7 @@ use xtask::{Result, shell};
 
 type Step = (&'static str, fn() -> Result);
 
-/// Cheapest first, to fail early.
+/// The verification steps, ordered from fastest to slowest in order to fail early.
 const STEPS: &[Step] = &[
     ("format", || shell::run(&[], "cargo fmt --all --check")),
     ("tidy", tidy::run),
@@ -17,28 +18,31 @@ const STEPS: &[Step] = &[
     ("tests", || shell::run(&[], "cargo test --locked --workspace")),
 ];
 
-/// Runs the named steps, or all, and stops at the first that fails.
+/// Runs the named steps, or all steps if `names` is empty. Stops at the first failure.
 pub(crate) fn run(names: &[&str]) -> Result {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(name)) {
-        return Err(format!("unknown step `{name}`; the steps are {}", known.join(", ")).into());
+        return Err(format!("unknown step `{name}`; expected one of: {}", known.join(", ")).into());
     }
     for (name, step) in STEPS.iter().filter(|(name, _)| names.is_empty() || names.contains(name)) {
         let start = Instant::now();
-        step().map_err(|error| format!("{error}\nrepeat with: cargo xtask verify {name}"))?;
+        step()
+            .map_err(|error| format!("{error}\nto rerun this step: cargo xtask verify {name}"))?;
         println!("verify: {name} finished in {:.1?}", start.elapsed());
     }
     Ok(())
 }
 
-/// Checks the dependencies against `deny.toml`, except for advisories, which need the network.
+/// Checks the dependencies against `deny.toml`. Advisories are skipped because they require network
+/// access.
 fn deny() -> Result {
-    let missing = "cargo-deny is missing\n  try: cargo install --locked cargo-deny";
+    let missing = "cargo-deny is not installed\n  try: cargo install --locked cargo-deny";
     shell::output("cargo deny --version").map_err(|_| missing)?;
     shell::run(&[], "cargo deny --locked check licenses bans sources")
 }
 
-/// Lint fixes come first, because their edits need formatting.
+/// Applies lint fixes and formatting, and regenerates the transcripts and reference pages. Lint
+/// fixes run first because their edits need to be formatted.
 pub(crate) fn fix() -> Result {
     shell::run(&[], "cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged")?;
     shell::run(&[], "cargo fmt --all")?;
@@ -48,6 +52,6 @@ pub(crate) fn fix() -> Result {
     )?;
     shell::run(&[("UPDATE_TRANSCRIPTS", "1")], "cargo test -p startup --lib transcripts::")?;
     shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test -p cli -p flags --lib reference")?;
-    println!("fix: done; read the diff before you commit it");
+    println!("fix: done; review the diff before committing");
     Ok(())
 }

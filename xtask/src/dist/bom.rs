@@ -1,7 +1,8 @@
-//! Writes the bill of materials, in CycloneDX, with syft.
+//! Generates the software bill of materials (SBOM) in CycloneDX format, using syft.
 //!
-//! syft reads `Cargo.lock`, which also has the crates of tests, tools and other systems, and no licences. `cargo tree`
-//! says which crates the program has, and their licences.
+//! syft reads `Cargo.lock`, which has no licence information and also lists crates that are only
+//! used by tests, tools or other platforms. We therefore use `cargo tree` to find the crates that
+//! are linked into the binary, and their licences.
 
 use super::release::{Release, VERSION, write};
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use xtask::{Result, shell};
 
-/// Licences, by the name and the version of a crate.
+/// Maps a crate's name and version to its licence.
 type Crates<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
 
 pub(super) fn build(release: &Release) -> Result<PathBuf> {
@@ -24,7 +25,7 @@ pub(super) fn build(release: &Release) -> Result<PathBuf> {
     ));
     syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none");
     let mut bom: Value = serde_json::from_str(&shell::capture(syft.current_dir(directory))?)?;
-    complete(&mut bom, &crates, &release.date).ok_or("syft's output is not CycloneDX")?;
+    complete(&mut bom, &crates, &release.date).ok_or("failed to parse syft output as CycloneDX")?;
     let path = release.package(".cdx.json");
     write(&path, &format!("{bom:#}\n"))?;
     Ok(path)
@@ -44,13 +45,14 @@ fn keep_only(crates: &Crates<'_>, lock: &str) -> String {
     lock.split("[[package]]").filter(is_kept).collect::<Vec<_>>().join("[[package]]")
 }
 
-/// Adds the licences, and replaces what differs from run to run.
+/// Adds the licences, and removes the serial number and current time to make the output
+/// reproducible.
 fn complete(bom: &mut Value, crates: &Crates<'_>, date: &str) -> Option<()> {
     bom.as_object_mut()?.remove("serialNumber");
     *bom.pointer_mut("/metadata/timestamp")? = date.into();
     for component in bom.get_mut("components")?.as_array_mut()? {
         let key = (component.get("name")?.as_str()?, component.get("version")?.as_str()?);
-        // Old manifests write `/` for SPDX's `OR`.
+        // Older manifests use `/` instead of the SPDX `OR` operator.
         let expression = crates.get(&key)?.replace(" / ", "/").replace('/', " OR ");
         component.as_object_mut()?.insert("licenses".into(), json!([{ "expression": expression }]));
     }

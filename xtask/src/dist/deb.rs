@@ -1,4 +1,4 @@
-//! Makes the Debian package from the files of the archive and those in `deploy/debian`.
+//! Builds the Debian package from the archive contents and the files in `deploy/debian`.
 
 use super::files::UNITS;
 use super::program::Program;
@@ -7,10 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use xtask::{Result, shell};
 
-/// The files in `deploy` that are installed in `/etc/trimaran`.
+/// The configuration files in `deploy` that are installed to `/etc/trimaran`.
 const SETTINGS: [&str; 2] = ["agent.env", "trimaran.yaml"];
 
-/// Moves `prefix` into the package.
+/// Builds the package and returns its path. The `prefix` directory is moved into the package tree,
+/// so the caller cannot use it afterwards.
 pub(super) fn build(release: &Release, program: &Program, prefix: &Path) -> Result<PathBuf> {
     let root = release.scratch.join("deb");
     fs::create_dir(&root)?;

@@ -1,4 +1,5 @@
-//! Lays out the files that are installed under `/usr/local` or `/usr`, and makes the archive of them.
+//! Lays out the files to install under `/usr/local` or `/usr`, and builds the tar archive from
+//! them.
 
 use super::program::Program;
 use super::release::{Release, VERSION, copy, write};
@@ -6,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// Files of the repository, and where they are installed.
+/// Pairs of a source path in the repository and an installation path.
 const FILES: &[(&str, &str)] = &[
     ("LICENSE", "share/doc/trimaran/LICENSE"),
     ("deploy/trimaran.yaml", "share/doc/trimaran/trimaran.yaml"),
     ("deploy/agent.env", "share/doc/trimaran/agent.env"),
-    // In `bin` it would hide the real Java. Here, `lib/trimaran` can serve as `JAVA_HOME`.
+    // Installing this shim in `bin` would shadow the real `java`. With this layout, `lib/trimaran`
+    // can be used as `JAVA_HOME`.
     ("deploy/zookeeper/bin/java", "lib/trimaran/bin/java"),
     ("deploy/completions/trimaran.bash", "share/bash-completion/completions/trimaran"),
     ("deploy/completions/trimaran.fish", "share/fish/vendor_completions.d/trimaran.fish"),
@@ -25,7 +27,8 @@ pub(super) const UNITS: [&str; 4] = [
     "trimaran-backup.timer",
 ];
 
-/// Returns the directory that stands for `/usr/local`.
+/// Installs all files into a staging directory that corresponds to `/usr/local`, and returns that
+/// directory.
 pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Result<PathBuf> {
     let prefix = release.scratch.join(format!("trimaran-{VERSION}"));
     copy(&program.path, &prefix.join("bin/trimaran"))?;
@@ -36,7 +39,8 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
     for unit in UNITS {
         copy(format!("deploy/systemd/{unit}"), &prefix.join("lib/systemd/system").join(unit))?;
     }
-    // A test keeps the headings of the reference equal to the program's commands.
+    // Take the list of subcommands from the reference headings, which a test keeps in sync with the
+    // binary.
     for page in std::fs::read_dir(shell::root().join("docs/reference/commands"))? {
         let page = std::fs::read_to_string(page?.path())?;
         let headings = page.lines().filter(|line| line.starts_with('#'));
@@ -47,7 +51,8 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
     Ok(prefix)
 }
 
-/// `words` follow the program's name, and begin with a space: ` member add` gives `trimaran-member-add.1`.
+/// Writes the man page for a subcommand. `words` is the subcommand with a leading space. For
+/// example, ` member add` produces `trimaran-member-add.1`.
 fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
     let program = prefix.join("bin/trimaran");
     let name = format!("trimaran{words}").replace(' ', "-");
@@ -57,14 +62,17 @@ fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
     help2man
         .arg(format!("--version-string={VERSION}"))
         .arg(format!("--help-option={words} --help"));
-    // It takes the name of the page from the program, and would wrap lines that are wrapped already.
+    // A large `COLUMNS` avoids wrapping lines twice. help2man names every page after the binary, so
+    // the name is replaced afterwards.
     let page = shell::capture(help2man.env("COLUMNS", "1000").arg(&program))?
         .replacen(".TH TRIMARAN ", &format!(".TH {} ", name.to_uppercase()), 1)
         .replacen("\ntrimaran \\- ", &format!("\n{name} \\- "), 1)
-        // What it makes of the three bytes of `…`.
+        // help2man turns the three bytes of `…` into question marks.
         .replace("???", "...");
-    // It would join the lines of the examples into paragraphs.
-    let (page, _) = page.split_once(".SH EXAMPLES").ok_or(format!("{name} has no examples"))?;
+    // Format the examples ourselves, since help2man would reflow them into paragraphs.
+    let (page, _) = page
+        .split_once(".SH EXAMPLES")
+        .ok_or(format!("the help for {name} has no examples section"))?;
     let (_, examples) = help.split_once("\nExamples:\n").unwrap_or_default();
     let examples = examples.replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq");
     let page = format!("{page}.SH EXAMPLES\n.nf\n{examples}.fi\n");

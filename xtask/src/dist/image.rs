@@ -1,4 +1,4 @@
-//! Makes the OCI image: one layer with the program, and no shell or libraries.
+//! Builds the OCI image. It has a single layer that contains the binary, but no shell or libraries.
 
 use super::program::Program;
 use super::release::{Release, VERSION, copy, write};
@@ -7,16 +7,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use xtask::{Result, shell};
 
-/// The user and the group of the server; `nonroot` in other images without a shell.
+/// The user and group ID that the server runs as. Other distroless images call this user `nonroot`.
 const USER: u32 = 65532;
 const VOLUME: &str = "var/lib/trimaran";
 
 pub(super) fn build(release: &Release, program: &Program) -> Result<PathBuf> {
     write_layer(release, program)?;
-    // With `localhost`, no runtime asks a public registry for an image of this name.
+    // The `localhost` prefix keeps container runtimes from pulling this name from a public
+    // registry.
     let name = format!("localhost/trimaran:{VERSION}");
     let Release { date, architecture, .. } = release;
-    // The data is in a subdirectory, because the root of a volume may belong to another user.
+    // The data directory is a subdirectory of the volume, because the volume root may be owned by
+    // another user.
     for line in [
         "init --layout image".to_owned(),
         format!("new --image image:{name}"),
@@ -43,7 +45,8 @@ pub(super) fn build(release: &Release, program: &Program) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// `tar` sets the owners, so that the build needs no root.
+/// Writes the image layer. File ownership is set through `tar`, so the build does not need root
+/// privileges.
 fn write_layer(release: &Release, program: &Program) -> Result {
     let root = release.scratch.join("layer");
     let layer = release.scratch.join("layer.tar");
@@ -61,7 +64,8 @@ fn write_layer(release: &Release, program: &Program) -> Result {
     shell::execute(release.tar(&layer, &root, USER).args(["--append", VOLUME]))
 }
 
-/// Adds the file by which `docker load` finds the blobs. `docker save` writes it beside the OCI layout too.
+/// Adds the `manifest.json` file that `docker load` uses to locate the blobs. `docker save` also
+/// writes this file next to the OCI layout.
 fn write_docker_manifest(layout: &Path, name: &str) -> Result {
     let read = |path: &str| -> Result<Value> {
         Ok(serde_json::from_slice(&fs::read(layout.join(path))?)?)
@@ -70,7 +74,7 @@ fn write_docker_manifest(layout: &Path, name: &str) -> Result {
         let digest = document.pointer(pointer).and_then(Value::as_str);
         Ok(format!(
             "blobs/{}",
-            digest.ok_or(format!("the image has no {pointer}"))?.replace(':', "/")
+            digest.ok_or(format!("the image metadata is missing {pointer}"))?.replace(':', "/")
         ))
     };
     let manifest = read(&blob(&read("index.json")?, "/manifests/0/digest")?)?;

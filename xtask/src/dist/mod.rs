@@ -1,6 +1,8 @@
-//! `cargo xtask dist` builds a static program, and packages it as an archive, a deb and an OCI image.
+//! Implements `cargo xtask dist`, which builds a static binary and packages it as a tar archive, a
+//! Debian package and an OCI image.
 //!
-//! All dates in the packages are that of the commit, so the same program gives the same files.
+//! The packages are reproducible. All timestamps are set to the commit date, so the same binary
+//! always produces identical files.
 
 mod bom;
 mod deb;
@@ -19,11 +21,11 @@ use xtask::{Result, shell};
 const USAGE: &str = "\
 Usage: cargo xtask dist [--pgo | --binary PATH] [--out DIR]
 
-  --pgo          Use profile-guided optimisation, as for a release: about a tenth faster, but built twice
-  --binary PATH  Package this program instead of building one
-  --out DIR      Where to put the packages [default: target/packages]";
+  --pgo          Use profile-guided optimisation, as releases do. The binary is about 10% faster, but is built twice
+  --binary PATH  Package this binary instead of building one
+  --out DIR      The output directory [default: target/packages]";
 
-/// The programs that packaging needs, and how to install each.
+/// The tools required for packaging, with their installation commands.
 const TOOLS: &[(&str, &str)] = &[
     ("dpkg-deb", "apt-get install dpkg"),
     ("gzip", "apt-get install gzip"),
@@ -62,7 +64,8 @@ pub(crate) fn run(mut args: &[&str]) -> Result {
     }
     check_tools()?;
     let release = Release::prepare(out)?;
-    // It needs no program, and so can fail before the long build.
+    // Generate the SBOM first. It does not need the binary, so any errors show up before the long
+    // build.
     let bom = bom::build(&release)?;
     let program = match binary {
         Some(path) => Program::given(&path, &release)?,
@@ -83,7 +86,7 @@ pub(crate) fn run(mut args: &[&str]) -> Result {
 fn check_tools() -> Result {
     let missing = TOOLS.iter().filter(|(tool, _)| !program::is_installed(tool));
     let lines: Vec<_> =
-        missing.map(|(tool, how)| format!("{tool} is not on the PATH\n  try: {how}")).collect();
+        missing.map(|(tool, how)| format!("{tool} not found in PATH\n  try: {how}")).collect();
     if lines.is_empty() { Ok(()) } else { Err(lines.join("\n").into()) }
 }
 
@@ -91,6 +94,6 @@ fn write_checksums(out: &Path, packages: &[PathBuf]) -> Result {
     let names = packages.iter().filter_map(|path| path.file_name());
     let sums = shell::capture(shell::command("sha256sum").args(names).current_dir(out))?;
     fs::write(out.join("SHA256SUMS"), &sums)?;
-    print!("dist: the packages are in {}\n{sums}", out.display());
+    print!("dist: wrote packages to {}\n{sums}", out.display());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Builds the static program, or takes a given one, and removes its debug information.
+//! Builds the static binary, or takes a prebuilt one, and strips its debug information.
 
 use super::pgo;
 use super::release::{Release, VERSION};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// The program as it is packaged.
+/// The stripped binary that goes into the packages.
 pub(super) struct Program {
     pub(super) path: PathBuf,
     pub(super) is_static: bool,
@@ -23,7 +23,11 @@ impl Program {
             compile("")?
         };
         if !is_static(&built)? {
-            return Err(format!("{} is linked dynamically", built.display()).into());
+            return Err(format!(
+                "expected a static binary, but {} is dynamically linked",
+                built.display()
+            )
+            .into());
         }
         Self::given(&built, release)
     }
@@ -31,43 +35,55 @@ impl Program {
     pub(super) fn given(source: &Path, release: &Release) -> Result<Self> {
         let version = shell::capture(Command::new(source).arg("--version"))?;
         if version.split_whitespace().take(2).ne(["trimaran", VERSION]) {
-            return Err(format!("{} is not trimaran {VERSION}: {version}", source.display()).into());
+            return Err(format!(
+                "{} is not trimaran {VERSION}; it reports version: {version}",
+                source.display()
+            )
+            .into());
         }
         if !version.contains("jemalloc") {
-            println!("warning: the program was built without `--features jemalloc`, and is slower");
+            println!(
+                "warning: the binary was built without `--features jemalloc` and will be slower"
+            );
         }
         let program = Self { path: release.package(""), is_static: is_static(source)? };
         if !program.is_static {
-            println!("warning: the program is linked dynamically, and the image has no libraries");
+            println!(
+                "warning: the binary is dynamically linked, but the image contains no shared \
+                 libraries"
+            );
         }
-        // The symbols stay, for backtraces and profiles.
+        // Keep the symbol table for backtraces and profiling.
         shell::execute(shell::command("strip --strip-debug -o").arg(&program.path).arg(source))?;
         Ok(program)
     }
 }
 
-/// Builds the static program with further flags for rustc, and returns its path.
+/// Builds the static binary with additional rustc flags and returns its path.
 fn compile(more_flags: &str) -> Result<PathBuf> {
     let target = choose_target()?;
-    // Panic messages name the source files of libraries, which are in the home of the user who builds.
+    // Remap dependency paths, since panic messages would otherwise contain the builder's home
+    // directory.
     let home = env::var("CARGO_HOME").map(|it| format!(" --remap-path-prefix={it}=/cargo"));
     let flags = format!("-C target-feature=+crt-static{} {more_flags}", home.unwrap_or_default());
-    // Without `--target` the flags would also apply to procedural macros, which cannot be static.
+    // Without `--target`, the flags would also apply to procedural macros, which cannot be linked
+    // statically.
     let build = format!("{} --target {target}", xtask::BUILD_DIST);
     shell::run(&[("RUSTFLAGS", &flags)], &build)?;
     Ok(shell::target()?.join(target).join("dist/trimaran"))
 }
 
-/// musl if Rust has it, because a static glibc still loads the modules that `/etc/nsswitch.conf` names.
+/// Returns the target triple to build for. Prefers musl if it is installed, because even a static
+/// glibc dynamically loads the modules listed in `/etc/nsswitch.conf`.
 fn choose_target() -> Result<String> {
     let musl = format!("{ARCH}-unknown-linux-musl");
     let libraries = shell::output(&format!("rustc --print target-libdir --target {musl}"))?;
     if Path::new(libraries.trim()).is_dir() {
-        let missing = "musl-gcc is not on the PATH\n  try: apt-get install musl-tools";
+        let missing = "musl-gcc not found in PATH\n  try: apt-get install musl-tools";
         return if is_installed("musl-gcc") { Ok(musl) } else { Err(missing.into()) };
     }
     if !Path::new(shell::output("cc -print-file-name=libc.a")?.trim()).is_absolute() {
-        return Err(format!("there is no static C library\n  try: rustup target add {musl}").into());
+        return Err(format!("no static C library found\n  try: rustup target add {musl}").into());
     }
     Ok(format!("{ARCH}-unknown-linux-gnu"))
 }

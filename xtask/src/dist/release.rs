@@ -1,4 +1,5 @@
-//! What all packages share: the version, the date, the directories, and the way to write files and archives.
+//! Settings shared by all package formats (version, date and directories), and helpers for writing
+//! files and archives.
 
 use std::env::consts::ARCH;
 use std::fs;
@@ -6,18 +7,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// All crates of the workspace have this version.
+/// The release version, which is the same for all crates in the workspace.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) struct Release {
     pub(super) out: PathBuf,
-    /// An empty directory for the contents of the packages.
+    /// An initially empty staging directory for the package contents.
     pub(super) scratch: PathBuf,
-    /// The name of this machine's processor in Debian and in OCI.
+    /// The host architecture, using the Debian and OCI name (such as `amd64`).
     pub(super) architecture: &'static str,
-    /// The date in RFC 3339.
+    /// The release date in RFC 3339 format.
     pub(super) date: String,
-    /// The date in seconds since 1970.
+    /// The release date in seconds since the Unix epoch.
     epoch: String,
 }
 
@@ -26,11 +27,11 @@ impl Release {
         let architecture = match ARCH {
             "x86_64" => "amd64",
             "aarch64" => "arm64",
-            other => return Err(format!("there are no packages for {other}").into()),
+            other => return Err(format!("packaging is not supported on {other}").into()),
         };
         let epoch = std::env::var("SOURCE_DATE_EPOCH")
             .or_else(|_| shell::output("git log -1 --format=%ct"))
-            .map_err(|why| format!("{why}\n  try: set SOURCE_DATE_EPOCH to the release's date"))?;
+            .map_err(|why| format!("{why}\n  try: set SOURCE_DATE_EPOCH to the release date"))?;
         let epoch = epoch.trim().to_owned();
         let date = shell::output(&format!("date --utc --date=@{epoch} +%FT%TZ"))?.trim().to_owned();
         let scratch = out.join(".trimaran-scratch");
@@ -41,19 +42,21 @@ impl Release {
         Ok(Self { out, scratch, architecture, date, epoch })
     }
 
-    /// The path of a package.
+    /// Returns the output path for the package with the given extension.
     pub(super) fn package(&self, extension: &str) -> PathBuf {
         self.out.join(format!("trimaran-{VERSION}-linux-{}{extension}", self.architecture))
     }
 
-    /// A command whose output depends on neither the time nor the locale.
+    /// Creates a command with a fixed date, time zone and locale, so that its output is
+    /// reproducible.
     pub(super) fn command(&self, line: &str) -> Command {
         let mut command = shell::command(line);
         command.env("SOURCE_DATE_EPOCH", &self.epoch).env("LC_ALL", "C.UTF-8").env("TZ", "UTC");
         command
     }
 
-    /// `tar` in `directory`. Its entries belong to `owner`, and depend on neither the umask nor the file system.
+    /// Creates a `tar` command that runs in `directory`. The entries are owned by `owner`, and
+    /// their modes and order do not depend on the umask or the file system.
     pub(super) fn tar(&self, archive: &Path, directory: &Path, owner: u32) -> Command {
         let mut tar = self.command(&format!(
             "tar --format=ustar --sort=name --mtime=@{} --mode=u=rwX,go=rX,a-s \
@@ -65,13 +68,14 @@ impl Release {
     }
 }
 
-/// Writes a file and creates its directory.
+/// Writes a file, creating its parent directory if needed.
 pub(super) fn write(path: &Path, text: &str) -> Result {
     fs::create_dir_all(path.parent().unwrap_or(path))?;
     Ok(fs::write(path, text)?)
 }
 
-/// Copies a file and creates its directory. A relative `from` is in the repository.
+/// Copies a file, creating the destination directory if needed. A relative `from` path is resolved
+/// against the repository root.
 pub(super) fn copy(from: impl AsRef<Path>, to: &Path) -> Result {
     let from = shell::root().join(from);
     fs::create_dir_all(to.parent().unwrap_or(to))?;

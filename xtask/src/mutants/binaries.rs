@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// The only build with mutants. Its separate target folder keeps its binaries from being mistaken for the real
-/// program.
+/// The command that builds the tests with mutants. No other build includes them. It uses a separate
+/// target directory so that its binaries cannot be mistaken for real ones.
 const BUILD: &str =
     "env CARGO_TARGET_DIR=target/mutants cargo test --release --features base/mutants";
 
@@ -17,18 +17,19 @@ const CRATES: &str = "-p sim -p explore -p consensus -p journal -p etcd -p node"
 /// The environment variable that enables mutants.
 pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
 
-/// Resource limits per test, because a mutant may loop or leak: KiB of address space and seconds of CPU time.
+/// A shell wrapper that limits each test's address space (KiB) and CPU time (seconds), because a
+/// mutant may loop forever or leak memory.
 const BOUNDS: &str = "ulimit -v 6000000; ulimit -t 1800; exec \"$0\" \"$@\"";
 
-/// The root source file and path of each binary.
+/// The built test binaries, as pairs of root source file and executable path.
 pub(super) struct TestBinaries(Vec<(PathBuf, PathBuf)>);
 
 impl TestBinaries {
-    /// Builds the test binaries that contain these files.
+    /// Builds the test binaries that contain the given source files.
     pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self> {
         let mut lines = BTreeSet::from([format!("{BUILD} {CRATES} --test suite")]);
         let unit = files.filter(|file| file.contains("/src/"));
-        // Separately, because `--lib` applies to every selected crate.
+        // Unit tests are built separately, because `--lib` would apply to every selected crate.
         let packages = unit.filter_map(|file| folder(file).rsplit('/').next());
         lines.extend(packages.map(|package| format!("{BUILD} --lib -p {package}")));
         let mut built = Vec::new();
@@ -39,12 +40,14 @@ impl TestBinaries {
         Ok(Self(built))
     }
 
-    /// A command that runs the tests of this file as `cargo test` does, with resource limits.
+    /// Returns a command that runs the tests in `file` the same way as `cargo test`, but with
+    /// resource limits.
     pub(super) fn command(&self, file: &str) -> Result<Command> {
         let (root, filter) =
-            root_and_filter(file).ok_or(format!("{file} is in no test program"))?;
+            root_and_filter(file).ok_or(format!("{file} does not belong to a test binary"))?;
         let program = self.0.iter().find(|(source, _)| source.ends_with(&root));
-        let (_, program) = program.ok_or_else(|| format!("{file} was not built"))?;
+        let (_, program) =
+            program.ok_or_else(|| format!("the test binary for {file} was not built"))?;
         let mut command = Command::new("sh");
         command.args(["-c", BOUNDS]).arg(program).args([&filter, "--include-ignored"]);
         command.envs([FULL_SIZE]);
@@ -52,18 +55,19 @@ impl TestBinaries {
         Ok(command)
     }
 
-    /// Runs a test with its output passed through.
+    /// Runs the tests in `file` without capturing their output. Returns an error if they fail.
     pub(super) fn passes(&self, file: &str, env: Option<(&str, &str)>) -> Result {
         shell::execute(self.command(file)?.arg("--nocapture").envs(env))
     }
 }
 
-/// The folder of the crate that contains this file.
+/// Returns the directory of the crate that contains `file`.
 fn folder(file: &str) -> &str {
     file.split_once("/tests/").or_else(|| file.split_once("/src/")).map_or("", |(folder, _)| folder)
 }
 
-/// The root file of the program that contains this file, and the filter that selects the file's tests in it.
+/// Returns the root source file of the test binary that contains `file`, and a filter that selects
+/// the tests in `file`.
 fn root_and_filter(file: &str) -> Option<(String, String)> {
     let within = |folder: &str, root: &str| {
         let (above, module) = file.split_once(folder)?;
@@ -78,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_a_suite_or_library_is_selected_by_its_module() {
+    fn tests_in_a_file_are_selected_by_module_path() {
         let selected = ("a/tests/suite/main.rs".into(), "far::".into());
         assert_eq!(root_and_filter("a/tests/suite/far.rs"), Some(selected));
         let selected = ("a/src/lib.rs".into(), "b::c::".into());

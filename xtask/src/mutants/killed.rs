@@ -1,4 +1,4 @@
-//! Records which test killed each mutant (a deliberate bug), and prints the summary.
+//! Records which test killed each mutant (a deliberate bug), and prints a summary.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,19 +6,20 @@ use std::io::Write;
 use xtask::Result;
 use xtask::shell::{read, root};
 
-/// The tests append a line per killed mutant: its name, a tab, the killer.
+/// The kill log. Tests append one line per killed mutant, with the mutant's name, a tab, and a
+/// description of the test that killed it.
 const FILE: &str = "target/mutants/killed.txt";
 
-/// The prefix of a killer that is a simulator run.
+/// The prefix that marks a kill log entry as coming from a simulator run.
 const SEED_PREFIX: &str = "seed ";
 
-/// The simulator run that last killed each mutant.
+/// The file that records the simulator run that last killed each mutant.
 const SEEDS: &str = "crates/verify/sim/mutants.txt";
 
 /// The file that declares all mutants.
 const SOURCE: &str = "crates/pure-core/base/src/mutant.rs";
 
-/// Clears the record.
+/// Clears the kill log.
 pub(crate) fn begin() -> Result {
     fs::create_dir_all(root().join("target/mutants"))?;
     Ok(fs::write(root().join(FILE), "")?)
@@ -30,7 +31,7 @@ pub(crate) fn add(name: &str, by: &str) -> Result {
     Ok(file.write_all(format!("{name}\t{by}\n").as_bytes())?)
 }
 
-/// The mutants and the record of their kills.
+/// The list of mutants, along with the current and previously recorded kills.
 pub(crate) struct Killed {
     /// The contents of `SOURCE`.
     source: String,
@@ -45,7 +46,7 @@ impl Killed {
         Ok(Self { source: read(SOURCE)?, kills: read(FILE)?, seeds: read(SEEDS)? })
     }
 
-    /// Rejects unknown names.
+    /// Returns an error if any of the names is not a known mutant.
     pub(crate) fn check_names(&self, names: &[&str]) -> Result {
         let all = mutants(&self.source);
         match names.iter().find(|name| !all.contains(name)) {
@@ -54,8 +55,8 @@ impl Killed {
         }
     }
 
-    /// The mutants to run in the simulator, among `names` or all: those that it has killed before, and those still
-    /// alive.
+    /// Returns the mutants to run in the simulator: those it has killed before, and those that no
+    /// other test has killed. If `names` is not empty, only those mutants are considered.
     pub(crate) fn for_simulator(&self, names: &[&str]) -> Vec<&str> {
         let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
         let dies = |name: &str| self.seeds.lines().any(|line| is_of(line, name));
@@ -65,7 +66,8 @@ impl Killed {
         all
     }
 
-    /// Saves the killing runs, where the next search begins.
+    /// Saves the simulator runs that killed each mutant, so that the next search can start with
+    /// them.
     pub(crate) fn write_seeds(&self) -> Result {
         Ok(fs::write(root().join(SEEDS), self.new_seeds())?)
     }
@@ -83,7 +85,8 @@ impl Killed {
         head.chain(all).map(|line| line + "\n").collect()
     }
 
-    /// Prints the killers of the named mutants, or of all. Fails if one survived.
+    /// Prints the tests that killed each named mutant, or every mutant if `names` is empty. Returns
+    /// an error if any mutant survived.
     pub(crate) fn report(&self, names: &[&str]) -> Result {
         let all = if names.is_empty() { mutants(&self.source) } else { names.to_vec() };
         let table = table(&all, &self.kills);
@@ -92,17 +95,17 @@ impl Killed {
         if table.survived.is_empty() {
             Ok(())
         } else {
-            Err(format!("survived: {}", table.survived.join(", ")).into())
+            Err(format!("surviving mutants: {}", table.survived.join(", ")).into())
         }
     }
 }
 
-/// Whether the first word of the line is this name.
+/// Returns true if the first word of `line` is `name`.
 fn is_of(line: &str, name: &str) -> bool {
     line.split_whitespace().next() == Some(name)
 }
 
-/// The names in the list of mutants.
+/// Parses the mutant names from the `mutants!` invocation in `source`.
 fn mutants(source: &str) -> Vec<&str> {
     let list = source.split("\nmutants! {").nth(1).unwrap_or_default();
     let lines = list.lines().map(str::trim).take_while(|line| *line != "}");
@@ -172,7 +175,7 @@ mod tests {
 
     #[test]
     fn mutant_list_is_parsed_from_the_source() {
-        let source = read(SOURCE).expect("the list");
+        let source = read(SOURCE).expect("failed to read the mutant list");
         let all = mutants(&source);
         assert!(all.contains(&"AckBeforeSync") && all.len() > 30, "{all:?}");
     }

@@ -1,4 +1,5 @@
-//! Mutation testing: verifies that the tests detect each deliberate bug (mutant). It may use `test_binaries`.
+//! Mutation testing, which verifies that the tests detect each deliberate bug (mutant). This module
+//! may use `test_binaries`.
 
 mod binaries;
 mod killed;
@@ -11,14 +12,15 @@ use std::thread;
 use targeted::TargetedMutant;
 use xtask::Result;
 
-/// The simulator test, with one run for each mutant that it detects.
+/// The simulator test, which searches for a failing run for each mutant.
 const SIMULATOR: &str = "crates/verify/sim/tests/suite/mutants.rs";
 
 /// The model checker test, which reports how each protocol mutant is detected.
 const EXPLORER: &str = "crates/verify/explore/tests/suite/mutants.rs";
 
-/// Every mutant, or every named one, must be killed by a simulator seed, the model checker or a test of its own
-/// crate. `--write` updates the table of the killing simulator runs.
+/// Checks that each named mutant (or every mutant, if none is named) is killed by a simulator seed,
+/// the model checker, or a test in its own crate. `--write` saves the simulator runs that killed
+/// the mutants.
 pub(crate) fn run(args: &[&str]) -> Result {
     let names: Vec<&str> = args.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
@@ -51,7 +53,7 @@ fn run_tests(
         }
         MutantJob::Targeted(mutant) => mutant.catch(tests),
     });
-    // The simulator gets the mutants that it is known to kill, and all survivors.
+    // Run the simulator on the mutants it is known to kill, and on any that are still alive.
     let killed = Killed::read()?;
     let wanted = killed.for_simulator(names).join(",");
     let simulated =
@@ -64,7 +66,7 @@ enum MutantJob {
     Targeted(&'static TargetedMutant),
 }
 
-/// Runs all jobs on one thread per processor and collects their errors.
+/// Runs all jobs, using one thread per CPU, and collects their errors.
 fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
     run: impl Fn(T) -> Result + Sync,
@@ -89,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_jobs_run_although_some_fail() {
+    fn all_jobs_run_even_if_some_fail() {
         let odd = |job: u32| if job % 2 == 1 { Err(job.to_string().into()) } else { Ok(()) };
         let errors = run_parallel(0..5, odd).unwrap_err().to_string();
         assert!(errors == "1\n3" || errors == "3\n1", "{errors}");

@@ -1,7 +1,8 @@
-//! Lists the mutants that a specific test of their own crate must kill.
+//! Lists the mutants that must be killed by a specific test in their own crate.
 //!
-//! The simulator's seeds miss some of them, which need a crash between two adjacent operations on an unusual log, or
-//! corruption at every position. The simulator finds the others too, but more slowly.
+//! The simulator misses some of these mutants, because they require a crash between two adjacent
+//! operations on an unusual log, or corruption at every offset. It does find the others, but a
+//! targeted test is faster.
 
 use super::binaries::{NAMED, TestBinaries};
 use super::killed;
@@ -10,23 +11,23 @@ use xtask::Result;
 /// A mutant and the test that must kill it.
 pub(super) struct TargetedMutant {
     pub(super) name: &'static str,
-    /// The file of the test.
+    /// The source file that contains the test.
     pub(super) test: &'static str,
     /// The protocol to run, if the test supports several.
     protocol: &'static str,
 }
 
-/// The random schedules of consensus.
+/// A mutant killed by the randomized consensus tests.
 const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-core/consensus/tests/suite/random.rs", protocol }
 }
 
-/// Behaviour specific to Zab.
+/// A mutant killed by the Zab tests.
 const fn zab(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-core/consensus/tests/suite/zab.rs", protocol: "zab" }
 }
 
-/// What only Multi-Paxos does.
+/// A mutant killed by the Multi-Paxos tests.
 const fn paxos(name: &'static str) -> TargetedMutant {
     TargetedMutant {
         name,
@@ -35,22 +36,22 @@ const fn paxos(name: &'static str) -> TargetedMutant {
     }
 }
 
-/// Members that return on an empty disk.
+/// A mutant killed by the tests for members that restart with a wiped disk.
 const fn emptied(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/emptied.rs", protocol: "" }
 }
 
-/// Nodes whose connections are late, lost or dead.
+/// A mutant killed by the tests for delayed, dropped and dead connections.
 const fn lost(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/lost.rs", protocol: "" }
 }
 
-/// Writes that are under way when the leader changes.
+/// A mutant killed by the tests for writes that are in flight during a leader change.
 const fn writes(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/writes.rs", protocol: "" }
 }
 
-/// Every crash point of a log, across restarts.
+/// A mutant killed by the tests that crash the log at every possible point, across restarts.
 const fn crash_points(name: &'static str) -> TargetedMutant {
     TargetedMutant {
         name,
@@ -59,42 +60,42 @@ const fn crash_points(name: &'static str) -> TargetedMutant {
     }
 }
 
-/// Every flipped bit of a log at rest.
+/// A mutant killed by the tests that flip each bit of a stored log.
 const fn flips(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-core/journal/tests/suite/damage.rs", protocol: "" }
 }
 
-/// Nodes that come and go, and shards that follow.
+/// A mutant killed by the tests that add and remove nodes and rebalance their shards.
 const fn turnover(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/turnover.rs", protocol: "" }
 }
 
-/// Keyspaces that are deleted, and made anew.
+/// A mutant killed by the tests that delete and recreate keyspaces.
 const fn deleted(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/deleted.rs", protocol: "" }
 }
 
-/// Shards that move while metadata is stale or a node is unreachable.
+/// A mutant killed by the tests that move shards while metadata is stale or a node is unreachable.
 const fn moves(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/moves.rs", protocol: "" }
 }
 
-/// A node that comes back to a shard.
+/// A mutant killed by the tests that move a shard back to a node that held it before.
 const fn returns(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/returns.rs", protocol: "" }
 }
 
-/// Disks that lose the end of their log, or go back to an older copy.
+/// A mutant killed by the tests for disks that lose their log tail or revert to an older copy.
 const fn rollback(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/rollback.rs", protocol: "" }
 }
 
-/// Permissions that are granted and revoked.
+/// A mutant killed by the tests that grant and revoke permissions.
 const fn users(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/users.rs", protocol: "" }
 }
 
-/// The steps of a rebuild.
+/// A mutant killed by the tests for the steps of a shard rebuild.
 const fn rebuild(name: &'static str) -> TargetedMutant {
     TargetedMutant {
         name,
@@ -228,7 +229,7 @@ impl TargetedMutant {
     }
 }
 
-/// The message of the last panic, truncated.
+/// Returns the message of the last panic in `output`, truncated to 70 characters.
 fn last_panic(output: &str) -> String {
     let message = output.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
     message.unwrap_or("no message").chars().take(70).collect()
@@ -238,7 +239,7 @@ fn last_panic(output: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A mutant that is assigned to a file without tests always survives.
+    /// A mutant would always survive if it were assigned to a file without tests.
     #[test]
     fn every_named_file_has_tests() {
         for TargetedMutant { test, .. } in MUTANTS {

@@ -1,10 +1,12 @@
-//! Enforces the dependency rules between crates. A crate is justified only if it makes some import impossible.
+//! Enforces the dependency rules between crates. The purpose of each crate boundary is to rule out
+//! certain imports.
 
 use super::metadata::{DependencyKind, Package};
 use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, is_pure, tokens};
 
-/// The folders of `crates/`, from the bottom up. A crate may use those of its own group and of earlier ones.
+/// The subdirectories of `crates/`, from the lowest layer to the highest. A crate may depend on
+/// crates in its own group or a lower one.
 const GROUPS: &[&str] =
     &["pure-core", "pure-models", "pure-cluster", "io-net", "io-host", "verify", "cli"];
 
@@ -221,50 +223,65 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// Dependencies for tests only: from, to, reason.
+/// Additional dependencies that are only allowed in tests, as `(from, to, reason)`.
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
-    ("cli", "agent", "a test forges the call of an agent"),
-    ("cli", "api", "a test encodes that call, and sends every four-letter word"),
-    ("cli", "consul", "that call has a read of the catalog"),
-    ("cli", "node", "a test forges the handshake of a peer"),
-    ("node", "etcd", "its tests send commands of etcd's data model"),
-    ("node", "zookeeper", "its tests of ordered connections send ZooKeeper's commands"),
-    ("node", "consul", "its fixtures hold data of every API"),
-    ("node", "recovery", "its tests restore clusters"),
-    ("server", "proxy", "its tests of rights and failures run through a proxy too"),
-    ("cli", "proto", "it tests the proxy with a client that is not ours"),
+    ("cli", "agent", "a test forges an agent request"),
+    ("cli", "api", "tests encode the forged agent request and send every four-letter command"),
+    ("cli", "consul", "the forged agent request contains a catalog read"),
+    ("cli", "node", "a test forges a peer handshake"),
+    ("node", "etcd", "the tests send etcd commands"),
+    ("node", "zookeeper", "the connection ordering tests send ZooKeeper commands"),
+    ("node", "consul", "the test fixtures contain data for every API"),
+    ("node", "recovery", "the tests restore clusters"),
+    ("server", "proxy", "the permission and failure tests also run through a proxy"),
+    ("cli", "proto", "the proxy is tested with a third-party client"),
 ];
 
-/// Dependencies restricted to some modules of a crate: from, to, modules, reason.
+/// Dependencies that are restricted to specific modules, as `(from, to, modules, reason)`.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     (
         "client-core",
         "placement",
         &["partition"],
-        "a caller finds the shard of a key, it plans nothing",
+        "clients look up the shard for a key, but do not plan placement",
     ),
-    ("data-dir", "journal", &["disk"], "it performs disk operations, it does not read logs"),
-    ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
+    (
+        "data-dir",
+        "journal",
+        &["disk"],
+        "the data directory performs disk operations, but does not parse logs",
+    ),
+    (
+        "server",
+        "journal",
+        &["disk"],
+        "the server performs disk operations, but does not parse logs",
+    ),
     (
         "sim",
         "journal",
         &["checkpoint", "disk", "memory"],
-        "the simulated disk performs operations and compares checkpoints, it does not read logs",
+        "the simulated disk performs disk operations and compares checkpoints, but does not \
+         parse logs",
     ),
 ];
 
-/// Sibling modules that must not import each other: crate, modules, reason.
+/// Sibling modules that must not import each other, as `(crate, modules, reason)`.
 const SIDEWAYS: &[(&str, &[&str], &str)] = &[
     (
         "consensus",
         &["raft", "paxos", "zab"],
-        "a protocol depends on the shared modules, never on another protocol",
+        "a protocol may depend on the shared modules, but not on another protocol",
     ),
-    ("api", &["etcd", "zookeeper", "consul"], "no API may lean on another one's quirks"),
+    (
+        "api",
+        &["etcd", "zookeeper", "consul"],
+        "an API must not depend on the quirks of another API",
+    ),
 ];
 
-/// The external crates that a pure crate or the simulator may link. A pure crate without a row may link only `bytes`;
-/// any other is unrestricted.
+/// The external crates that the pure crates and the simulator may depend on. A pure crate that is
+/// not listed may only depend on `bytes`. Other unlisted crates are unrestricted.
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
     ("consensus", &["bytes", "thiserror"]),
@@ -298,15 +315,16 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("explore", &["bytes"]),
 ];
 
-/// Checks the dependency tables of a manifest.
+/// Checks a package's dependencies against the allowlists.
 pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
     let from = package.name.as_str();
     let error = |message| Diagnostic::error(&package.manifest, 1, "arrows", message);
     if from == "bench" {
-        return Vec::new(); // It may measure any crate, and no crate may import it.
+        return Vec::new(); // Benchmarks may use any crate, and no crate may import them.
     }
     let Some(allowed) = row(DEPENDENCIES, from) else {
-        let message = "a new crate needs its allowed imports in xtask/src/tidy/arrows.rs and a page in docs/decisions";
+        let message = "new crates must list their allowed dependencies in xtask/src/tidy/arrows.rs and \
+             have a decision record in docs/decisions";
         return vec![error(format!("`{from}`: {message}"))];
     };
     let refused = package.dependencies.iter().filter_map(|dependency| {
@@ -314,31 +332,36 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
         if dependency.ours {
             let excused = dependency.kind == DependencyKind::Dev
                 && TEST_DEPENDENCIES.iter().any(|(f, t, _)| (*f, *t) == (from, to));
-            let message = || format!("`{from}` may not import `{to}`: see ARCHITECTURE.md");
+            let message = || format!("`{from}` must not depend on `{to}`; see ARCHITECTURE.md");
             return (!allowed.contains(&to) && !excused).then(message);
         }
-        let message =
-            || format!("`{from}` may not link `{to}`: its external crates are restricted");
+        let message = || {
+            format!("`{from}` must not depend on `{to}`, which is not an allowed external crate")
+        };
         (!may_link(package, to, dependency.kind)).then(message)
     });
     refused.map(error).collect()
 }
 
-/// Checks that no crate uses one of a higher group, not even in its tests.
+/// Checks that no crate depends on a crate in a higher group, even in tests.
 pub(super) fn groups(packages: &[Package]) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for from in packages.iter().filter(|it| it.manifest.starts_with("crates/")) {
         let mut report =
             |message| found.push(Diagnostic::error(&from.manifest, 1, "arrows", message));
         if group(from).is_none() {
-            report(format!("`{}` is in none of the groups {GROUPS:?}", from.name));
+            report(format!(
+                "`{}` must be in one of these subdirectories of crates/: {}",
+                from.name,
+                GROUPS.join(", ")
+            ));
             continue;
         }
         for to in packages {
             let is_used = from.dependencies.iter().any(|it| it.ours && it.name == to.name);
             if is_used && group(to) > group(from) {
                 report(format!(
-                    "`{}` may not import `{}`, which is in a higher group",
+                    "`{}` must not depend on `{}`, which is in a higher group",
                     from.name, to.name
                 ));
             }
@@ -347,7 +370,7 @@ pub(super) fn groups(packages: &[Package]) -> Vec<Diagnostic> {
     found
 }
 
-/// The position of the package's group in [`GROUPS`].
+/// Returns the index of the package's group in [`GROUPS`].
 fn group(package: &Package) -> Option<usize> {
     let folder = package.manifest.split('/').nth(1)?;
     GROUPS.iter().position(|it| *it == folder)
@@ -365,7 +388,7 @@ fn may_link(from: &Package, to: &str, kind: DependencyKind) -> bool {
     }
 }
 
-/// Checks the paths in the sources.
+/// Checks the imports in all source files against the module-level rules.
 pub(super) fn imports(tree: &RepoTree) -> Vec<Diagnostic> {
     let sources = tree.sources();
     sources.flat_map(|source| [narrow(&source), sideways(&source)].concat()).collect()
@@ -383,7 +406,7 @@ fn narrow(source: &SourceFile<'_>) -> Vec<Diagnostic> {
         {
             let all = parts.iter().map(|part| format!("`{to}::{part}`")).collect::<Vec<_>>();
             let message = format!(
-                "`{from}` names `{to}::{inside}`, but may name only {}: {why}",
+                "`{from}` uses `{to}::{inside}`, but may only use {}: {why}",
                 all.join(", ")
             );
             found.push(Diagnostic::error(&source.file.path, named.line, "arrows", message));
@@ -405,7 +428,7 @@ fn sideways(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let names = source.file.code.paths().into_iter().filter_map(|named| {
         let full = tokens::resolve(&source.module, &named.parts)?;
         let to = full.first().filter(|to| **to != home && folders.contains(to))?;
-        let message = format!("`{home}` imports `{to}`: {why}");
+        let message = format!("`{home}` must not import `{to}`: {why}");
         Some(Diagnostic::error(&source.file.path, named.line, "arrows", message))
     });
     names.collect()
@@ -433,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_uses_no_higher_group() {
+    fn a_crate_cannot_depend_on_a_higher_group() {
         let findings = |group| {
             let used = Dependency { name: "b".into(), kind: DependencyKind::Dev, ours: true };
             groups(&[package(group, "a", vec![used]), package("io-net", "b", Vec::new())]).len()
@@ -445,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn crates_import_only_what_their_row_allows() {
+    fn crates_import_only_allowed_dependencies() {
         assert!(!refused("node", "consensus", DependencyKind::Normal, true));
         assert!(refused("consensus", "journal", DependencyKind::Normal, true));
         assert!(refused("consensus", "journal", DependencyKind::Dev, true));

@@ -1,4 +1,5 @@
-//! Rejects the names, patterns and features that neither the compiler nor clippy can ban crate by crate.
+//! Rejects identifiers, patterns and features that the compiler and Clippy cannot ban on a
+//! per-crate basis.
 
 use super::metadata::Package;
 use super::tokens::Token;
@@ -9,7 +10,7 @@ use xtask::{Result, shell};
 
 const NO_STD: &str = "#![cfg_attr(not(test), no_std)]";
 const PRINTS: &[&str] = &["print", "println", "eprint", "eprintln"];
-/// Development tools, which may print with those macros.
+/// The development tools, which are allowed to use the print macros.
 const TOOLS: &[&str] = &["xtask", "bench", "protoc"];
 
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
@@ -20,15 +21,18 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
         let mut report =
             |line, message| found.push(Diagnostic::error(&file.path, line, "banned", message));
         if pure && source.module.is_empty() && !file.text.contains(NO_STD) {
-            report(1, format!("a pure crate needs `{NO_STD}`"));
+            report(1, format!("pure crates must declare `{NO_STD}`"));
         }
         for (token, next) in file.code.tokens.iter().zip(file.code.tokens.iter().skip(1)) {
             let is_print = next.text == "!" && PRINTS.contains(&token.text.as_str());
             let reason = match token.text.as_str() {
-                "std" if pure => "a pure crate has no clock, socket, disk or thread",
-                "f32" | "f64" if pure => "a seed must give the same run on every machine",
+                "std" if pure => "pure crates must not use clocks, sockets, disks or threads",
+                "f32" | "f64" if pure => {
+                    "floating-point results can vary between machines, which breaks \
+                     deterministic simulation"
+                }
                 _ if is_print && !TOOLS.contains(&source.crate_name) => {
-                    "it panics on a closed pipe; write to a writer and handle the error"
+                    "the macro panics on a closed pipe; use a writer and handle the error instead"
                 }
                 _ => continue,
             };
@@ -43,7 +47,8 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     found
 }
 
-/// The remedy if these tokens begin with a tuple that is only made to be taken apart.
+/// Returns a hint if `tokens` starts with a tuple that is constructed only to be destructured
+/// again.
 fn packed_tuple(tokens: &[Token]) -> Option<&'static str> {
     let (first, rest) = tokens.split_first()?;
     let (separator, rest) = skip_group(rest)?.split_first()?;
@@ -51,15 +56,17 @@ fn packed_tuple(tokens: &[Token]) -> Option<&'static str> {
     let is_array = rest.iter().take(rest.len() - after.len()).any(|it| it.text == ";");
     let next = after.first()?;
     match [first, separator, next].map(|it| it.text.as_str()) {
-        ["let", "=", ";"] => Some("bind one value in a statement"),
+        ["let", "=", ";"] => {
+            Some("use a separate `let` statement for each value instead of a tuple")
+        }
         ["(" | ",", ":", "," | ")"] if !is_array => {
-            Some("take a named struct or several parameters, not a tuple")
+            Some("use a named struct or separate parameters instead of a tuple parameter")
         }
         _ => None,
     }
 }
 
-/// What follows the parentheses with which these tokens begin.
+/// Skips the parenthesized group at the start of `tokens` and returns the remaining tokens.
 fn skip_group(tokens: &[Token]) -> Option<&[Token]> {
     tokens.first().filter(|it| it.text == "(")?;
     let mut depth = 0;
@@ -70,29 +77,32 @@ fn skip_group(tokens: &[Token]) -> Option<&[Token]> {
     tokens.get(end? + 1..)
 }
 
-/// No manifest may compile the deliberate bugs in.
+/// Checks that a manifest does not enable the `mutants` feature, which compiles in the deliberate
+/// bugs.
 pub(super) fn features(package: &Package) -> Option<Diagnostic> {
     package.enables.iter().find(|feature| feature.rsplit('/').next() == Some("mutants"))?;
-    let message = "only `cargo xtask mutants` may enable the feature `mutants`".into();
+    let message = "only `cargo xtask mutants` may enable the `mutants` feature".into();
     Some(Diagnostic::error(&package.manifest, 1, "banned", message))
 }
 
-/// Checks that `cargo test --workspace` can use the libraries that `cargo run` has built. One more feature in one library
-/// compiles most of the workspace a second time.
+/// Checks that `cargo test --workspace` can reuse the libraries built by `cargo run`. A single
+/// extra feature in one library would cause most of the workspace to be compiled twice.
 pub(super) fn shared_build() -> Result<Vec<Diagnostic>> {
     const TREE: &str = "cargo tree --locked --prefix none --format {p}|{f}|";
     let program = shell::output(&format!("{TREE} --package cli --edges normal,build"))?;
     let tests = shell::output(&format!("{TREE} --workspace"))?;
     let finding = |library: &str| {
         let message = format!(
-            "the tests build this library with other features than the program: {library}; give it all of them here"
+            "the tests and the binary build this library with different features: {library}; \
+             enable all of the features in this file"
         );
         Diagnostic::error("Cargo.toml", 1, "shared build", message)
     };
     Ok(libraries(&program).difference(&libraries(&tests)).map(|it| finding(it)).collect())
 }
 
-/// Each package of a tree with its features, without the mark of a repetition.
+/// Parses `cargo tree` output into a set of packages with their features, dropping the `(*)` marker
+/// on repeated entries.
 fn libraries(tree: &str) -> BTreeSet<&str> {
     tree.lines().filter_map(|line| Some(line.rsplit_once('|')?.0)).collect()
 }

@@ -1,17 +1,18 @@
 //! Rejects import cycles between the files of a crate, and between its top-level modules.
 //!
-//! An import is a `use` path, or a path in the code that begins with `crate`, `self`, `super` or an imported module.
-//! `mod` lines, inherent impls and tests do not count.
+//! An import is either a `use` path, or a path in the code that starts with `crate`, `self`,
+//! `super` or an imported module. `mod` declarations, inherent impls and tests are ignored.
 
 use super::Diagnostic;
 use super::tokens::resolve;
 use super::tree::{RepoTree, SourceFile};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From a file or module to those that it imports, each with the file and line of one such import.
+/// Maps each file or module to the ones it imports. Each edge is labeled with the file and line of
+/// one such import.
 type ImportGraph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, (&'a str, usize)>>;
 
-/// Reports at most one cycle per crate and level; fixing it reveals the next.
+/// Checks for import cycles. Reports at most one cycle per crate, so fixing it may reveal another.
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut crates: BTreeMap<&str, Vec<SourceFile<'_>>> = BTreeMap::new();
     for source in tree.sources() {
@@ -32,12 +33,13 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
                 }
             }
         }
-        found.extend(first_cycle(&files, "files").or_else(|| first_cycle(&folders, "folders")));
+        found.extend(first_cycle(&files, "files").or_else(|| first_cycle(&folders, "modules")));
     }
     found
 }
 
-/// The other files of the crate that a file imports, with the lines that do.
+/// Returns the other files in the crate that `from` imports, along with the line number of each
+/// import.
 fn imports<'a>(
     from: &'a SourceFile<'a>,
     all: &'a [SourceFile<'a>],
@@ -71,13 +73,16 @@ fn first_cycle(imports: &ImportGraph<'_>, level: &str) -> Option<Diagnostic> {
         edges.filter_map(|(from, to)| imports.get(from)?.get_key_value(to)).collect();
     let steps: Vec<_> =
         edges.iter().map(|(to, (path, line))| format!("{path}:{line} → {to}")).collect();
-    let message =
-        format!("a cycle of {level}: {}; move what they share below both", steps.join(", "));
+    let message = format!(
+        "import cycle between {level}: {}; move the shared code into a separate module",
+        steps.join(", ")
+    );
     let (_, (path, line)) = edges.first()?;
     Some(Diagnostic::error(path, *line, "cycles", message))
 }
 
-/// Depth-first search from `here`. A file that is already on the stack closes a cycle.
+/// Searches depth-first for a cycle, starting at `here`. Reaching a file that is already on the
+/// stack indicates a cycle.
 fn cycle<'a>(
     imports: &ImportGraph<'a>,
     here: &'a str,
@@ -134,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn imports_of_tests_do_not_count() {
+    fn imports_in_tests_are_ignored() {
         let tests = "#[cfg(test)]\nmod tests { use crate::a::A; use super::*; }";
         assert_eq!(cycles(&[("a.rs", "use crate::b::B;"), ("b.rs", tests)]).len(), 0);
     }
@@ -146,10 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn folders_may_form_a_cycle_although_their_files_do_not() {
+    fn a_module_cycle_is_reported_even_without_a_file_cycle() {
         let a = ("x/a.rs", "use crate::y::d::D;");
         let c = ("y/c.rs", "use crate::x::b::B;");
-        assert!(cycles(&[a, ("x/b.rs", ""), c, ("y/d.rs", "")])[0].contains("of folders"));
+        assert!(cycles(&[a, ("x/b.rs", ""), c, ("y/d.rs", "")])[0].contains("between modules"));
     }
 
     #[test]

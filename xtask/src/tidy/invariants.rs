@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 const CATALOG: &str = "docs/internals/invariants.md";
 
-/// One row of the catalog: `| I7 | what holds | files that check it | its test |`.
+/// A row in the invariant catalog, in the format `| I7 | description | checked in | tests |`.
 struct Row {
     line: usize,
-    /// The files that check it; at least one contains its name.
+    /// The files that check the invariant. At least one of them must mention its name.
     checkers: Vec<String>,
-    /// The files of its tests.
+    /// The files that contain the invariant's tests.
     testers: Vec<String>,
-    /// The test functions that it names in backquotes.
+    /// The names of the test functions, which appear in backticks in the row.
     tests: Vec<String>,
 }
 
@@ -21,7 +21,7 @@ struct Row {
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let uses = uses(tree);
     let Some(catalog) = tree.file(CATALOG) else {
-        let message = format!("{CATALOG} is missing, but the code names invariants");
+        let message = format!("the code refers to invariants, but {CATALOG} is missing");
         return uses.values().take(1).map(|(path, line)| error(path, *line, &message)).collect();
     };
     let rows = rows(&catalog.text);
@@ -31,7 +31,7 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
             error(
                 path,
                 *line,
-                &format!("{name} has no row in {CATALOG}: write down what it promises"),
+                &format!("{name} has no row in {CATALOG}; add a row that describes the invariant"),
             )
         })
         .collect();
@@ -43,7 +43,7 @@ fn error(path: &str, line: usize, message: &str) -> Diagnostic {
     Diagnostic::error(path, line, "invariants", message.to_string())
 }
 
-/// Where each invariant is first named in the sources.
+/// Returns the file and line where each invariant first appears in the sources.
 fn uses(tree: &RepoTree) -> BTreeMap<String, (&str, usize)> {
     let mut uses = BTreeMap::new();
     for source in tree.sources().filter(|source| source.crate_name != "xtask") {
@@ -59,7 +59,7 @@ fn uses(tree: &RepoTree) -> BTreeMap<String, (&str, usize)> {
     uses
 }
 
-/// `I` and a number, at the beginning of the text.
+/// Parses an invariant name (`I` followed by digits) from the start of `text`.
 fn name(text: &str) -> Option<String> {
     let digits: String = text.strip_prefix('I')?.chars().take_while(char::is_ascii_digit).collect();
     (!digits.is_empty()).then(|| format!("I{digits}"))
@@ -99,26 +99,28 @@ fn functions(column: &str) -> Vec<String> {
     quoted.filter(plain).map(ToString::to_string).collect()
 }
 
-/// The references of a row that do not match the code.
+/// Returns a diagnostic for each file or test reference in `row` that does not match the code.
 fn stale_references(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
     let all = row.checkers.iter().chain(&row.testers);
     let missing = all.filter(|path| tree.file(path).is_none());
     let mut messages: Vec<String> =
-        missing.map(|path| format!("{name} names `{path}`, which does not exist")).collect();
+        missing.map(|path| format!("{name} refers to `{path}`, which does not exist")).collect();
     let mentions = |path: &String| tree.file(path).is_some_and(|file| has_name(&file.text, name));
     if !row.checkers.iter().any(mentions) {
         messages.push(format!(
-            "{name} is in none of the files that should check it: name the right one"
+            "{name} does not appear in any of the listed files; update the file list"
         ));
     }
     if row.testers.is_empty() {
-        messages.push(format!("{name} has no test: name the file and the function"));
+        messages.push(format!("{name} has no test; list a test file and function"));
     }
     for test in &row.tests {
         let head = format!("fn {test}(");
         let mut testers = row.testers.iter().filter_map(|path| tree.file(path));
         if !testers.any(|file| file.text.contains(&head)) {
-            messages.push(format!("{name} names the test `{test}`, which is not in its file"));
+            messages.push(format!(
+                "{name} refers to the test `{test}`, which is not in the listed test files"
+            ));
         }
     }
     messages.iter().map(|message| error(CATALOG, row.line, message)).collect()
@@ -166,7 +168,7 @@ mod tests {
     #[test]
     fn a_stale_row_is_reported() {
         let both = format!("{ROW}{}", ROW.replace("I7", "I70"));
-        assert!(messages(&code("I70"), &both)[0].contains("I7 is in none of the files"));
+        assert!(messages(&code("I70"), &both)[0].contains("I7 does not appear in any"));
         let gone = ROW.replace("demo/src/a.rs |", "demo/src/gone.rs |");
         assert!(messages(&code("I7"), &gone)[0].contains("gone.rs`, which does not exist"));
         let other = ROW.replace("they_grow", "they_shrink");

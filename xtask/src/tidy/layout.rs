@@ -1,17 +1,17 @@
-//! Rules for the source tree: the size of files and folders, the module style, and crate boundaries.
+//! Checks the source tree layout: file and directory sizes, module style, and crate boundaries.
 //!
-//! Clippy limits the length of functions (`clippy.toml`).
+//! Function length is limited by Clippy instead (see `clippy.toml`).
 
 use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Lines of a source file without its tests and comments.
+/// The maximum number of lines in a source file, excluding tests and comments.
 const LINES_MAX: usize = 800;
 const LINES_WARNING: usize = 450;
-/// Entries of a source folder, including `mod.rs`.
+/// The maximum number of entries in a source directory, including `mod.rs`.
 const ENTRIES_MAX: usize = 12;
-/// The size of any file. Git keeps it for ever.
+/// The maximum size of any file in bytes, since large files stay in the Git history forever.
 const BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
@@ -19,7 +19,8 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     for file in tree.sources().map(|source| source.file) {
         let product = file.text.lines().take(file.text.lines().count() - file.code.test_lines);
         let lines = product.filter(|line| !line.trim_start().starts_with("//")).count();
-        let message = format!("{lines} lines of code: does it have two responsibilities?");
+        let message =
+            format!("file has {lines} lines of code; consider splitting it by responsibility");
         if lines > LINES_MAX {
             found.push(Diagnostic::error(&file.path, 1, "layout", message));
         } else if lines > LINES_WARNING {
@@ -28,7 +29,7 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     }
     for file in &tree.files {
         if file.text.len() > BYTES_MAX {
-            let message = format!("larger than {BYTES_MAX} bytes");
+            let message = format!("file is larger than {BYTES_MAX} bytes");
             found.push(Diagnostic::error(&file.path, 1, "layout", message));
         }
         found.extend(foreign_includes(tree, file));
@@ -50,18 +51,22 @@ fn folders(tree: &RepoTree) -> Vec<Diagnostic> {
         let mut report = |message| found.push(Diagnostic::error(folder, 1, "layout", message));
         if entries.len() > ENTRIES_MAX {
             report(format!(
-                "{} entries, at most {ENTRIES_MAX}: group them by concept",
+                "directory has {} entries (maximum {ENTRIES_MAX}); group related files into \
+                 subdirectories",
                 entries.len()
             ));
         }
         if tree.file(&format!("{folder}.rs")).is_some() {
-            report(format!("a folder's module is its mod.rs: move {folder}.rs there"));
+            report(format!(
+                "modules with a directory must use mod.rs; move {folder}.rs into the directory"
+            ));
         }
     }
     found
 }
 
-/// Finds `include!` and `#[path]` that compile a file of another crate, past the dependency rules.
+/// Finds uses of `include!` and `#[path]` that bypass the dependency rules by compiling a file from
+/// another crate.
 fn foreign_includes(tree: &RepoTree, file: &RepoFile) -> Vec<Diagnostic> {
     let home = |path: &str| {
         let folders = path.rmatch_indices('/').filter_map(|(end, _)| path.get(..end));
@@ -70,7 +75,8 @@ fn foreign_includes(tree: &RepoTree, file: &RepoFile) -> Vec<Diagnostic> {
     let foreign = |(number, line): (usize, &str)| {
         let (_, rest) = line.split_once("include!(\"").or(line.split_once("#[path = \""))?;
         let target = file.resolve(rest.split('"').next()?);
-        let message = format!("{target} belongs to another crate: depend on that crate instead");
+        let message =
+            format!("{target} belongs to another crate; add a dependency on that crate instead");
         (home(&target) != home(&file.path))
             .then(|| Diagnostic::error(&file.path, number, "layout", message))
     };

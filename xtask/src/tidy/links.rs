@@ -1,9 +1,10 @@
-//! Checks that the links in the documentation, and the files and modules that it names, exist.
+//! Checks that the link targets, files and modules mentioned in the documentation exist.
 
 use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
 
-/// A word that begins with one of these is a path from the root.
+/// Words that start with one of these prefixes are treated as paths relative to the repository
+/// root.
 const ROOTS: &[&str] = &["crates/", "docs/", "xtask/", "bench/src/", "interop/"];
 
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
@@ -28,14 +29,16 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     found
 }
 
-/// Whether there is a file, folder or module at this path. Punctuation or a line number may follow it.
+/// Returns true if a file, directory or module exists at `path`. Trailing punctuation and line
+/// numbers are ignored.
 fn exists(tree: &RepoTree, path: &str) -> bool {
     let path = path.split([':', '#', '\'']).next().unwrap_or(path).trim_end_matches(['.', '/']);
     let mut rests = tree.files.iter().filter_map(|file| file.path.strip_prefix(path));
     rests.any(|rest| matches!(rest, "" | ".rs") || rest.starts_with('/'))
 }
 
-/// A name like `node/request` stands for `crates/pure-cluster/node/src/request`, or for `crates/pure-cluster/node/request`.
+/// Returns true if `name` refers to a module that does not exist. For example, `node/request`
+/// refers to either `crates/pure-cluster/node/src/request` or `crates/pure-cluster/node/request`.
 fn module_is_missing(tree: &RepoTree, name: &str) -> bool {
     let Some((krate, rest)) = name.split_once('/') else { return false };
     if name.contains([' ', '*', '{']) {
@@ -59,7 +62,7 @@ fn link_exists(tree: &RepoTree, from: &RepoFile, link: &str) -> bool {
     lines.filter(|line| line.starts_with('#')).any(|heading| anchor(heading) == fragment)
 }
 
-/// The anchor that GitHub gives a heading.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor(heading: &str) -> String {
     let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
     title.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")

@@ -1,4 +1,4 @@
-//! Reads the dependencies and features of the workspace's packages from `cargo metadata`.
+//! Reads the dependencies and features of the workspace packages from `cargo metadata`.
 
 use serde_json::Value;
 use std::path::Path;
@@ -7,17 +7,18 @@ use xtask::{Result, shell};
 #[derive(Default)]
 pub(super) struct Package {
     pub(super) name: String,
-    /// The path of its manifest, from the root.
+    /// The manifest path, relative to the repository root.
     pub(super) manifest: String,
     pub(super) dependencies: Vec<Dependency>,
-    /// The features that it enables in dependencies or through its own features, except through `mutants`.
+    /// The features that the package enables, either on its dependencies or through its own
+    /// features. Those enabled by its `mutants` feature are excluded.
     pub(super) enables: Vec<String>,
 }
 
 pub(super) struct Dependency {
     pub(super) name: String,
     pub(super) kind: DependencyKind,
-    /// Whether it is a crate of this repository.
+    /// True if the dependency is a crate in this repository.
     pub(super) ours: bool,
 }
 
@@ -56,7 +57,8 @@ fn dependency(value: &Value) -> Dependency {
     Dependency { name: short_name(value), kind, ours: value.get("path").is_some() }
 }
 
-/// Publishable packages have a prefix that their directories and imports lack.
+/// Returns the package name without the `trimaran-` prefix. Published packages have this prefix,
+/// but their directories and import names do not.
 fn short_name(value: &Value) -> String {
     let name = value.get("name").and_then(Value::as_str).unwrap_or_default();
     name.trim_start_matches("trimaran-").into()

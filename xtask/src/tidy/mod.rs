@@ -1,4 +1,5 @@
-//! Checks the rules of this repository that the compiler and clippy cannot. It uses no other folder.
+//! Checks the repository rules that the compiler and Clippy cannot enforce. This module does not
+//! depend on its sibling modules.
 
 mod arrows;
 mod banned;
@@ -15,24 +16,26 @@ mod tree;
 use std::fmt;
 use xtask::Result;
 
-/// Whether the file belongs to a crate that may use no clock, socket, file, thread, environment or randomness.
+/// Returns true if the file belongs to a pure crate, which must not use clocks, sockets, files,
+/// threads, environment variables or randomness.
 fn is_pure(path: &str) -> bool {
-    // The optional features of `proto` use the standard library. The pure crates need none of them.
+    // `proto` is exempt because its optional features use the standard library. The pure crates do
+    // not enable those features.
     path.starts_with("crates/pure-") && !path.starts_with("crates/pure-models/proto/")
 }
 
-/// A violation of a rule.
+/// A rule violation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Diagnostic {
     path: String,
     line: usize,
     rule: &'static str,
-    /// What is wrong and what to do.
+    /// A description of the problem and how to fix it.
     message: String,
     severity: Severity,
 }
 
-/// Whether a finding fails the run.
+/// The severity of a diagnostic. Only errors fail the check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Severity {
     Error,
@@ -56,7 +59,7 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Prints all findings, and fails if one is an error.
+/// Runs all checks and prints their diagnostics. Fails if there are any errors.
 pub(crate) fn run() -> Result {
     let tree = tree::RepoTree::read()?;
     let packages = metadata::read()?;

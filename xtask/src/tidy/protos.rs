@@ -1,14 +1,15 @@
 //! Checks that the checked-in generated code matches the .proto files.
 //!
-//! The generator takes a minute to compile, so nothing here runs it: a checksum of what it read and wrote says
-//! whether either has changed since.
+//! The generator takes a minute to compile, so the check does not run it. Instead, it uses a
+//! checksum of the generator's inputs and outputs to detect whether either has changed since the
+//! last run.
 
 use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
 use std::fs;
 use xtask::{Result, shell};
 
-/// The generator's input, source and output.
+/// The paths covered by the checksum: the generator's input, source code and output.
 const PATHS: [&str; 3] = [
     "crates/pure-models/proto/proto/",
     "xtask/src/bin/protos.rs",
@@ -24,11 +25,11 @@ pub(crate) fn generate() -> Result {
 
 pub(super) fn check(tree: &RepoTree) -> Option<Diagnostic> {
     let written = tree.file(CHECKSUM).map(|file| file.text.as_str()).unwrap_or_default();
-    let message = "not what the .proto files generate now; run `cargo xtask protos`".to_string();
+    let message = "generated code is out of date; run `cargo xtask protos`".to_string();
     (written != checksum(tree)).then(|| Diagnostic::error(CHECKSUM, 1, "protos", message))
 }
 
-/// FNV-1a of the paths and texts, which the tree has in order.
+/// Computes the FNV-1a hash of the paths and contents of the covered files, in path order.
 fn checksum(tree: &RepoTree) -> String {
     let counts = |file: &&RepoFile| {
         file.path != CHECKSUM && PATHS.iter().any(|path| file.path.starts_with(path))
@@ -47,7 +48,7 @@ mod tests {
     use super::{CHECKSUM, check, checksum};
 
     #[test]
-    fn a_change_of_input_or_output_is_reported() {
+    fn changed_input_or_output_is_reported() {
         let proto = "crates/pure-models/proto/proto/etcd/kv.proto";
         let code = "crates/pure-models/proto/generated/client/kv.rs";
         let known = checksum(&tree(&[(code, "b"), (proto, "a"), ("README.md", "x")]));

@@ -1,4 +1,4 @@
-//! Rules for the text of files: headers, ignored tests, lints and registries.
+//! Text-based checks for file headers, ignored tests, lint settings and crate registries.
 
 use super::Diagnostic;
 use super::tree::RepoFile;
@@ -11,7 +11,7 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     let is_rust = path.ends_with(".rs") && !path.contains("/generated/");
     let header = text.lines().next().and_then(|line| line.strip_prefix("//! "));
     if is_rust && header.is_none_or(|header| header.len() < 4 || header.contains("FIXME")) {
-        report(1, "a file begins with `//!` and a sentence that says what belongs in it");
+        report(1, "file must start with a `//!` comment that describes its purpose");
     }
     let is_package = path.ends_with("/Cargo.toml") && text.contains("[package]");
     if is_package && !text.contains("[lints]\nworkspace = true") {
@@ -20,10 +20,18 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     for (number, line) in file.lines() {
         if is_rust && line.trim_start().starts_with("#[ignore") {
             if !line.contains("= \"long") && !line.contains("= \"needs ") {
-                report(number, "give the reason: `#[ignore = \"long\"]` or `\"needs TOOL\"`");
+                report(
+                    number,
+                    "ignored tests must state a reason: `#[ignore = \"long\"]` or `\"needs \
+                     TOOL\"`",
+                );
             }
             if !path.contains("/tests/suite/") {
-                report(number, "CI looks for ignored tests only in a crate's `tests/suite`");
+                report(
+                    number,
+                    "ignored tests must be in the crate's `tests/suite` directory, or CI will \
+                     not run them",
+                );
             }
         }
         let overrides = line.starts_with("[source") || line.starts_with("[registr");
@@ -32,7 +40,7 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
                 && line.starts_with("source")
                 && !line.ends_with("/crates.io-index\""))
         {
-            report(number, "crates come only from crates.io");
+            report(number, "dependencies must come from crates.io");
         }
     }
     found

@@ -1,29 +1,31 @@
-//! Splits Rust source into tokens, drops its tests, and finds the paths that it names.
+//! Tokenizes Rust source code, removes test-only items, and extracts the paths that the code refers
+//! to.
 //!
-//! Tokens are used instead of a syntax tree, because they also show the paths inside macro calls.
+//! We use tokens instead of a syntax tree because they also expose the paths inside macro
+//! invocations.
 
 use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
 use std::iter::Peekable;
 use std::slice::Iter;
 
-/// An identifier or punctuation. Literals and comments are left out.
+/// An identifier or punctuation token. Literals and comments are omitted.
 #[derive(Debug)]
 pub(super) struct Token {
     pub(super) line: usize,
     pub(super) text: String,
 }
 
-/// A file without its `#[cfg(test)]` items.
+/// A tokenized source file, excluding its `#[cfg(test)]` items.
 #[derive(Debug, Default)]
 pub(super) struct Code {
     pub(super) tokens: Vec<Token>,
-    /// The number of lines that the dropped items take.
+    /// The number of lines in the excluded test items.
     pub(super) test_lines: usize,
     /// The modules declared as `#[cfg(test)] mod name;`.
     pub(super) test_modules: Vec<String>,
 }
 
-/// A path in a `use` item or in the code.
+/// A path that appears in a `use` declaration or elsewhere in the code.
 #[derive(Debug)]
 pub(super) struct PathRef<'a> {
     pub(super) line: usize,
@@ -32,11 +34,13 @@ pub(super) struct PathRef<'a> {
 }
 
 impl Code {
-    /// Invalid source gives no tokens; the compiler reports it.
+    /// Tokenizes a source file. Invalid source yields no tokens, since the compiler will report the
+    /// error anyway.
     pub(super) fn parse(text: &str) -> Self {
         let mut code = Self::default();
         code.add(text.parse().unwrap_or_default());
-        // The lexer otherwise keeps every file, and searches them all for each line number.
+        // Otherwise, the lexer retains every file it has parsed and searches all of them on each
+        // line number lookup.
         proc_macro2::extra::invalidate_current_thread_spans();
         code
     }
@@ -69,7 +73,7 @@ impl Code {
         }
     }
 
-    /// Skips to the `;` or the block that ends an item.
+    /// Skips an item, up to and including its terminating `;` or block.
     fn skip_item(&mut self, first_line: usize, trees: &mut impl Iterator<Item = TokenTree>) {
         let mut names = Vec::new();
         let end = trees.find(|tree| match tree {
@@ -87,14 +91,15 @@ impl Code {
         }
     }
 
-    /// Every `use` path, with groups expanded, and every other path of two or more parts.
+    /// Returns all `use` paths, with groups expanded, and all other paths that have at least two
+    /// segments.
     pub(super) fn paths(&self) -> Vec<PathRef<'_>> {
         let mut tokens = self.tokens.iter().peekable();
         let mut paths = Vec::new();
         while let Some(token) = tokens.peek() {
             let line = token.line;
             let in_use = token.text == "use";
-            // A path that begins with `$crate` is resolved where the macro is used.
+            // Skip `$crate`, since these paths are resolved where the macro is expanded.
             if tokens.next_if(|it| it.text == "$").is_some() {
                 tokens.next_if(|it| it.text == "crate");
                 continue;
@@ -108,7 +113,7 @@ impl Code {
     }
 }
 
-/// The path in `pub(in crate::a)` imports nothing.
+/// Returns true for a visibility such as `pub(in crate::a)`, whose path is not an import.
 fn is_visibility(group: &proc_macro2::Group) -> bool {
     matches!(group.stream().into_iter().next(), Some(TokenTree::Ident(first)) if first == "in")
 }
@@ -145,7 +150,8 @@ fn parse_tree<'a>(
     vec![path]
 }
 
-/// Resolves a path that begins with `crate`, `self` or `super` in `module` to one from the crate's root.
+/// Resolves a path that starts with `crate`, `self` or `super`, as seen from `module`, to a path
+/// from the crate root. Returns `None` for other paths.
 pub(super) fn resolve<'a>(module: &[&'a str], parts: &[&'a str]) -> Option<Vec<&'a str>> {
     match parts.split_first()? {
         (&"crate", rest) => Some(rest.to_vec()),

@@ -1,37 +1,38 @@
-//! Reads the tracked and the new, non-ignored files once for all rules.
+//! Loads all tracked and untracked files, except ignored ones, so that the checks can share a
+//! single copy.
 
 use super::tokens::Code;
 use std::collections::BTreeMap;
 use xtask::{Result, shell};
 
-/// The files of the repository, sorted by path.
+/// The files in the repository, sorted by path.
 pub(super) struct RepoTree {
     pub(super) files: Vec<RepoFile>,
-    /// The path prefixes of the modules that only tests compile.
+    /// The path prefixes of test-only modules.
     test_modules: Vec<String>,
 }
 
 pub(super) struct RepoFile {
-    /// Relative to the root.
+    /// The path relative to the repository root.
     pub(super) path: String,
-    /// Invalid UTF-8 is replaced.
+    /// The file contents, with invalid UTF-8 replaced by U+FFFD.
     pub(super) text: String,
-    /// Empty unless the file is Rust in a `src` folder.
+    /// The tokenized contents. Empty unless this is a Rust file under a `src` directory.
     pub(super) code: Code,
 }
 
-/// A file that is compiled into a program or library.
+/// A source file that is compiled into a binary or library.
 pub(super) struct SourceFile<'a> {
     pub(super) file: &'a RepoFile,
     pub(super) crate_name: &'a str,
-    /// Its module's path; empty for the crate's root.
+    /// The module path, which is empty for the crate root.
     pub(super) module: Vec<&'a str>,
 }
 
 impl RepoTree {
     pub(super) fn read() -> Result<Self> {
         let paths = shell::output("git ls-files -z --cached --others --exclude-standard")?;
-        // A deleted file is listed until its deletion is staged.
+        // Skip unreadable files, since Git lists a deleted file until the deletion is staged.
         let read = |path| {
             let bytes = std::fs::read(shell::root().join(path)).ok()?;
             Some((path, String::from_utf8_lossy(&bytes).into_owned()))
@@ -68,12 +69,12 @@ impl RepoTree {
 }
 
 impl RepoFile {
-    /// The lines with their numbers.
+    /// Returns the lines with their 1-based line numbers.
     pub(super) fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         (1..).zip(self.text.lines())
     }
 
-    /// The path from the root that a path relative to this file leads to.
+    /// Converts a path relative to this file into a path relative to the repository root.
     pub(super) fn resolve(&self, relative: &str) -> String {
         let mut parts: Vec<&str> = self.path.split('/').collect();
         for part in [".."].into_iter().chain(relative.split('/')) {
@@ -87,7 +88,8 @@ impl RepoFile {
     }
 }
 
-/// The folder of a module's children, from its file's path without `.rs`.
+/// Returns the directory that contains a module's submodules, given the module's file path without
+/// `.rs`.
 fn module_folder(stem: &str) -> &str {
     match stem.rsplit_once('/') {
         Some((folder, "mod")) => folder,
@@ -96,7 +98,7 @@ fn module_folder(stem: &str) -> &str {
     }
 }
 
-/// A tree for the tests of rules.
+/// Builds an in-memory tree for tests.
 #[cfg(test)]
 pub(super) fn tree(texts: &[(&str, &str)]) -> RepoTree {
     RepoTree::new(texts.iter().map(|(path, text)| (*path, text.to_string())).collect())

@@ -1,4 +1,5 @@
-//! Plays many agents without services on one thread. Each is the real state machine, with a connection of its own.
+//! Simulates many agents without services on a single thread. Each agent runs the real state
+//! machine and has its own connection.
 
 use crate::load::run::block_on;
 use agent::{Agent, Call, CallError, Options, Output};
@@ -17,17 +18,17 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, sleep_until};
 use xtask::Result;
 
-/// The agents start one after the other during this time.
+/// The period over which the agents' start times are spread.
 const RAMP: Duration = Duration::from_secs(20);
 
-/// The agents run until this is dropped.
+/// A set of simulated agents, which run until this is dropped.
 pub(crate) struct Crowd {
     failure: Arc<OnceLock<String>>,
     _running: oneshot::Sender<()>,
 }
 
 impl Crowd {
-    /// Spreads `count` agents over these client addresses of this machine.
+    /// Starts `count` agents, spread across the given local server addresses.
     pub(crate) fn start(servers: Vec<String>, count: u32) -> Self {
         let failure = Arc::new(OnceLock::new());
         let (running, ended) = oneshot::channel();
@@ -48,14 +49,14 @@ impl Crowd {
         crowd
     }
 
-    /// The first connection that has failed.
+    /// Returns the first agent error, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
     }
 }
 
 async fn play(number: u32, server: &str) -> Result {
-    // The servers limit what one address may use.
+    // Give each agent its own source address, because the servers enforce per-address limits.
     let address = Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + number);
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from((address, 0)))?;
@@ -79,7 +80,11 @@ async fn play(number: u32, server: &str) -> Result {
     loop {
         let outputs = agent.poll(now());
         if outputs.is_empty() {
-            sleep_until(origin + agent.deadline().ok_or("it has left")?.since(Time::ZERO)).await;
+            sleep_until(
+                origin
+                    + agent.deadline().ok_or("the agent has left the cluster")?.since(Time::ZERO),
+            )
+            .await;
         }
         for output in outputs {
             if let Output::Call { id, call, .. } = output {

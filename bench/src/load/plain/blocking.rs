@@ -1,4 +1,5 @@
-//! Measures the time from a write until the blocking query on its key returns. Each key has one query.
+//! Measures the time from a write until the blocking query on that key returns. There is one query
+//! per key.
 
 use super::call::Call;
 use super::closed::send_all;
@@ -18,20 +19,23 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use xtask::Result;
 
-/// Queries that are started at once, so that the servers have no backlog when the run begins.
+/// The maximum number of queries to start at a time, so that the servers have no backlog when the
+/// run begins.
 const STARTING_MAX: u64 = 60;
 
-/// What the writers and the queries of a run share.
+/// State shared by the writers and the blocking queries.
 struct Run {
     window: Window,
-    /// For each key whose query has yet to return: when its oldest unseen write was due.
+    /// For each key with a write that its query has not reported yet, the scheduled time of the
+    /// oldest such write.
     unseen: RefCell<BTreeMap<u64, Instant>>,
     is_over: Cell<bool>,
 }
 
-/// Writes the plan's keys in turn at its rate, with one writer on each of its connections. The keys must exist.
+/// Writes the keys in round-robin order at the plan's rate, with one writer per connection, and
+/// measures the query latency. The keys must already exist.
 pub(crate) fn measure(plan: &Plan) -> Result<Report> {
-    let rate = plan.rate.ok_or("blocking queries need a rate of writes")?;
+    let rate = plan.rate.ok_or("blocking queries require --rate")?;
     let put = http::put(plan.val_size);
     block_on(async {
         let readers = set_up(start_queries(plan)).await?;
@@ -60,9 +64,10 @@ pub(crate) fn measure(plan: &Plan) -> Result<Report> {
         };
         let report = tokio::select! {
             report = run.window.measure(plan, load) => report?,
-            Some(ended) = queries.join_next() => return ended?.and(Err("a query has ended".into())),
+            Some(ended) = queries.join_next() => return ended?.and(Err("a blocking query ended unexpectedly".into())),
         };
-        // Consul keeps a query and its socket after the client has left, so a last write ends each.
+        // Consul keeps a query and its socket open after the client disconnects, so end each query
+        // with a final write.
         run.is_over.set(true);
         set_up(send_all(plan, &put)).await?;
         set_up(join(queries)).await?;
@@ -70,7 +75,8 @@ pub(crate) fn measure(plan: &Plan) -> Result<Report> {
     })
 }
 
-/// Reads each key on a connection of its own, and sends its first query. Returns the keys with their indexes.
+/// Opens a connection for each key, reads the key, and sends the first blocking query. Returns each
+/// connection with its key and index.
 async fn start_queries(plan: &Plan) -> Result<Vec<(Connection, u64, u64)>> {
     let get = http::consistent_get(plan.val_size);
     let mut started = Vec::new();
@@ -89,13 +95,16 @@ async fn start_queries(plan: &Plan) -> Result<Vec<(Connection, u64, u64)>> {
     Ok(started)
 }
 
-/// Receives the response to a query that was sent, and sends the next one, until the run is over.
+/// Waits for the outstanding query's response and sends the next query, until the run is over.
 async fn query(run: Rc<Run>, mut connection: Connection, key: u64, mut index: u64) -> Result {
     let mut call = http::blocking_get(index);
     loop {
         let next = connection.receive(&call).await?.index;
         if next <= index {
-            return Err(format!("a query for the index {index} has returned with {next}").into());
+            return Err(format!(
+                "a blocking query for index {index} returned index {next}, which is not newer"
+            )
+            .into());
         }
         if let Some(due) = run.unseen.borrow_mut().remove(&key) {
             run.window.record(due, Instant::now());
@@ -109,7 +118,8 @@ async fn query(run: Rc<Run>, mut connection: Connection, key: u64, mut index: u6
     }
 }
 
-/// Writes each key of the schedule when it is due, or when the previous write has ended.
+/// Writes each key at its scheduled time, or as soon as the previous write completes if that is
+/// later.
 async fn write_all(
     run: Rc<Run>,
     mut connection: Connection,

@@ -1,35 +1,38 @@
-//! Describes a kind of request: how it is encoded for a key, and how its response is checked.
+//! Defines request types, each with an encoder for its requests and a parser for its responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use xtask::Result;
 
-/// The digits of a key's number, and of the serial number at the end of a value.
+/// The number of digits in a key number, and in the serial number at the end of each value.
 pub(super) const DIGITS: usize = 8;
 
 /// A successful response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Response {
-    /// Its bytes on the wire.
+    /// The total size on the wire, in bytes.
     pub(super) len: usize,
-    /// The bytes of its body, or the number of its DNS answers or JSON objects.
+    /// The body size in bytes, or the number of DNS answers or JSON objects, depending on the
+    /// request type.
     pub(super) size: usize,
-    /// Consul's index, the version of a znode, or 0.
+    /// The Consul index or the znode version, or 0 if there is neither.
     pub(super) index: u64,
 }
 
-/// Parses the response at the start of the input: `None` if it is incomplete, an error if the request has failed.
+/// Parses the response at the start of the input. Returns `None` if the response is incomplete, or
+/// an error if the request failed.
 pub(super) type Parser = fn(&[u8]) -> Result<Option<Response>>;
 
 #[derive(Clone, Copy)]
 pub(super) enum Transport {
     Udp,
     Tcp,
-    /// TCP that begins with this request, whose response has its own parser.
+    /// TCP with a session handshake, given as a function that builds the request and a parser for
+    /// the response.
     Session(fn() -> Vec<u8>, Parser),
 }
 
-/// Appends the request for a key's number.
+/// Appends the encoded request for the given key number to a buffer.
 type Encoder = dyn Fn(u64, &mut Vec<u8>) + Send + Sync;
 
 #[derive(Clone)]
@@ -37,32 +40,33 @@ pub(crate) struct Call {
     pub(super) transport: Transport,
     pub(super) encode: Arc<Encoder>,
     pub(super) parse: Parser,
-    /// A response with a smaller [`Response::size`] is an error.
+    /// The minimum valid [`Response::size`]. Smaller responses are treated as errors.
     pub(super) size_min: usize,
 }
 
 impl Call {
-    /// The same call for the numbers from `first` on.
+    /// Returns a copy of this call that adds `first` to every key number.
     pub(crate) fn shifted(self, first: u64) -> Self {
         let encode = self.encode;
         Self { encode: Arc::new(move |number, out| encode(first + number, out)), ..self }
     }
 }
 
-/// A number that differs for each call. Values contain it, because Consul skips a write that changes nothing.
+/// Returns a unique serial number. It is included in values because Consul skips writes that do not
+/// change anything.
 pub(super) fn next_serial() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// Overwrites the bytes from `at` on.
+/// Overwrites part of `out` with `bytes`, starting at offset `at`.
 pub(super) fn patch(out: &mut [u8], at: usize, bytes: &[u8]) {
     if let Some(place) = out.get_mut(at..at + bytes.len()) {
         place.copy_from_slice(bytes);
     }
 }
 
-/// The last decimal digits of a number.
+/// Formats the last [`DIGITS`] decimal digits of a number, with zero padding.
 pub(super) fn digits(mut number: u64) -> [u8; DIGITS] {
     let mut digits = [b'0'; DIGITS];
     let mut rest = DIGITS;
@@ -76,12 +80,12 @@ pub(super) fn digits(mut number: u64) -> [u8; DIGITS] {
     digits
 }
 
-/// A value of `size` bytes, or of as many as a serial number needs.
+/// Returns a value of `size` bytes, or a larger one if a serial number would not fit.
 pub(super) fn value(size: usize) -> String {
     "v".repeat(size.max(DIGITS))
 }
 
-/// The `N` bytes from `at` on.
+/// Returns the `N` bytes at offset `at`, or `None` if they are out of bounds.
 pub(super) fn bytes_at<const N: usize>(input: &[u8], at: usize) -> Option<[u8; N]> {
     input.get(at..)?.first_chunk().copied()
 }

@@ -1,6 +1,7 @@
-//! Closed loops: each client sends a request when its previous one has its response.
+//! Closed-loop load, where each client sends a new request as soon as it receives a response.
 //!
-//! Clients that share a connection pipeline their requests, which only ZooKeeper's protocol allows.
+//! Clients that share a connection pipeline their requests. Only the ZooKeeper protocol supports
+//! this.
 
 use super::call::{Call, next_serial};
 use super::connection::{Connection, join};
@@ -18,7 +19,7 @@ use std::time::Instant;
 use tokio::task::JoinSet;
 use xtask::Result;
 
-/// Sends `call` for scattered keys during the plan's time.
+/// Sends `call` for pseudo-random keys for the duration of the plan.
 pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
     block_on(async {
         let connections =
@@ -30,7 +31,7 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
             let window = Rc::clone(&window);
             let call = call.clone();
             let keys = plan.keys;
-            // Each connection starts somewhere else, so that they seldom want the same key.
+            // Start each connection at a different key to reduce contention.
             let mut key = next_serial().wrapping_mul(KEY_STRIDE).rotate_right(16) % keys;
             tasks.spawn_local(async move {
                 let next_key = |now| {
@@ -45,14 +46,15 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
     })
 }
 
-/// How the requests of [`flood`] have ended.
+/// The number of successful and failed requests in a [`flood`].
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Outcomes {
     pub(crate) served: u64,
     pub(crate) failed: u64,
 }
 
-/// Sends `call` on each of the plan's connections until `is_over`. After a failed request it opens a new connection.
+/// Sends `call` repeatedly on each connection until `is_over` is set. Reconnects after a failed
+/// request.
 pub(crate) fn flood(plan: &Plan, call: &Call, is_over: &AtomicBool) -> Result<Outcomes> {
     let outcomes = Cell::new(Outcomes::default());
     let client = async |address: &String| -> Result {
@@ -73,9 +75,10 @@ pub(crate) fn flood(plan: &Plan, call: &Call, is_over: &AtomicBool) -> Result<Ou
     Ok(outcomes.get())
 }
 
-/// Each connection reads its own key, and writes it on the condition that it still has the index that was read.
+/// Measures compare-and-swap loops. Each connection reads its own key, then writes it if the index
+/// has not changed.
 ///
-/// `swap` builds that write from the size of the value and the index.
+/// `swap` builds the conditional write from the value size and the expected index.
 pub(crate) fn measure_swaps(
     plan: &Plan,
     read: &Call,
@@ -105,12 +108,13 @@ pub(crate) fn measure_swaps(
     })
 }
 
-/// Sends `call` once for each of the plan's keys.
+/// Sends `call` once for each key in the plan.
 pub(crate) fn for_each_key(plan: &Plan, call: &Call) -> Result {
     hold(plan, call, || Ok(()))
 }
 
-/// Sends `call` once for each of the plan's keys, and runs `work` while the connections are still open.
+/// Sends `call` once for each key in the plan, then runs `work` while the connections are still
+/// open.
 pub(crate) fn hold<T>(plan: &Plan, call: &Call, work: impl FnOnce() -> Result<T>) -> Result<T> {
     block_on(async {
         let _connections = set_up(send_all(plan, call)).await?;
@@ -118,7 +122,7 @@ pub(crate) fn hold<T>(plan: &Plan, call: &Call, work: impl FnOnce() -> Result<T>
     })
 }
 
-/// The same within a runtime. Returns the connections.
+/// Sends `call` once for each key in the plan, and returns the open connections.
 pub(super) async fn send_all(plan: &Plan, call: &Call) -> Result<Vec<Connection>> {
     let connections = Connection::open_many(&plan.endpoints, plan.conns(), call).await?;
     let mut tasks = JoinSet::new();
@@ -134,7 +138,8 @@ pub(super) async fn send_all(plan: &Plan, call: &Call) -> Result<Vec<Connection>
     join(tasks).await
 }
 
-/// Keeps `depth` requests in flight until there is no next key. `record` gets the start and end of each.
+/// Keeps `depth` requests in flight until `next_key` returns `None`. Calls `record` with the start
+/// and end time of each request.
 async fn drive(
     connection: &mut Connection,
     call: &Call,
@@ -157,7 +162,10 @@ async fn drive(
         connection.receive(call).await?;
         now = Instant::now();
         loop {
-            record(in_flight.pop_front().ok_or("a response has no request")?, now);
+            record(
+                in_flight.pop_front().ok_or("received a response without a matching request")?,
+                now,
+            );
             if connection.received(call)?.is_none() {
                 break;
             }

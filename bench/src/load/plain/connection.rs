@@ -1,4 +1,4 @@
-//! A socket with its buffers, which sends requests and receives their responses in order.
+//! A buffered connection that sends requests and receives the responses in order.
 
 use super::call::{Call, Parser, Response, Transport};
 use std::future::poll_fn;
@@ -10,9 +10,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use xtask::Result;
 
-/// The least room for one read. No datagram of a benchmark is larger.
+/// The minimum free buffer space for a read. This is enough for any datagram in the benchmarks.
 const READ_BYTES: usize = 4096;
-/// Connections that are opened at once; more would overflow a listener's backlog.
+/// The maximum number of concurrent connection attempts. More would overflow the server's listen
+/// backlog.
 const OPENING_MAX: usize = 64;
 
 enum Socket {
@@ -22,16 +23,16 @@ enum Socket {
 
 pub(super) struct Connection {
     socket: Socket,
-    /// Requests that are not sent yet.
+    /// Encoded requests that have not been sent yet.
     output: Vec<u8>,
-    /// The bytes from `parsed` to `filled` are received and not parsed yet.
+    /// The receive buffer. The range `parsed..filled` has been received but not yet parsed.
     input: Vec<u8>,
     parsed: usize,
     filled: usize,
 }
 
 impl Connection {
-    /// Opens a connection that can carry `call`.
+    /// Opens a connection using the transport that `call` requires.
     pub(super) async fn open(address: &str, call: &Call) -> Result<Self> {
         let socket = if matches!(call.transport, Transport::Udp) {
             let socket = UdpSocket::bind("0.0.0.0:0").await?;
@@ -53,7 +54,7 @@ impl Connection {
         Ok(new)
     }
 
-    /// Opens `count` connections, spread over the addresses.
+    /// Opens `count` connections, spread evenly across the addresses.
     pub(super) async fn open_many(
         addresses: &[String],
         count: usize,
@@ -68,13 +69,13 @@ impl Connection {
             tasks.spawn_local(async move {
                 let _permit = permits.acquire().await?;
                 let opened = Self::open(&address, &call).await;
-                Ok(opened.map_err(|error| format!("cannot connect to {address}: {error}"))?)
+                Ok(opened.map_err(|error| format!("failed to connect to {address}: {error}"))?)
             });
         }
         join(tasks).await
     }
 
-    /// Adds a request to those that [`Self::flush`] sends.
+    /// Buffers a request until the next [`Self::flush`].
     pub(super) fn push(&mut self, call: &Call, key: u64) {
         (call.encode)(key, &mut self.output);
     }
@@ -109,11 +110,11 @@ impl Connection {
         }
     }
 
-    /// The next response, if it has been read already.
+    /// Returns the next response if it is already buffered, without reading from the socket.
     pub(super) fn received(&mut self, call: &Call) -> Result<Option<Response>> {
         match self.parse_with(call.parse)? {
             Some(Response { size, .. }) if size < call.size_min => {
-                Err(format!("a response has the size {size} instead of {}", call.size_min).into())
+                Err(format!("response size is {size}, expected at least {}", call.size_min).into())
             }
             response => Ok(response),
         }
@@ -141,14 +142,14 @@ impl Connection {
         })
         .await?;
         if room.filled().is_empty() {
-            return Err("the server has closed a connection".into());
+            return Err("connection closed by the server".into());
         }
         self.filled += room.filled().len();
         Ok(())
     }
 }
 
-/// The results of all tasks, or the first error.
+/// Waits for all tasks and returns their results, or the first error.
 pub(super) async fn join<T: 'static>(mut tasks: JoinSet<Result<T>>) -> Result<Vec<T>> {
     let mut results = Vec::new();
     while let Some(result) = tasks.join_next().await {

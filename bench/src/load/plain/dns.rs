@@ -1,4 +1,4 @@
-//! DNS queries over UDP for the services that `http::register` creates.
+//! Sends DNS queries over UDP for the services created by `http::register`.
 
 use super::call::{Call, Response, Transport, bytes_at, digits, next_serial, patch};
 use std::net::UdpSocket;
@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use xtask::Result;
 
-/// One question and one additional record (RFC 1035, section 4.1.1).
+/// A DNS header for one question and one additional record (RFC 1035, section 4.1.1).
 const HEADER: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1];
-/// The A records of `s00000000.service.consul`.
+/// A question for the A records of `s00000000.service.consul`.
 const QUESTION: &[u8] = b"\x09s00000000\x07service\x06consul\0\0\x01\0\x01";
-/// Allows a response of 4,096 bytes (RFC 6891). Without it, Consul gives only three answers.
+/// An EDNS record that allows responses of up to 4,096 bytes (RFC 6891). Without it, Consul only
+/// returns three answers.
 const EDNS: &[u8] = &[0, 0, 41, 0x10, 0, 0, 0, 0, 0, 0, 0];
-/// The flag for truncation, and the response code.
+/// A mask for the truncation flag and the response code.
 const FAILURE_FLAGS: u16 = 0x020f;
 
-/// Asks for the addresses of a service, and expects all of its `instances`.
+/// Builds a query for the addresses of a service. The response must contain all `instances`.
 pub(crate) fn addresses(instances: usize) -> Call {
     let template = [HEADER, QUESTION, EDNS].concat();
     let encode = move |service, out: &mut Vec<u8>| {
@@ -27,7 +28,7 @@ pub(crate) fn addresses(instances: usize) -> Call {
     Call { transport: Transport::Udp, encode: Arc::new(encode), parse, size_min: instances }
 }
 
-/// Asks once, and returns how many addresses the service with this number has.
+/// Sends a single query and returns the number of addresses for the given service number.
 pub(crate) fn count(server: &str, service: u64) -> Result<usize> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.set_read_timeout(Some(Duration::from_secs(1)))?;
@@ -41,11 +42,11 @@ pub(crate) fn count(server: &str, service: u64) -> Result<usize> {
 
 fn parse(datagram: &[u8]) -> Result<Option<Response>> {
     let field =
-        |at| bytes_at(datagram, at).map(u16::from_be_bytes).ok_or("a response is too short");
+        |at| bytes_at(datagram, at).map(u16::from_be_bytes).ok_or("DNS response is too short");
     let flags = field(2)?;
     let answers = field(6)?;
     if flags & FAILURE_FLAGS != 0 {
-        return Err(format!("a DNS query has failed with the flags {flags:#06x}").into());
+        return Err(format!("DNS query failed with flags {flags:#06x}").into());
     }
     Ok(Some(Response { len: datagram.len(), size: answers.into(), index: 0 }))
 }

@@ -1,27 +1,27 @@
-//! Requests of Consul's HTTP API. A key is `bench/NNNNNNNN`.
+//! Builds requests for the Consul HTTP API. Keys have the form `bench/NNNNNNNN`.
 
 use super::call::{Call, DIGITS, Response, Transport, digits, next_serial, patch, value};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use xtask::Result;
 
-/// The keys that one request of [`put_batch`] writes. Consul allows 64.
+/// The number of keys written by each [`put_batch`] request. Consul allows at most 64.
 pub(crate) const BATCH: u64 = 50;
 /// The number of the first key that [`list`] returns.
 pub(crate) const FIRST_LISTED: u64 = 90_000_000;
 
 const LISTED_PATH: &str = "/v1/kv/bench/9";
-/// The status line and the headers fit in this many bytes.
+/// An upper bound on the size of the status line and headers, in bytes.
 const HEAD_BYTES_MAX: usize = 1024;
 const KEY_PATH: &str = "/v1/kv/bench/00000000";
 const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
 
-/// Writes a new value.
+/// Builds a request that writes a new value.
 pub(crate) fn put(size: usize) -> Call {
     put_at(KEY_PATH, size)
 }
 
-/// Writes a new value to a key, which must have been modified last at this index.
+/// Builds a check-and-set request, which only succeeds if the key was last modified at `index`.
 pub(crate) fn swap(size: usize, index: u64) -> Call {
     put_at(&format!("{KEY_PATH}?cas={index}"), size)
 }
@@ -35,9 +35,10 @@ fn put_at(target: &str, size: usize) -> Call {
     })
 }
 
-/// For the number `n`, writes new values to the keys from `n * BATCH` on in one transaction.
+/// Builds a transaction that writes a batch of keys. Request `n` writes [`BATCH`] keys, starting at
+/// `n * BATCH`.
 pub(crate) fn put_batch(size: usize) -> Call {
-    // Letters and digits are valid Base64 in groups of four.
+    // Any string of letters and digits is valid Base64 if its length is a multiple of four.
     let filler = "v".repeat((size.div_ceil(3) * 4).saturating_sub(DIGITS));
     let encode = move |number: u64, out: &mut Vec<u8>| {
         let serial = next_serial() % 10_u64.pow(DIGITS as u32);
@@ -49,30 +50,32 @@ pub(crate) fn put_batch(size: usize) -> Call {
         let operations: Vec<_> = (number * BATCH..(number + 1) * BATCH).map(set).collect();
         out.extend(request("PUT", "/v1/txn", &format!("[{}]", operations.join(","))));
     };
-    // Each result is an object inside another one.
+    // Each result consists of two nested JSON objects.
     Call { parse: parse_objects, ..call(2 * BATCH as usize, encode) }
 }
 
-/// A linearizable read of the keys from [`FIRST_LISTED`] on, of which there must be `count`.
+/// Builds a linearizable read of the keys starting at [`FIRST_LISTED`]. The response must contain
+/// `count` keys.
 pub(crate) fn list(count: u64) -> Call {
     let template = request("GET", &format!("{LISTED_PATH}?recurse&consistent"), "");
     let encode = move |_, out: &mut Vec<u8>| out.extend_from_slice(&template);
     Call { parse: parse_objects, ..call(count as usize, encode) }
 }
 
-/// A linearizable read of a value that must have `size` bytes.
+/// Builds a linearizable read. The response must be at least `size` bytes.
 pub(crate) fn consistent_get(size: usize) -> Call {
     let template = request("GET", &format!("{KEY_PATH}?consistent"), "");
     call(size, move |key, out| append(&template, key, out))
 }
 
-/// A read that returns when the key has changed after `index`.
+/// Builds a blocking query, which returns once the key has been modified after `index`.
 pub(super) fn blocking_get(index: u64) -> Call {
     let template = request("GET", &format!("{KEY_PATH}?index={index}&wait=10m"), "");
     call(0, move |key, out| append(&template, key, out))
 }
 
-/// Registers an instance on a node of its own. Each `instances` consecutive numbers form the service `sNNNNNNNN`.
+/// Builds a request that registers a service instance on its own node. Each run of `instances`
+/// consecutive numbers belongs to one service, named `sNNNNNNNN`.
 pub(crate) fn register(instances: u64) -> Call {
     call("true".len(), move |number, out| {
         let address = Ipv4Addr::from_bits((10 << 24) + 1 + number as u32).to_string();
@@ -85,7 +88,7 @@ pub(crate) fn register(instances: u64) -> Call {
     })
 }
 
-/// Any request. `body` makes its body from the number.
+/// Builds an arbitrary request. `body` generates the request body from the key number.
 pub(crate) fn custom(
     method: &'static str,
     target: &'static str,
@@ -106,14 +109,15 @@ fn request(method: &str, target: &str, body: &str) -> Vec<u8> {
     format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\n{length}\r\n{body}").into_bytes()
 }
 
-/// Appends a `GET` or `PUT` of a key.
+/// Appends a copy of a `GET` or `PUT` template, with the key number filled in.
 fn append(template: &[u8], key: u64, out: &mut Vec<u8>) {
     let digits_at = out.len() + "GET ".len() + KEY_PATH.len() - DIGITS;
     out.extend_from_slice(template);
     patch(out, digits_at, &digits(key));
 }
 
-/// Requests are not pipelined, so the input holds at most one response, and all responses here are ASCII.
+/// Parses an HTTP response. This assumes that the input is ASCII and contains at most one response,
+/// since requests are not pipelined.
 fn parse(input: &[u8]) -> Result<Option<Response>> {
     let text = str::from_utf8(input.get(..HEAD_BYTES_MAX).unwrap_or(input))?;
     let mut rest = text;
@@ -134,23 +138,24 @@ fn parse(input: &[u8]) -> Result<Option<Response>> {
     if !length.map_or_else(|| input.ends_with(LAST_CHUNK), |length: usize| size >= length) {
         return Ok(None);
     }
-    // A write whose condition does not hold has the status 200 too.
+    // A failed check-and-set also returns status 200, with the body `false`.
     if !text.starts_with("HTTP/1.1 200 ") || rest.starts_with("false") {
         let status = text.lines().next().unwrap_or_default();
-        return Err(format!("a request has failed: {status}: {rest}").into());
+        return Err(format!("request failed: {status}: {rest}").into());
     }
     Ok(Some(Response { len: input.len(), size, index }))
 }
 
-/// Parses a response and counts its JSON objects. No key or value here contains a brace.
+/// Parses a response and counts its JSON objects by counting opening braces. The benchmark keys and
+/// values never contain braces.
 fn parse_objects(input: &[u8]) -> Result<Option<Response>> {
     let objects = || input.iter().filter(|byte| **byte == b'{').count();
     Ok(parse(input)?.map(|response| Response { size: objects(), ..response }))
 }
 
-/// The value of a header line, if it has this name and colon.
+/// Returns the value of a header line if it matches `name`, which must include the trailing colon.
 fn header<'a>(line: &'a str, name: &str) -> Option<&'a str> {
-    // The colon's position rejects most lines at little cost.
+    // Fast path: checking the position of the colon rules out most lines.
     if line.as_bytes().get(name.len() - 1) != Some(&b':') {
         return None;
     }
@@ -179,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn two_puts_of_a_key_have_different_values() {
+    fn repeated_puts_have_different_values() {
         let [mut first, mut second] = [Vec::new(), Vec::new()];
         (put(256).encode)(42, &mut first);
         (put(256).encode)(42, &mut second);

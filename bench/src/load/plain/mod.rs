@@ -1,6 +1,8 @@
-//! Load for the protocols without gRPC: ZooKeeper's, and Consul's HTTP, DNS and agents.
+//! Load generation for the non-gRPC protocols: ZooKeeper, and the Consul HTTP, DNS and agent
+//! protocols.
 //!
-//! The first failed request ends a measurement with an error. It may use `gap`, `plan`, `request`, `run`, `stats` and `worker`.
+//! A measurement fails as soon as any request fails. This module may use `gap`, `plan`, `request`,
+//! `run`, `stats` and `worker`.
 
 pub(crate) mod agents;
 pub(crate) mod blocking;

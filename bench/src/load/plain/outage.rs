@@ -1,4 +1,4 @@
-//! Measures a write outage as `gap` does, with the connections of this folder.
+//! Measures write outages in the same way as `gap`, but over the ZooKeeper and Consul protocols.
 
 use super::call::Call;
 use super::connection::Connection;
@@ -9,10 +9,11 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use xtask::Result;
 
-/// The time without writes after `signal`, which goes to the process that `leader` names just before.
+/// Sends `signal` to the process returned by `leader`, and returns how long writes were
+/// unavailable. Key 0 must exist.
 ///
-/// A write takes an idle connection to its member or opens one, so the outage includes connecting again, and for
-/// ZooKeeper a new session. The key 0 must exist.
+/// Each write reuses an idle connection to its member or opens a new one, so the outage includes
+/// the time to reconnect and, for ZooKeeper, to create a new session.
 pub(crate) fn measure(
     addresses: &[String],
     write: &Call,

@@ -1,4 +1,4 @@
-//! The time of a run: its warm-up, the window in which latency and CPU time are measured, and its deadlines.
+//! Tracks the phases of a run: the warm-up, the measurement window, and the timeouts around them.
 
 use crate::load::plan::Plan;
 use crate::load::stats::cpu;
@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep_until, timeout, timeout_at};
 use xtask::Result;
 
-/// How long after the end of the run a response may still arrive.
+/// How long to wait for outstanding responses after the run ends.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it may take to open all connections, or to write all keys.
+/// The time limit for opening all connections or preloading all keys.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Window {
@@ -22,7 +22,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// A window whose warm-up starts now.
+    /// Creates a window whose warm-up starts now.
     pub(super) fn new(plan: &Plan) -> Self {
         let start = Instant::now();
         let from = start + Duration::from_secs(plan.warmup);
@@ -30,12 +30,14 @@ impl Window {
         Self { start, from, end, recorder: RefCell::new(Recorder::new(from, end)) }
     }
 
-    /// Records a successful operation. A run has only one kind of them.
+    /// Records a successful operation. Each run has only one kind of operation, so all are recorded
+    /// as puts.
     pub(super) fn record(&self, due: Instant, now: Instant) {
         self.recorder.borrow_mut().ended(Kind::Put, due, now, Ok(Success::Done));
     }
 
-    /// Measures the CPU time while `load` runs. It must end soon after the window.
+    /// Runs `load` and measures CPU time during the window. The load must finish shortly after the
+    /// window ends.
     pub(super) async fn measure<T>(
         &self,
         plan: &Plan,
@@ -47,7 +49,9 @@ impl Window {
         };
         let load = async {
             let ended = timeout_at((self.end + DRAIN_TIMEOUT).into(), load).await;
-            ended.map_err(|_| format!("a response is missing after {DRAIN_TIMEOUT:?}"))?
+            ended.map_err(|_| {
+                format!("responses are still outstanding {DRAIN_TIMEOUT:?} after the run ended")
+            })?
         };
         let (before, after, _) = tokio::try_join!(used_at(self.from), used_at(self.end), load)?;
         let servers = after.0.saturating_sub(before.0);
@@ -60,8 +64,8 @@ impl Window {
     }
 }
 
-/// Limits the time of a step that is not measured.
+/// Runs an unmeasured setup step with a timeout.
 pub(super) async fn set_up<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
     let ended = timeout(SETUP_TIMEOUT, step).await;
-    ended.map_err(|_| format!("the setup has not ended after {SETUP_TIMEOUT:?}"))?
+    ended.map_err(|_| format!("setup timed out after {SETUP_TIMEOUT:?}"))?
 }

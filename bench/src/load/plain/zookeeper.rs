@@ -1,14 +1,15 @@
-//! Requests of ZooKeeper's client protocol. The znode of a key is `/kNNNNNNNN`.
+//! Builds requests for the ZooKeeper client protocol. Keys are stored as znodes named `/kNNNNNNNN`.
 
 use super::call::{Call, DIGITS, Response, Transport, bytes_at, digits, next_serial, patch, value};
 use std::sync::Arc;
 use xtask::Result;
 
-/// Sessions outlast a benchmark, so they need no pings. The servers must allow this timeout.
+/// The session timeout. It is longer than any benchmark, so sessions do not need to send pings. The
+/// servers must be configured to allow it.
 pub(crate) const SESSION_TIMEOUT_MS: i32 = 1_200_000;
-/// The znodes that one request of [`create_batch`] or [`set_batch`] writes.
+/// The number of znodes written by each [`create_batch`] or [`set_batch`] request.
 pub(crate) const BATCH: u64 = 100;
-/// The znode whose children [`children`] lists.
+/// The znode whose children are listed by [`children`].
 pub(crate) const PARENT: &str = "/k00000000";
 
 const CREATE: i32 = 1;
@@ -25,22 +26,23 @@ const ANY_VERSION: i32 = -1;
 const ALL_PERMISSIONS: i32 = 31;
 
 const PATH: &[u8] = b"/k00000000";
-/// Where the digits are in an encoded path, and in a request that begins with a path.
+/// The offset of the key digits in an encoded path, and in a request that starts with a path.
 const DIGITS_IN_PATH: usize = 4 + PATH.len() - DIGITS;
 const DIGITS_IN_REQUEST: usize = 12 + DIGITS_IN_PATH;
-/// The length, xid, zxid and error code of a response.
+/// The size of a response header, which contains the length, xid, zxid and error code.
 const HEADER_BYTES: usize = 20;
 const STAT_BYTES: usize = 68;
 const VERSION_IN_STAT: usize = 32;
-/// The type, end flag and error code before each operation or result of a `multi`.
+/// The size of the header (type, done flag and error code) that precedes each operation or result
+/// in a `multi`.
 const MULTI_HEADER_BYTES: usize = 9;
 
-/// Sets the data of a znode.
+/// Builds a request that sets the data of a znode.
 pub(crate) fn set(size: usize) -> Call {
     keyed(SET_DATA, &set_body(size, ANY_VERSION), STAT_BYTES)
 }
 
-/// Sets the data of a znode, which must have this version.
+/// Builds a request that sets the data of a znode if it has the given version.
 pub(crate) fn swap(size: usize, version: u64) -> Call {
     keyed(SET_DATA, &set_body(size, version as i32), STAT_BYTES)
 }
@@ -49,25 +51,29 @@ fn set_body(size: usize, version: i32) -> Vec<u8> {
     [buffer(PATH), buffer(value(size).as_bytes()), int(version)].concat()
 }
 
-/// Reads a znode, which must have `size` bytes, and optionally sets a watch on it.
+/// Builds a request that reads a znode and optionally sets a watch on it. The data must be at least
+/// `size` bytes.
 pub(crate) fn get(size: usize, sets_watch: bool) -> Call {
     let body = [buffer(PATH), vec![sets_watch.into()]].concat();
     Call { parse: parse_with_version, ..keyed(GET_DATA, &body, 4 + size + STAT_BYTES) }
 }
 
-/// Lists the children of [`PARENT`], which must have `count`.
+/// Builds a request that lists the children of [`PARENT`]. The response must contain `count`
+/// children.
 pub(crate) fn children(count: u64) -> Call {
     let template = request(GET_CHILDREN, &[buffer(PARENT.as_bytes()), vec![0]].concat());
     let name_bytes = 4 + PATH.len() - "/".len();
     call(4 + count as usize * name_bytes, move |_, out| _ = append(&template, out))
 }
 
-/// Waits until the member has caught up with the leader. The znode need not exist.
+/// Builds a `sync` request, which waits until the member has caught up with the leader. The znode
+/// does not need to exist.
 pub(crate) fn sync() -> Call {
     keyed(SYNC, &buffer(PATH), 0)
 }
 
-/// For the number `n`, creates the znodes from `n * BATCH` on below `parent`, in one `multi`.
+/// Builds a `multi` that creates a batch of znodes under `parent`. Request `n` creates [`BATCH`]
+/// znodes, starting at `n * BATCH`.
 pub(crate) fn create_batch(parent: &str, size: usize) -> Call {
     let acl = [int(1), int(ALL_PERMISSIONS), buffer(b"world"), buffer(b"anyone")].concat();
     let path = buffer(&[parent.as_bytes(), PATH].concat());
@@ -75,13 +81,15 @@ pub(crate) fn create_batch(parent: &str, size: usize) -> Call {
     batch(CREATE, &create, parent.len(), 0)
 }
 
-/// For the number `n`, sets the data of the znodes from `n * BATCH` on in one `multi`.
+/// Builds a `multi` that updates a batch of znodes. Request `n` updates [`BATCH`] znodes, starting
+/// at `n * BATCH`.
 pub(crate) fn set_batch(size: usize) -> Call {
     let size_min = BATCH as usize * (MULTI_HEADER_BYTES + STAT_BYTES);
     batch(SET_DATA, &set_body(size, ANY_VERSION), 0, size_min)
 }
 
-/// Leaves everybody the right to write a znode, and only other networks the right to read it.
+/// Builds a request that sets an ACL allowing anyone to write a znode, but only clients on other
+/// networks to read it.
 pub(crate) fn forbid_reading(key: u64) -> Call {
     let entry = |permissions, scheme: &str, id: &str| {
         [int(permissions), buffer(scheme.as_bytes()), buffer(id.as_bytes())].concat()
@@ -92,18 +100,18 @@ pub(crate) fn forbid_reading(key: u64) -> Call {
     fixed(SET_ACL, &[buffer(&path_of(key)), acl, int(ANY_VERSION)].concat())
 }
 
-/// Sets a persistent watch.
+/// Builds a request that adds a persistent watch.
 pub(crate) fn add_watch(key: u64) -> Call {
     fixed(ADD_WATCH, &[buffer(&path_of(key)), int(0)].concat())
 }
 
-/// A `multi` that sets these znodes to no data.
+/// Builds a `multi` that clears the data of the given znodes.
 pub(crate) fn set_many(keys: impl IntoIterator<Item = u64>) -> Call {
     let set = |key| [buffer(&path_of(key)), int(0), int(ANY_VERSION)].concat();
     fixed_multi(MULTI, SET_DATA, keys.into_iter().map(set))
 }
 
-/// A `multiRead` that gets the znode of `key` so many times.
+/// Builds a `multiRead` that reads the same znode the given number of times.
 pub(crate) fn get_repeatedly(key: u64, times: usize) -> Call {
     let get = [buffer(&path_of(key)), vec![0]].concat();
     fixed_multi(MULTI_READ, GET_DATA, std::iter::repeat_n(get, times))
@@ -128,7 +136,8 @@ fn multi_header(operation: i32, is_last: bool) -> Vec<u8> {
     [int(operation), vec![is_last.into()], int(-1)].concat()
 }
 
-/// A `multi` that repeats `body`, which begins with a path that has a parent of `parent_bytes`.
+/// Builds a `multi` that repeats `body` for each key in a batch. `body` must start with a path
+/// whose parent is `parent_bytes` long.
 fn batch(operation: i32, body: &[u8], parent_bytes: usize, size_min: usize) -> Call {
     let one = [&multi_header(operation, false), body].concat();
     let stride = one.len();
@@ -157,7 +166,7 @@ fn call(size_min: usize, encode: impl Fn(u64, &mut Vec<u8>) + Send + Sync + 'sta
     Call { transport, encode: Arc::new(encode), parse, size_min }
 }
 
-/// Appends a request with a new xid, and returns where it starts.
+/// Appends a request with a new xid, and returns its offset in `out`.
 fn append(template: &[u8], out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(template);
@@ -169,7 +178,8 @@ fn request(operation: i32, body: &[u8]) -> Vec<u8> {
     buffer(&[&int(0), &int(operation), body].concat())
 }
 
-/// The protocol version, last zxid, timeout, session id, password and read-only flag of a new session.
+/// Encodes a connect request for a new session. The fields are protocol version, last zxid,
+/// timeout, session ID, password and read-only flag.
 fn connect_request() -> Vec<u8> {
     let fields =
         [int(0), vec![0; 8], int(SESSION_TIMEOUT_MS), vec![0; 8], buffer(&[0; 16]), vec![0]];
@@ -185,10 +195,10 @@ fn buffer(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn int_at(frame: &[u8], at: usize) -> Result<i32> {
-    Ok(bytes_at(frame, at).map(i32::from_be_bytes).ok_or("a response is too short")?)
+    Ok(bytes_at(frame, at).map(i32::from_be_bytes).ok_or("response is too short")?)
 }
 
-/// The first frame with its length, if it is complete.
+/// Returns the first frame, including its length prefix, or `None` if it is incomplete.
 fn frame(input: &[u8]) -> Option<&[u8]> {
     input.get(..4 + u32::from_be_bytes(bytes_at(input, 0)?) as usize)
 }
@@ -197,23 +207,26 @@ fn parse_connect(input: &[u8]) -> Result<Option<Response>> {
     let Some(frame) = frame(input) else { return Ok(None) };
     match int_at(frame, 8)? {
         SESSION_TIMEOUT_MS => Ok(Some(Response { len: frame.len(), size: 0, index: 0 })),
-        other => Err(format!("the server grants a session timeout of {other} ms").into()),
+        other => {
+            Err(format!("the server negotiated an unexpected session timeout of {other} ms").into())
+        }
     }
 }
 
 fn parse(input: &[u8]) -> Result<Option<Response>> {
     let Some(frame) = frame(input) else { return Ok(None) };
-    // A failed `multi` has no error code; its first result has the type -1. No other body here begins with -1.
+    // A failed `multi` has no error code in the header. Instead, its first result has type -1. No
+    // other response body used here starts with -1.
     match (int_at(frame, HEADER_BYTES - 4)?, int_at(frame, HEADER_BYTES)) {
-        (0, Ok(-1)) => Err("a multi has failed".into()),
+        (0, Ok(-1)) => Err("multi request failed".into()),
         (0, _) => {
             Ok(Some(Response { len: frame.len(), size: frame.len() - HEADER_BYTES, index: 0 }))
         }
-        (code, _) => Err(format!("a request has failed with the code {code}").into()),
+        (code, _) => Err(format!("request failed with error code {code}").into()),
     }
 }
 
-/// Parses a response that ends with a stat.
+/// Parses a response that ends with a `Stat`, and extracts the znode version.
 fn parse_with_version(input: &[u8]) -> Result<Option<Response>> {
     let Some(response) = parse(input)? else { return Ok(None) };
     let version = int_at(input, response.len.saturating_sub(STAT_BYTES) + VERSION_IN_STAT)?;

@@ -1,4 +1,4 @@
-//! Generates requests and checks their responses. It may use `stats` and `wire`.
+//! Generates requests and checks their responses. This module may use `stats` and `wire`.
 
 pub(crate) mod response;
 pub(crate) mod template;

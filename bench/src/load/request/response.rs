@@ -1,10 +1,10 @@
-//! Checks responses without decoding them.
+//! Checks responses without fully decoding them.
 
 use super::template::FRAME;
 use crate::load::error::CallError;
 use bytes::Buf;
 
-/// The message of a unary response, which must be exactly one gRPC frame.
+/// Extracts the message from a unary response body, which must consist of exactly one gRPC frame.
 pub(crate) fn unframed(body: &[u8]) -> Result<&[u8], CallError> {
     let (head, message) = body.split_first_chunk::<FRAME>().ok_or(CallError::BadResponse)?;
     let [compressed, length @ ..] = *head;
@@ -12,7 +12,7 @@ pub(crate) fn unframed(body: &[u8]) -> Result<&[u8], CallError> {
     if compressed == 0 && whole { Ok(message) } else { Err(CallError::BadResponse) }
 }
 
-/// Whether the message has a field of this number.
+/// Returns true if the protobuf message contains the given field number.
 pub(crate) fn has_field(mut rest: &[u8], wanted: u32) -> Result<bool, CallError> {
     use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
     while rest.has_remaining() {

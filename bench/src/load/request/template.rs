@@ -1,17 +1,18 @@
-//! A request that is encoded once and patched for every call, because encoding would dominate the generator's CPU time.
+//! Request templates, which are encoded once and then patched for each call. Encoding every request
+//! would dominate the load generator's CPU time.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
-/// Every key is this prefix and ten digits.
+/// The key prefix. Every key consists of this prefix followed by ten digits.
 pub(crate) const PREFIX: &[u8] = b"bench/";
 const DIGITS: usize = 10;
-/// The size of gRPC's message header: a compression flag and the length.
+/// The size of the gRPC message header, which holds a compression flag and the length.
 pub(crate) const FRAME: usize = 5;
-/// The size of one allocation for requests.
+/// The allocation size for request buffers.
 const CHUNK: usize = 64 * 1024;
 
-/// A framed message with the offsets of its key and timestamp.
+/// An encoded and framed message, with the offsets of its key and timestamp.
 #[derive(Clone, Debug)]
 pub(crate) struct Template {
     bytes: Vec<u8>,
@@ -20,7 +21,8 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// The message must contain key 0 and, if one is given, the placeholder `stamp`.
+    /// Creates a template. Returns `None` unless the message contains key 0 and, if given, the
+    /// `stamp` placeholder.
     pub(crate) fn new(message: &impl Message, stamp: Option<&[u8]>) -> Option<Self> {
         let bytes = framed(message).to_vec();
         let find = |part: &[u8]| bytes.windows(part.len()).position(|window| window == part);
@@ -48,7 +50,7 @@ impl Template {
     }
 }
 
-/// The message with its gRPC header.
+/// Encodes a message with a gRPC header.
 pub(crate) fn framed(message: &impl Message) -> Bytes {
     let body = message.encode_to_vec();
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
@@ -88,7 +90,8 @@ mod tests {
             value: Bytes::copy_from_slice(value),
             ..PutRequest::default()
         };
-        let template = Template::new(&put(key(0), &stamp), Some(&stamp)).expect("its places");
+        let template =
+            Template::new(&put(key(0), &stamp), Some(&stamp)).expect("placeholders not found");
         let mut space = BytesMut::new();
         for number in [0, 7, 1_234_567_890] {
             let filled = template.fill(&mut space, number, 5);

@@ -1,4 +1,4 @@
-//! Generates the operations of a worker and checks their responses.
+//! Generates a worker's operations and checks their responses.
 
 use super::response::{has_field, unframed};
 use super::template::{PREFIX, Template, framed, key};
@@ -18,12 +18,12 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Instant;
 
-/// `kvs` of a RangeResponse.
+/// The field number of `kvs` in a `RangeResponse`.
 const KVS: u32 = 2;
 /// The placeholder for the timestamp in a template.
 const NO_TIME: [u8; STAMP] = [0xfe; STAMP];
 
-/// A prime. Its multiples visit all keys in a scattered order.
+/// A large prime, whose multiples visit all keys in a scattered order.
 pub(crate) const KEY_STRIDE: u64 = 2_654_435_761;
 
 /// The last known revision of each key, shared by all workers.
@@ -52,7 +52,7 @@ pub(crate) struct Workload {
     get: Template,
     value: Bytes,
     known: Revisions,
-    /// Timestamps count nanoseconds from here.
+    /// The reference time. Timestamps are nanoseconds since this instant.
     origin: Instant,
 }
 
@@ -82,7 +82,8 @@ impl Workload {
         Self::of(plan, mix, worker, known, origin)
     }
 
-    /// This worker's share of the preload, and its number of keys.
+    /// Returns the workload for this worker's share of the preload, and the number of keys in that
+    /// share.
     pub(crate) fn preload(plan: &Plan, worker: u64, workers: u64) -> Option<(Self, u64)> {
         let share = plan.keys.saturating_sub(worker).div_ceil(workers.max(1));
         let mix = Mix::Preload { next: worker, step: workers };
@@ -135,13 +136,13 @@ impl Workload {
         (kind, self.random.below(self.keys))
     }
 
-    /// A compare-and-swap with the key's last known revision.
+    /// Builds a compare-and-swap against the key's last known revision.
     fn txn(&self, number: u64) -> TxnRequest {
         let seen = self.known.borrow().get(&number).copied().unwrap_or_default();
         compare_and_swap(number, seen, &self.value)
     }
 
-    /// Checks a response. That of a transaction also updates the key's known revision.
+    /// Checks a response. For a transaction, this also updates the key's last known revision.
     pub(crate) fn check_response(
         &self,
         kind: Kind,
@@ -171,7 +172,7 @@ impl Workload {
     }
 }
 
-/// The key's revision as read by the failure branch.
+/// Returns the key's revision, as read by the transaction's failure branch.
 fn read_revision(response: &TxnResponse) -> Option<i64> {
     match response.responses.first()?.response.as_ref()? {
         Response::ResponseRange(range) => {
@@ -181,12 +182,13 @@ fn read_revision(response: &TxnResponse) -> Option<i64> {
     }
 }
 
-/// Writes the key if it was last modified at the revision `seen`, and otherwise reads it.
+/// Builds a transaction that writes the key if it was last modified at revision `seen`, and reads
+/// it otherwise.
 pub(crate) fn compare_and_swap(number: u64, seen: i64, value: &Bytes) -> TxnRequest {
     swap_key(key(number).into(), seen, value.clone())
 }
 
-/// The same for any key.
+/// Like [`compare_and_swap`], but for an arbitrary key.
 pub(crate) fn swap_key(key: Bytes, seen: i64, value: Bytes) -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Equal.into(),
@@ -204,26 +206,27 @@ pub(crate) fn swap_key(key: Bytes, seen: i64, value: Bytes) -> TxnRequest {
     }
 }
 
-/// A transaction that writes these keys.
+/// Builds a transaction that writes the given keys.
 pub(crate) fn put_all(numbers: impl IntoIterator<Item = u64>, value: &Bytes) -> TxnRequest {
     let write = |number| RequestOp { request: Some(Request::RequestPut(put(number, value))) };
     TxnRequest { success: numbers.into_iter().map(write).collect(), ..TxnRequest::default() }
 }
 
-/// A copy of `value` that begins with this number. A store would keep equal values only once.
+/// Returns a copy of `value` that starts with `number`. Values must be distinct because a store may
+/// deduplicate identical ones.
 pub(crate) fn distinct(value: &Bytes, number: u64) -> Bytes {
     let mut copy = value.to_vec();
     copy.iter_mut().zip(format!("{number:x}.").bytes()).for_each(|(place, digit)| *place = digit);
     copy.into()
 }
 
-/// A linearizable read of all keys of the load generator.
+/// Builds a linearizable read of all keys that the load generator uses.
 pub(crate) fn all_keys() -> RangeRequest {
     let range_end = client::prefix_end(PREFIX).into();
     RangeRequest { key: PREFIX.into(), range_end, ..RangeRequest::default() }
 }
 
-/// Maps any `keys` consecutive numbers to all of `0..keys`, in a scattered order.
+/// Maps a number to a key. Any `keys` consecutive numbers map to a permutation of `0..keys`.
 pub(crate) fn scattered(number: u64, keys: u64) -> u64 {
     (u128::from(number) * u128::from(KEY_STRIDE) % u128::from(keys)) as u64
 }
@@ -236,7 +239,8 @@ pub(crate) fn range(number: u64, serializable: bool) -> RangeRequest {
     RangeRequest { key: key(number).into(), serializable, ..RangeRequest::default() }
 }
 
-/// Random letters, which compress badly, optionally behind the timestamp's placeholder.
+/// Generates a value of random letters, so that it does not compress well. If `stamped` is true,
+/// the value starts with the timestamp placeholder.
 pub(crate) fn value(size: usize, stamped: bool) -> Bytes {
     let mut random = Prng::new(size as u64);
     let letter = |_| b'a' + u8::try_from(random.below(26)).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use xtask::Result;
 
-/// The total user and system time of these processes.
+/// Returns the total user and system CPU time of the given processes.
 pub(crate) fn used(pids: &[u32]) -> Result<Duration> {
     let ticks = rustix::param::clock_ticks_per_second();
     let mut sum = Duration::ZERO;
@@ -11,13 +11,13 @@ pub(crate) fn used(pids: &[u32]) -> Result<Duration> {
         let path = format!("/proc/{pid}/stat");
         let stat = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
         sum += parse(&String::from_utf8_lossy(&stat), ticks)
-            .ok_or_else(|| format!("{path}: unknown format"))?;
+            .ok_or_else(|| format!("{path}: unrecognized format"))?;
     }
     Ok(sum)
 }
 
-/// Fields 14 and 15 of proc(5) stat: utime and stime, of all threads, also of
-/// those that have ended. The name, field 2, may hold anything, so fields are
+/// Returns the sum of `utime` and `stime` (fields 14 and 15 of `/proc/<pid>/stat`), which include
+/// threads that have exited. The process name in field 2 may contain any character, so fields are
 /// counted from its closing parenthesis.
 fn parse(stat: &str, ticks_per_second: u64) -> Option<Duration> {
     let (_, fields) = stat.rsplit_once(')')?;

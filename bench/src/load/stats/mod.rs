@@ -1,4 +1,5 @@
-//! Measurement: latency histograms, CPU time and the report. Of its siblings it uses only `plan` and `error`.
+//! Collects latency histograms and CPU time, and formats the report. This module may use `plan` and
+//! `error`.
 
 pub(crate) mod cpu;
 pub(crate) mod progress;

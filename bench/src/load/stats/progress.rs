@@ -1,4 +1,4 @@
-//! Prints a line of progress to stderr once a second.
+//! Prints a progress line to stderr once per second.
 
 use super::recorder::Recorder;
 use std::cell::RefCell;
@@ -8,7 +8,7 @@ use tokio::time::sleep_until;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Waits until `end`.
+/// Prints throughput and latency every second until `end`.
 pub(crate) async fn until(end: Instant, phase: &str, recorder: &RefCell<Recorder>) {
     let mut next = Instant::now() + SECOND;
     while next < end {
@@ -25,7 +25,7 @@ pub(crate) async fn until(end: Instant, phase: &str, recorder: &RefCell<Recorder
     sleep_until(end.into()).await;
 }
 
-/// Runs until it is dropped.
+/// Prints preload progress every second until the future is dropped.
 pub(crate) async fn preload(recorder: &RefCell<Recorder>, keys: u64) -> Infallible {
     loop {
         tokio::time::sleep(SECOND).await;

@@ -1,4 +1,5 @@
-//! Records the latencies and errors of operations that were due in the measurement window.
+//! Records the latencies and errors of the operations that were scheduled within the measurement
+//! window.
 
 use crate::load::error::CallError;
 use hdrhistogram::Histogram;
@@ -18,7 +19,7 @@ pub(crate) enum Kind {
     Put,
     Get,
     Txn,
-    /// A watch event; not counted as an operation.
+    /// A watch event. Events are not counted as operations.
     Event,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Recorder {
     latencies: BTreeMap<Kind, Histogram<u64>>,
     errors: BTreeMap<CallError, u64>,
     conflicts: u64,
-    /// Successful operations, including those of the warm-up.
+    /// The number of successful operations, including those during the warm-up.
     total: u64,
 }
 
@@ -77,7 +78,7 @@ impl Recorder {
         }
     }
 
-    /// Adds errors regardless of the window.
+    /// Records errors, whether or not they fall within the measurement window.
     pub(crate) fn add_errors(&mut self, error: CallError, count: u64) {
         if count > 0 {
             *self.errors.entry(error).or_default() += count;
@@ -113,12 +114,12 @@ impl Recorder {
         self.latencies.iter().map(|(kind, histogram)| (*kind, Latency::of(histogram))).collect()
     }
 
-    /// The latency of all operations, without events.
+    /// Returns the combined latency of all operations, excluding watch events.
     pub(crate) fn all(&self) -> Latency {
         let mut sum = histogram();
         for (kind, one) in &self.latencies {
             if *kind != Kind::Event {
-                // Cannot fail: the histograms have the same range.
+                // This cannot fail, because the histograms have the same range.
                 let _ = sum.add(one);
             }
         }
@@ -126,7 +127,7 @@ impl Recorder {
     }
 }
 
-/// The summary of a histogram, in microseconds.
+/// A summary of a latency histogram, in microseconds.
 #[derive(Serialize, Clone, Copy, Debug)]
 pub(crate) struct Latency {
     pub(crate) count: u64,
@@ -156,7 +157,7 @@ impl fmt::Display for Latency {
 }
 
 fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(LOW_NS, HIGH_NS, DIGITS).expect("constants that fit each other")
+    Histogram::new_with_bounds(LOW_NS, HIGH_NS, DIGITS).expect("invalid histogram bounds")
 }
 
 #[cfg(test)]
@@ -180,7 +181,7 @@ mod tests {
         for (value, wanted) in
             [(all.p50, 500), (all.p90, 900), (all.p99, 990), (all.p99_9, 999), (all.max, 1000)]
         {
-            assert!(near(value, wanted), "{value} is not {wanted} ms");
+            assert!(near(value, wanted), "expected {wanted} ms, got {value} µs");
         }
     }
 

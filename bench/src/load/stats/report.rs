@@ -1,4 +1,4 @@
-//! The result of a run, as text and as JSON.
+//! The results of a run, which can be formatted as text or JSON.
 
 use super::recorder::{Kind, Latency, Recorder};
 use crate::load::plan::{Plan, Verb};
@@ -15,16 +15,17 @@ pub(crate) struct Report {
     load: Plan,
     /// The members that received requests.
     endpoints: Vec<String>,
-    /// Successful operations.
+    /// The number of successful operations.
     pub(crate) operations: u64,
     pub(crate) per_second: f64,
     pub(crate) errors: u64,
     errors_by_kind: BTreeMap<String, u64>,
-    /// Transactions whose comparison failed.
+    /// The number of transactions whose comparison failed.
     conflicts: u64,
     pub(crate) latency_us: Latency,
     latency_us_by_kind: BTreeMap<Kind, Latency>,
-    /// User and system time per operation; NaN without `--pids`.
+    /// The servers' user and system CPU time per operation, in microseconds. NaN unless `--pids`
+    /// was given.
     pub(crate) server_cpu_us: f64,
     pub(crate) client_cpu_us: f64,
     machine: String,
@@ -32,7 +33,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// `servers` and `client` are the CPU time used during the measurement.
+    /// Builds a report. `servers` and `client` are the CPU time that each side used during the
+    /// measurement.
     pub(crate) fn new(
         plan: &Plan,
         endpoints: &[String],
@@ -85,7 +87,7 @@ impl fmt::Display for Report {
         row("throughput", &format!("{:.0}/s", self.per_second))?;
         for (kind, latency) in &self.latency_us_by_kind {
             let name = format!("{kind:?}").to_lowercase();
-            row(&name, &format!("{} times  {latency}", latency.count))?;
+            row(&name, &format!("{} samples  {latency}", latency.count))?;
         }
         if *verb == Verb::Txn {
             row("conflicts", &self.conflicts)?;

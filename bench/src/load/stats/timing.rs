@@ -1,4 +1,4 @@
-//! Measures the throughput, latency and CPU time of operations that all succeed.
+//! Measures throughput, latency and CPU time for runs in which every operation must succeed.
 
 use super::cpu;
 use super::recorder::{Kind, Latency, Recorder, Success};
@@ -7,23 +7,23 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// Longer than any run.
+/// A measurement window that is longer than any run.
 const WINDOW: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The result of a run without errors.
+/// The results of a run that had no errors.
 #[derive(Clone, Copy)]
 pub(crate) struct Timing {
     pub(crate) per_second: f64,
     pub(crate) latency_us: Latency,
-    /// The servers' CPU time per operation.
+    /// The servers' CPU time per operation, in microseconds.
     pub(crate) cpu_us: f64,
 }
 
 impl Timing {
-    /// Fails if an operation of the report has failed.
+    /// Extracts the timing from a report. Returns an error if any operation failed.
     pub(crate) fn of(report: &Report) -> Result<Self> {
         if report.errors > 0 {
-            return Err(format!("requests have failed\n{report}").into());
+            return Err(format!("some requests failed\n{report}").into());
         }
         let Report { per_second, latency_us, server_cpu_us: cpu_us, .. } = *report;
         Ok(Self { per_second, latency_us, cpu_us })
@@ -39,7 +39,7 @@ pub(crate) struct Stopwatch<'a> {
 }
 
 impl<'a> Stopwatch<'a> {
-    /// Starts to count the time, and the CPU time of these processes.
+    /// Starts measuring elapsed time and the CPU time of the given processes.
     pub(crate) fn start(pids: &'a [u32]) -> Result<Self> {
         let cpu_before = cpu::used(pids)?;
         let start = Instant::now();

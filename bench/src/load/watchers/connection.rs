@@ -10,12 +10,13 @@ use http::{HeaderMap, Method, Request, Uri, Version};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// Large enough that flow control never blocks.
+/// The stream window size, which is large enough that flow control never blocks.
 const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 64 << 20;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Performs the connection's I/O; it must be polled.
+/// The future that performs the connection's I/O. It must be polled for the connection to make
+/// progress.
 pub(crate) type Driver = Connection<TcpStream, Bytes>;
 
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";

@@ -1,4 +1,4 @@
-//! Counts watch events without decoding them fully.
+//! Counts watch events without fully decoding them.
 
 use crate::load::error::CallError;
 use bytes::Bytes;
@@ -11,9 +11,10 @@ pub(crate) struct EventCounts {
     pub(crate) responses: u64,
     pub(crate) events: u64,
     pub(crate) bytes: u64,
-    /// Events whose revision does not follow the previous one. Meaningful only if all writes are watched.
+    /// The number of events that skipped a revision. Only meaningful if all writes are being
+    /// watched.
     pub(crate) gaps: u64,
-    /// The last revision of each watcher.
+    /// The last revision seen by each watcher.
     pub(crate) last: BTreeMap<i64, i64>,
 }
 
@@ -41,7 +42,7 @@ struct ResponseSummary {
     revisions: Vec<i64>,
 }
 
-/// Scans a `WatchResponse`.
+/// Scans an encoded `WatchResponse` into `summary`.
 fn response(message: &[u8], summary: &mut ResponseSummary) -> Result<(), DecodeError> {
     fields(message, |field, value| {
         match (field, value) {
@@ -54,7 +55,7 @@ fn response(message: &[u8], summary: &mut ResponseSummary) -> Result<(), DecodeE
     })
 }
 
-/// The `mod_revision` of an `Event`.
+/// Returns the `mod_revision` of an encoded `Event`.
 fn revision(event: &[u8]) -> Result<Option<i64>, DecodeError> {
     let mut revision = None;
     fields(event, |field, value| match (field, value) {
@@ -89,7 +90,7 @@ fn fields<'a>(
                         rest = behind;
                         visit(field, Value::Bytes(value))?;
                     }
-                    // The field is truncated. Decoding nothing yields a `DecodeError`.
+                    // The field is truncated. Decode an empty buffer to produce a `DecodeError`.
                     None => drop(decode_varint(&mut &[][..])?),
                 }
             }

@@ -1,4 +1,4 @@
-//! Collects the events of many watches, and measures the time from a put to its event.
+//! Collects events from many watches, and measures the latency from a put to its event.
 
 use super::stream::WatchStream;
 use crate::load::plan::Plan;
@@ -14,24 +14,24 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
 use xtask::Result;
 
-/// The watches are spread over at most this many connections, with one stream each.
+/// The maximum number of connections to spread the watches across. Each connection has one stream.
 const STREAMS: usize = 16;
-/// A run fails if no confirmation or event comes for this long.
+/// How long to wait for a watch confirmation or event before failing the run.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that servers get to finish their work on new watches.
+/// How long to let the servers finish setting up new watches.
 const SETTLE: Duration = Duration::from_millis(300);
 
-/// The responses of all watch streams. Dropping it closes them.
+/// The merged responses from all watch streams. Dropping this closes the streams.
 pub(crate) struct Events {
     watches: usize,
     created: mpsc::UnboundedReceiver<()>,
-    /// The revision of each event, and when it came.
+    /// The revision and arrival time of each event.
     received: mpsc::UnboundedReceiver<(i64, Instant)>,
     _streams: JoinSet<()>,
 }
 
 impl Events {
-    /// Requests the watches at the plan's endpoints, and does not wait for their confirmation.
+    /// Sends the watch requests to the plan's endpoints, without waiting for confirmation.
     pub(crate) async fn request(plan: &Plan, watches: &[WatchCreateRequest]) -> Result<Self> {
         let (on_created, created) = mpsc::unbounded_channel();
         let (on_event, received) = mpsc::unbounded_channel();
@@ -57,7 +57,7 @@ impl Events {
         Ok(Self { watches: watches.len(), created, received, _streams: streams })
     }
 
-    /// Requests the watches, and waits until all are confirmed and the servers have settled.
+    /// Creates the watches, then waits until all are confirmed and the servers have settled.
     pub(crate) async fn open(plan: &Plan, watches: &[WatchCreateRequest]) -> Result<Self> {
         let mut events = Self::request(plan, watches).await?;
         take(&mut events.created, events.watches).await?;
@@ -65,7 +65,7 @@ impl Events {
         Ok(events)
     }
 
-    /// The revisions of the next events, in the order of their arrival.
+    /// Waits for the next `count` events and returns their revisions in arrival order.
     pub(crate) async fn revisions(&mut self, count: usize) -> Result<Vec<i64>> {
         Ok(take(&mut self.received, count).await?.into_iter().map(|it| it.0).collect())
     }
@@ -76,18 +76,18 @@ async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<
     while all.len() < count {
         let missing = count - all.len();
         if timeout(TIMEOUT, from.recv_many(&mut all, missing)).await.unwrap_or(0) == 0 {
-            return Err(format!("only {} of {count} responses came", all.len()).into());
+            return Err(format!("received only {} of {count} watch responses", all.len()).into());
         }
     }
     Ok(all)
 }
 
-/// Watches each of the plan's keys, and writes them through `writer` at the plan's rate, whether or not earlier events
-/// have come. The latency lasts from a put until its event.
+/// Measures the latency from each put to its event. Watches every key in the plan, and writes the
+/// keys through `writer` at the plan's rate without waiting for earlier events.
 pub(crate) async fn measure_delays(plan: &Plan, writer: &Channel) -> Result<Timing> {
-    let rate = plan.rate.ok_or("watches of many keys need a rate of puts")?;
+    let rate = plan.rate.ok_or("measuring watch latency requires --rate")?;
     let value = value(plan.val_size, false);
-    // The first put to a new keyspace is slow.
+    // Warm up, since the first put to a new keyspace is slow.
     writer.put(&put(0, &value)).await?;
     let watch = |number| WatchCreateRequest { key: key(number).into(), ..Default::default() };
     let mut events = Events::open(plan, &(0..plan.keys).map(watch).collect::<Vec<_>>()).await?;
@@ -103,7 +103,7 @@ pub(crate) async fn measure_delays(plan: &Plan, writer: &Channel) -> Result<Timi
     sent.sort_unstable();
     received.sort_unstable();
     if !sent.iter().map(|it| it.0).eq(received.iter().map(|it| it.0)) {
-        return Err("the events are not those of the puts".into());
+        return Err("the received events do not match the puts".into());
     }
     sent.iter().zip(&received).for_each(|(sent, received)| stopwatch.record(sent.1, received.1));
     stopwatch.stop()

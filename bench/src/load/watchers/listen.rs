@@ -1,4 +1,5 @@
-//! `bench load listen`: watchers without a writer. As a separate process they can run at a low priority.
+//! Implements `bench load listen`, which runs watchers without a writer. This allows the watchers
+//! to run in a separate, low-priority process.
 
 use super::counts::EventCounts;
 use super::stream::{WatchStream, open_all};
@@ -11,7 +12,7 @@ use xtask::Result;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The totals of all streams, printed as a line of JSON.
+/// The totals across all streams, which are printed as a JSON line.
 #[derive(Serialize, Deserialize, Clone, Copy, Default)]
 pub(crate) struct Totals {
     pub(crate) seconds: f64,
@@ -19,11 +20,11 @@ pub(crate) struct Totals {
     pub(crate) events: u64,
     pub(crate) bytes: u64,
     pub(crate) gaps: u64,
-    /// The last revision of the watcher that is furthest behind.
+    /// The last revision seen by the slowest watcher.
     pub(crate) slowest: i64,
 }
 
-/// Prints the totals at an interval, first when all watchers exist.
+/// Creates the watchers, then prints their totals periodically.
 pub(crate) async fn run(plan: &Plan) -> Result {
     let spawn = |stream: WatchStream| {
         let last = stream.watchers().collect();

@@ -1,4 +1,4 @@
-//! Watch streams, over the crate `h2`. It may use `request`, `stats` and `worker`.
+//! Watch streams, built on the `h2` crate. This module may use `request`, `stats` and `worker`.
 
 mod connection;
 mod counts;

@@ -1,4 +1,4 @@
-//! A watch stream that carries many watchers, as in etcd's client.
+//! A watch stream that multiplexes many watchers, as the etcd client does.
 
 use super::connection::{Link, WATCH, dial, route};
 use super::counts::EventCounts;
@@ -20,27 +20,28 @@ use xtask::Result;
 pub(crate) struct WatchStream {
     stream: RecvStream,
     buffer: BytesMut,
-    /// The last revision of each watcher.
+    /// The last revision seen by each watcher.
     revisions: BTreeMap<i64, i64>,
-    /// Dropping these would close the stream.
+    /// Kept alive because dropping them would close the stream.
     _requests: SendStream<Bytes>,
     _link: Link,
 }
 
-/// Opens the watchers of a plan, if it has any, on one stream per connection.
+/// Creates the plan's watchers, if any, using one stream per connection.
 pub(crate) async fn open_all(plan: &Plan, endpoints: &[String]) -> Result<Vec<WatchStream>> {
     let count = if plan.has_watchers() { plan.conns().min(plan.watchers) } else { 0 };
     let mut streams = Vec::new();
     for (index, endpoint) in endpoints.iter().cycle().take(count).enumerate() {
         let watchers = share(plan.watchers, count, index);
         let stream = WatchStream::open(endpoint, plan.keyspace.as_deref(), watchers).await;
-        streams.push(stream.map_err(|error| format!("{endpoint}: cannot watch: {error}"))?);
+        streams
+            .push(stream.map_err(|error| format!("{endpoint}: failed to create watch: {error}"))?);
     }
     Ok(streams)
 }
 
 impl WatchStream {
-    /// Creates the watchers and waits for their confirmations.
+    /// Creates the watchers and waits until they are confirmed.
     async fn open(
         endpoint: &str,
         keyspace: Option<&str>,
@@ -58,14 +59,14 @@ impl WatchStream {
         Ok(stream)
     }
 
-    /// Opens a stream and requests these watches on it, without waiting for their confirmation.
+    /// Opens a stream and sends the given watch requests, without waiting for confirmation.
     pub(crate) async fn create(
         endpoint: &str,
         keyspace: Option<&str>,
         watches: Vec<WatchCreateRequest>,
     ) -> Result<Self, CallError> {
         let (mut link, driver) = dial(endpoint, keyspace).await?;
-        // The streams report the connection's error.
+        // Connection errors can be ignored here, since they also surface on the streams.
         tokio::task::spawn_local(async move { drop(driver.await) });
         std::future::poll_fn(|cx| link.sender.poll_ready(cx)).await?;
         let (response, mut requests) = link.open(&route(endpoint, WATCH)?)?;
@@ -79,7 +80,7 @@ impl WatchStream {
         Ok(Self { stream, buffer, revisions, _requests: requests, _link: link })
     }
 
-    /// The id and last revision of each watcher.
+    /// Returns the ID and last seen revision of each watcher.
     pub(crate) fn watchers(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
         self.revisions.iter().map(|(id, revision)| (*id, *revision))
     }
@@ -145,7 +146,7 @@ impl WatchStream {
     }
 }
 
-/// Removes the first message from the buffer if it is complete.
+/// Removes and returns the first message in the buffer, or `None` if it is incomplete.
 fn take(buffer: &mut BytesMut) -> Option<Bytes> {
     let length = buffer.get(1..FRAME)?.try_into().ok().map(u32::from_be_bytes)?;
     let length = usize::try_from(length).ok()?;
@@ -156,13 +157,14 @@ fn take(buffer: &mut BytesMut) -> Option<Bytes> {
     Some(buffer.split_to(length).freeze())
 }
 
-/// The intended send time of a value.
+/// Decodes the scheduled send time from the start of a value.
 fn stamped(value: &Bytes, origin: Instant) -> Option<Instant> {
     let nanos = value.get(..STAMP)?.try_into().ok().map(u64::from_be_bytes)?;
     origin.checked_add(Duration::from_nanos(nanos))
 }
 
-/// A watch of every key that begins with `prefix`, whose last byte is below 255.
+/// Builds a watch request for all keys under `prefix`. The last byte of the prefix must be less
+/// than 255.
 pub(crate) fn prefix(prefix: &[u8]) -> WatchCreateRequest {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {

@@ -1,4 +1,4 @@
-//! The calls in flight, by stream id.
+//! Tracks in-flight calls by stream ID.
 
 use super::frame::HIGHEST;
 use crate::load::stats::recorder::Kind;
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// What the worker needs to know when the response arrives.
+/// The per-call context that the worker needs when the response arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallInfo {
     pub(crate) kind: Kind,
     pub(crate) key: u64,
-    /// The intended start, from which latency is measured.
+    /// The scheduled start time, which latency is measured from.
     pub(crate) due: Instant,
 }
 
@@ -19,12 +19,12 @@ pub(crate) struct CallInfo {
 pub(crate) struct Call {
     pub(crate) info: CallInfo,
     pub(crate) stage: Stage,
-    /// The response so far. Later calls reuse the buffer.
+    /// The response body received so far. The buffer is reused by later calls.
     pub(crate) body: Vec<u8>,
     /// The unsent part of the request.
     pub(crate) rest: Bytes,
     pub(crate) sent: bool,
-    /// The stream's send window, which SETTINGS can make negative.
+    /// The stream's send window. A SETTINGS frame can make it negative.
     pub(crate) window: i64,
 }
 
@@ -43,16 +43,17 @@ pub(crate) enum Found<'a> {
     Idle,
 }
 
-/// The ring entry of a closed stream.
+/// The ring entry for a closed stream.
 const NONE: u32 = u32::MAX;
 
-/// Our stream ids are consecutive odd numbers, so a ring that starts at the oldest open call maps them to a slab.
+/// The set of in-flight calls. Client stream IDs are consecutive odd numbers, so a ring buffer that
+/// starts at the oldest open call can map each ID to a slab index.
 #[derive(Debug)]
 pub(crate) struct Calls {
     slab: Vec<Call>,
     free: Vec<u32>,
     ring: VecDeque<u32>,
-    /// The stream id of the ring's first entry.
+    /// The stream ID of the first ring entry.
     first: u32,
 }
 
@@ -65,7 +66,7 @@ impl Calls {
         self.slab.len() - self.free.len()
     }
 
-    /// The next stream id, unless the ids are exhausted.
+    /// Returns the next stream ID, or `None` if the IDs are exhausted.
     pub(crate) fn next(&self) -> Option<u32> {
         let used = u32::try_from(self.ring.len()).ok()?.checked_mul(2)?;
         self.first.checked_add(used).filter(|next| *next <= HIGHEST)
@@ -88,7 +89,7 @@ impl Calls {
             }
         };
         self.ring.push_back(u32::try_from(at).unwrap_or(NONE));
-        let call = self.slab.get_mut(at).expect("a place that is free or was just made");
+        let call = self.slab.get_mut(at).expect("slab index should be valid");
         call.info = info;
         call.stage = Stage::Head;
         call.sent = false;
@@ -103,7 +104,7 @@ impl Calls {
     }
 
     pub(crate) fn find(&mut self, stream: u32) -> Found<'_> {
-        // Even ids belong to the server, which may not open streams.
+        // Even IDs are reserved for the server, which is not allowed to open streams.
         if stream.is_multiple_of(2) {
             return Found::Idle;
         }
@@ -133,7 +134,7 @@ impl Calls {
         Some(call)
     }
 
-    /// All streams that are open, oldest first.
+    /// Returns the IDs of all open streams, oldest first.
     pub(crate) fn streams(&self) -> impl Iterator<Item = u32> + '_ {
         let numbers = (self.first..).step_by(2);
         self.ring.iter().zip(numbers).filter(|(at, _)| **at != NONE).map(|(_, stream)| stream)

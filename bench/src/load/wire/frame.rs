@@ -4,9 +4,9 @@ use crate::load::error::CallError;
 
 /// The size of a frame header.
 pub(crate) const HEAD: usize = 9;
-/// The default of SETTINGS_MAX_FRAME_SIZE, which we never raise.
+/// The default value of SETTINGS_MAX_FRAME_SIZE, which we never raise.
 pub(crate) const LENGTH_MAX: usize = 16_384;
-/// The maximum stream id and window size.
+/// The maximum stream ID, which is also the maximum window size.
 pub(crate) const HIGHEST: u32 = 0x7fff_ffff;
 
 pub(crate) const END_STREAM: u8 = 0x1;
@@ -15,7 +15,7 @@ pub(crate) const ACK: u8 = 0x1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
-/// An error code of RST_STREAM.
+/// The CANCEL error code for RST_STREAM.
 pub(crate) const CANCEL: u32 = 0x8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     GoAway,
     Window,
     Continuation,
-    /// Ignored (section 5.5).
+    /// An unknown frame type, which must be ignored (section 5.5).
     Unknown,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// `None` if the header is incomplete.
+    /// Parses a frame header. Returns `None` if it is incomplete.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let [a, b, c, kind, flags, s0, s1, s2, s3] = *bytes.first_chunk::<HEAD>()?;
         Some(Self {
@@ -72,7 +72,7 @@ impl Head {
         self.flags & flag != 0
     }
 
-    /// The payload of a DATA or HEADERS frame without padding and priority.
+    /// Returns the payload of a DATA or HEADERS frame, without the padding and priority fields.
     pub(crate) fn content<'a>(&self, payload: &'a [u8]) -> Result<&'a [u8], CallError> {
         let mut rest = payload;
         if self.has(PADDED) {
@@ -87,7 +87,7 @@ impl Head {
     }
 }
 
-/// Writes a frame header. The payload must follow.
+/// Writes a frame header. The caller must append the payload.
 pub(crate) fn put_head(out: &mut Vec<u8>, kind: Kind, flags: u8, stream: u32, length: usize) {
     let kind = KINDS.iter().position(|known| *known == kind).unwrap_or(usize::from(u8::MAX));
     let [_, a, b, c] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
@@ -95,13 +95,13 @@ pub(crate) fn put_head(out: &mut Vec<u8>, kind: Kind, flags: u8, stream: u32, le
     out.extend_from_slice(&[a, b, c, kind as u8, flags, s0, s1, s2, s3]);
 }
 
-/// Writes RST_STREAM or WINDOW_UPDATE.
+/// Writes a frame with a 32-bit payload, that is, RST_STREAM or WINDOW_UPDATE.
 pub(crate) fn put_number(out: &mut Vec<u8>, kind: Kind, stream: u32, number: u32) {
     put_head(out, kind, 0, stream, 4);
     out.extend_from_slice(&number.to_be_bytes());
 }
 
-/// The first 32 bits of a payload.
+/// Reads a 32-bit integer from the start of a payload.
 pub(crate) fn number(payload: &[u8]) -> Result<u32, CallError> {
     payload.first_chunk().map(|bytes| u32::from_be_bytes(*bytes)).ok_or(CallError::Connection)
 }

@@ -17,7 +17,7 @@ impl Input {
         Self { bytes: vec![0; CAPACITY], from: 0, to: 0 }
     }
 
-    /// Free space for the next read. All complete frames must have been taken.
+    /// Returns the free buffer space for the next read. All complete frames must be consumed first.
     pub(crate) fn spare(&mut self) -> &mut [u8] {
         if self.from == self.to {
             self.from = 0;
@@ -34,7 +34,7 @@ impl Input {
         self.to = (self.to + count).min(self.bytes.len());
     }
 
-    /// The next frame, if it is complete.
+    /// Returns the next frame, or `None` if it is incomplete.
     pub(crate) fn next(&mut self) -> Result<Option<(Head, &[u8])>, CallError> {
         let bytes = self.bytes.get(self.from..self.to).unwrap_or_default();
         let Some(head) = Head::read(bytes) else { return Ok(None) };

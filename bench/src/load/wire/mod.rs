@@ -1,7 +1,9 @@
-//! A minimal HTTP/2 client for unary gRPC calls (`docs/decisions/0017-load-wire.md`). It may use `stats`.
+//! A minimal HTTP/2 client for unary gRPC calls (`docs/decisions/0017-load-wire.md`). This module
+//! may use `stats`.
 //!
-//! Header blocks are encoded once, all calls that start in one poll share one write, and a call allocates nothing.
-//! `session` is the protocol without I/O; this file adds the socket.
+//! To keep CPU usage low, header blocks are encoded only once, all calls started in the same poll
+//! share one write, and calls do not allocate. `session` implements the protocol without I/O, and
+//! this file connects it to a socket.
 
 pub(crate) mod calls;
 mod frame;
@@ -30,7 +32,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of reads before the task yields.
 const READS: usize = 16;
 
-/// A connection, which makes progress only while it is polled.
+/// An HTTP/2 connection. It only makes progress while it is being polled.
 #[derive(Debug)]
 pub(crate) struct Connection {
     socket: TcpStream,
@@ -64,32 +66,34 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// The number of calls in flight.
+    /// Returns the number of calls in flight.
     pub(crate) fn calls(&self) -> usize {
         self.session.calls()
     }
 
-    /// Whether another call may start.
+    /// Returns true if another call can be started.
     pub(crate) fn ready(&self) -> bool {
         self.session.ready()
     }
 
-    /// Whether the connection has no calls and cannot start any.
+    /// Returns true if the connection has no calls in flight and cannot start any more.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.session.is_exhausted()
     }
 
-    /// Begins a call. The connection must be ready, and polled to send it.
+    /// Starts a call. The connection must be ready, and the request is not sent until the
+    /// connection is polled.
     pub(crate) fn begin(&mut self, method: Method, body: Bytes, info: CallInfo) {
         self.session.begin(method, body, info);
     }
 
-    /// Ends all calls in flight without a response.
+    /// Abandons all calls in flight, invoking `ends` for each one.
     pub(crate) fn abandon(&mut self, ends: impl FnMut(CallInfo)) {
         self.session.abandon(ends);
     }
 
-    /// Reads from the socket and reports each call that ends, with the time of the read.
+    /// Reads from the socket and invokes `ends` for each completed call, passing the time of the
+    /// read.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -134,7 +138,7 @@ impl Connection {
     }
 }
 
-/// Makes one call on a new connection.
+/// Makes a single call on a new connection.
 pub(crate) async fn call_once(
     endpoint: &str,
     method: Method,

@@ -1,12 +1,13 @@
-//! The send buffer and the connection's flow control.
+//! The send buffer and connection-level flow control.
 
 use super::calls::{Call, Calls, Found};
 use super::frame::{END_STREAM, HIGHEST, Kind, put_head};
 use std::collections::VecDeque;
 
-/// Above this many unwritten bytes, request bodies wait.
+/// The number of unwritten bytes above which no more request bodies are buffered.
 const FULL: usize = 256 << 10;
-/// Only a server that sends pings or settings without reading can fill the buffer this far.
+/// The hard limit on the buffer size. It can only be reached if the server keeps sending pings or
+/// settings without reading our responses.
 const BUFFER_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
@@ -17,15 +18,15 @@ pub(crate) struct Outbox {
     window: i64,
     /// The maximum frame size.
     pub(crate) frame: usize,
-    /// Streams whose requests are not all in the buffer.
+    /// The streams whose request bodies have not been fully buffered.
     waiting: VecDeque<u32>,
 }
 
-/// Why a request body stopped being buffered.
+/// The reason why buffering of a request body stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stopped {
     Done,
-    /// Its own window is exhausted; other streams may continue.
+    /// The stream's window is exhausted, but other streams may continue.
     Stream,
     All,
 }
@@ -56,7 +57,7 @@ impl Outbox {
         self.bytes.len() > BUFFER_MAX
     }
 
-    /// Enlarges the connection's window. Returns false on overflow.
+    /// Increases the connection's send window. Returns false on overflow.
     pub(crate) fn widen(&mut self, by: u32) -> bool {
         self.window += i64::from(by);
         self.window <= i64::from(HIGHEST)
@@ -69,7 +70,7 @@ impl Outbox {
         }
     }
 
-    /// Continues the bodies that were blocked.
+    /// Resumes buffering the request bodies that were blocked.
     pub(crate) fn resume(&mut self, calls: &mut Calls) {
         for _ in 0..self.waiting.len() {
             let Some(stream) = self.waiting.pop_front() else { return };

@@ -1,4 +1,5 @@
-//! Encodes request headers (HPACK, RFC 7541). After their first use on a connection, the fields take one byte each.
+//! Encodes request headers with HPACK (RFC 7541). Each field takes only one byte after its first
+//! use on a connection.
 
 use client::KEYSPACE;
 
@@ -11,7 +12,7 @@ pub(crate) enum Method {
     Delete,
     Compact,
     Grant,
-    /// A stream, which works like a unary call if it has one request.
+    /// A streaming RPC, which behaves like a unary call if only one request is sent.
     KeepAlive,
     Lock,
     Unlock,
@@ -36,9 +37,9 @@ impl Method {
     }
 }
 
-/// `:method: POST` and `:scheme: http` of the static table.
+/// The static table entries for `:method: POST` and `:scheme: http`.
 const POST_HTTP: [u8; 2] = [0x83, 0x86];
-/// Indexes of names in the static table.
+/// Static table indexes of header names.
 const AUTHORITY: usize = 1;
 const PATH: usize = 4;
 const CONTENT_TYPE: usize = 31;
@@ -46,7 +47,7 @@ const CONTENT_TYPE: usize = 31;
 const NEWEST: usize = 62;
 /// A dynamic table size update to 0.
 const NO_TABLE: u8 = 0x20;
-/// A table of this size holds all our entries.
+/// A dynamic table size that is large enough for all our entries.
 const TABLE: u32 = 4096;
 pub(crate) const AUTHORITY_MAX: usize = 1024;
 
@@ -65,13 +66,13 @@ pub(crate) struct Requests {
     keyspace: Option<String>,
     /// Our entries in the server's dynamic table, oldest first.
     table: Vec<Field>,
-    /// Whether the server keeps a table.
+    /// True if the server supports a large enough dynamic table.
     has_table: bool,
-    /// The next block must set the table size to 0.
+    /// True if the next header block must set the table size to 0.
     reset_pending: bool,
-    /// The reusable block of each method, or empty.
+    /// The cached header block for each method, or empty if there is none yet.
     ready: [Vec<u8>; METHODS],
-    /// A block that changes the table, and so cannot be reused.
+    /// The last header block that was built. It cannot be cached if it modifies the table.
     once: Vec<u8>,
 }
 
@@ -88,7 +89,8 @@ impl Requests {
         }
     }
 
-    /// Applies the server's table size. Once it has been too small, the table stays unused.
+    /// Applies the server's table size limit. If the limit is ever too small, the table is disabled
+    /// for the rest of the connection.
     pub(crate) fn fit(&mut self, table: u32) {
         if table < TABLE && self.has_table {
             self.has_table = false;
@@ -98,7 +100,8 @@ impl Requests {
         }
     }
 
-    /// The header block of the next request. Blocks must be sent in the order of these calls.
+    /// Returns the header block for the next request. Blocks must be sent in the order in which
+    /// they were returned.
     pub(crate) fn block(&mut self, method: Method) -> &[u8] {
         let at = method as usize;
         if self.ready.get(at).is_none_or(Vec::is_empty) {
@@ -123,7 +126,7 @@ impl Requests {
             self.put(Field::Keyspace);
         }
         if self.table.len() != known {
-            // A new entry shifts all indexes.
+            // Adding an entry shifts all indexes, which invalidates the cached blocks.
             self.ready.iter_mut().for_each(Vec::clear);
         } else if !reset && let Some(ready) = self.ready.get_mut(method as usize) {
             ready.clone_from(&self.once);
@@ -154,7 +157,7 @@ impl Requests {
     }
 }
 
-/// RFC 7541, section 5.1.
+/// Encodes an integer (RFC 7541, section 5.1).
 fn put_integer(out: &mut Vec<u8>, first: u8, prefix: u32, value: usize) {
     let most = (1usize << prefix) - 1;
     if value < most {
@@ -170,7 +173,7 @@ fn put_integer(out: &mut Vec<u8>, first: u8, prefix: u32, value: usize) {
     out.push(rest as u8);
 }
 
-/// RFC 7541, section 5.2, not compressed.
+/// Encodes a string literal without Huffman coding (RFC 7541, section 5.2).
 fn put_text(out: &mut Vec<u8>, text: &str) {
     put_integer(out, 0, 7, text.len());
     out.extend_from_slice(text.as_bytes());

@@ -1,20 +1,22 @@
-//! Decodes response headers. Almost every block equals the last successful one, which is cached.
+//! Decodes response headers. Nearly every header block is identical to the last successful one, so
+//! that block is cached.
 
 use crate::load::error::CallError;
 use loona_hpack::Decoder;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ResponseHeaders {
-    /// `:status`.
+    /// The `:status` pseudo-header.
     pub(crate) http: Option<u16>,
-    /// `grpc-status`.
+    /// The `grpc-status` header.
     pub(crate) grpc: Option<Result<u16, CallError>>,
 }
 
 const OK_HEADERS: ResponseHeaders = ResponseHeaders { http: Some(200), grpc: None };
 const OK_TRAILERS: ResponseHeaders = ResponseHeaders { http: None, grpc: Some(Ok(0)) };
 
-/// The cache works because the server may not use a dynamic table, so blocks are independent.
+/// A cache of decoded header blocks. Caching is safe because the server is not allowed to use a
+/// dynamic table, so each block can be decoded independently.
 #[derive(Debug, Default)]
 pub(crate) struct HeaderCache {
     /// The last blocks that decoded to `OK_HEADERS` and `OK_TRAILERS`.
@@ -43,7 +45,7 @@ impl HeaderCache {
 }
 
 impl ResponseHeaders {
-    /// A missing status is an error too.
+    /// Converts the gRPC status into a result. A missing status is also an error.
     pub(crate) fn status(&self) -> Result<(), CallError> {
         match self.grpc.unwrap_or(Err(CallError::BadResponse))? {
             0 => Ok(()),

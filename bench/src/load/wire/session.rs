@@ -1,7 +1,7 @@
-//! The client side of HTTP/2 without I/O.
+//! The client side of the HTTP/2 protocol, without any I/O.
 //!
-//! The server is untrusted: all input is bounded. A protocol violation is a `CallError::Connection`, after which the
-//! session must be dropped.
+//! The server is untrusted, so the size of all input is bounded. A protocol violation is reported
+//! as `CallError::Connection`, after which the session must be dropped.
 
 use super::calls::{CallInfo, Calls, Found, Stage};
 use super::frame::{
@@ -14,14 +14,14 @@ use super::settings::{Settings, put_preface};
 use crate::load::error::CallError;
 use bytes::Bytes;
 
-/// The maximum size of a response, and the receive window of a stream.
+/// The maximum response size, which is also the receive window of each stream.
 const RESPONSE_MAX: usize = 64 << 20;
 /// The receive window of the connection.
 const WINDOW: u32 = 64 << 20;
 /// The maximum size of a fragmented header block.
 const BLOCK_MAX: usize = 64 << 10;
 
-/// Receives the result of a call.
+/// A callback that receives the result of a call.
 pub(crate) trait OnEnd: FnMut(CallInfo, Result<&[u8], CallError>) {}
 impl<F: FnMut(CallInfo, Result<&[u8], CallError>)> OnEnd for F {}
 
@@ -34,7 +34,7 @@ pub(crate) struct Session {
     server: Settings,
     pub(crate) has_settings: bool,
     going_away: bool,
-    /// Bytes of DATA since our last WINDOW_UPDATE.
+    /// The number of DATA bytes received since we last sent a WINDOW_UPDATE.
     taken: u32,
     block: Option<Block>,
 }
@@ -78,7 +78,7 @@ impl Session {
         self.calls.len() == 0 && (self.going_away || self.calls.next().is_none())
     }
 
-    /// Begins a call. It must be [`Self::ready`].
+    /// Starts a call. The session must be [`Self::ready`].
     pub(crate) fn begin(&mut self, method: Method, body: Bytes, info: CallInfo) {
         let Some(stream) = self.calls.next() else { return };
         let block = self.requests.block(method);
@@ -92,7 +92,7 @@ impl Session {
         self.outbox.resume(&mut self.calls);
     }
 
-    /// Ends all calls in flight without a response.
+    /// Abandons all calls in flight, invoking `ends` for each one.
     pub(crate) fn abandon(&mut self, mut ends: impl FnMut(CallInfo)) {
         let open: Vec<u32> = self.calls.streams().collect();
         for stream in open {
@@ -102,7 +102,7 @@ impl Session {
         }
     }
 
-    /// Handles a frame.
+    /// Handles a frame from the server.
     pub(crate) fn take(
         &mut self,
         head: Head,
@@ -157,7 +157,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sends WINDOW_UPDATE when half of the window is used.
+    /// Sends a WINDOW_UPDATE once half of the receive window has been consumed.
     fn top_up(&mut self, length: usize) {
         self.taken += u32::try_from(length).unwrap_or_default();
         if self.taken >= WINDOW / 2 {
@@ -208,7 +208,8 @@ impl Session {
     ) -> Result<(), CallError> {
         let call = match self.calls.find(stream) {
             Found::Open(call) => call,
-            // Blocks are independent, so this one can be skipped.
+            // Header blocks do not depend on each other, so this one can be skipped without
+            // decoding it.
             Found::Closed => return Ok(()),
             Found::Idle => return Err(CallError::Connection),
         };
@@ -230,7 +231,8 @@ impl Session {
         Ok(())
     }
 
-    /// Ends a call, and cancels its stream unless both sides have finished (`last` for the server).
+    /// Completes a call, and cancels its stream unless both sides have finished sending. `last` is
+    /// true if the server has finished.
     fn end(
         &mut self,
         stream: u32,
@@ -275,7 +277,7 @@ impl Session {
         Ok(())
     }
 
-    /// Servers close a connection that does not acknowledge pings.
+    /// Acknowledges a ping. Servers close connections that fail to do so.
     fn on_ping(&mut self, head: Head, payload: &[u8]) -> Result<(), CallError> {
         if payload.len() != 8 {
             return Err(CallError::Connection);
@@ -287,7 +289,8 @@ impl Session {
         Ok(())
     }
 
-    /// Calls above the last stream id will get no response (section 6.8).
+    /// Fails all calls above the last stream ID, since the server will not respond to them (section
+    /// 6.8).
     fn on_go_away(
         &mut self,
         _head: Head,
@@ -322,9 +325,9 @@ impl Session {
     }
 }
 
-/// What follows the first header block of a response.
+/// The meaning of the first header block in a response.
 enum FirstHeaders {
-    /// It was an informational response (1xx).
+    /// An informational (1xx) response, so the final headers are still to come.
     Later,
     Body,
     Failed(CallError),

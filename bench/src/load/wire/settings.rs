@@ -44,7 +44,7 @@ impl Settings {
                 MAX_CONCURRENT_STREAMS => self.calls = value,
                 INITIAL_WINDOW_SIZE if value <= HIGHEST => self.window = value,
                 MAX_FRAME_SIZE if (16_384..=16_777_215).contains(&value) => {
-                    // Longer frames than the shortest maximum gain nothing.
+                    // Frames larger than the default maximum would not improve performance.
                     self.frame = LENGTH_MAX;
                 }
                 INITIAL_WINDOW_SIZE | MAX_FRAME_SIZE => return Err(CallError::Connection),
@@ -55,8 +55,8 @@ impl Settings {
     }
 }
 
-/// Writes the connection preface. Our settings disable push and the dynamic table, so that equal headers are equal
-/// bytes.
+/// Writes the connection preface. Our settings disable server push and the dynamic table, so that
+/// identical response headers always have identical encodings.
 pub(crate) fn put_preface(out: &mut Vec<u8>, stream_window: u32, connection_window: u32) {
     let ours = [(HEADER_TABLE_SIZE, 0), (ENABLE_PUSH, 0), (INITIAL_WINDOW_SIZE, stream_window)];
     out.extend_from_slice(PREFACE);

@@ -1,4 +1,5 @@
-//! Makes single calls of etcd's API, for workloads whose next request depends on the last response.
+//! Makes individual etcd API calls, for workloads in which each request depends on the previous
+//! response.
 
 use crate::load::error::CallError;
 use crate::load::request::response::unframed;
@@ -25,7 +26,7 @@ use tokio::time::timeout;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A request with one response.
+/// A unary request, with its method and response type.
 pub(crate) trait Request: Message {
     const METHOD: Method;
     type Response: Message + Default;
@@ -54,7 +55,7 @@ requests! {
 
 type Responder = oneshot::Sender<Result<Bytes, CallError>>;
 
-/// A connection that concurrent calls share. It never reconnects and never retries.
+/// A connection that can be shared by concurrent calls. It never reconnects or retries.
 pub(crate) struct Channel(mpsc::UnboundedSender<(Method, Bytes, Responder)>);
 
 impl Channel {
@@ -62,7 +63,7 @@ impl Channel {
         let connection = Connection::dial(endpoint, keyspace).await?;
         let (sender, queue) = mpsc::unbounded_channel();
         let mut driver = Driver { connection, queue, waiting: BTreeMap::new(), next_id: 0 };
-        // After an error the responders are dropped, which fails their calls.
+        // If the driver fails, it drops the responders, which fails their calls.
         spawn_local(poll_fn(move |cx| driver.poll(cx)));
         Ok(Self(sender))
     }
@@ -75,7 +76,7 @@ impl Channel {
         R::Response::decode(message).map_err(|_| CallError::BadResponse)
     }
 
-    /// Makes a put and returns its revision.
+    /// Sends a put and returns its revision.
     pub(crate) async fn put(&self, request: &PutRequest) -> Result<i64, CallError> {
         Ok(self.call(request).await?.header.ok_or(CallError::BadResponse)?.revision)
     }
@@ -85,13 +86,13 @@ impl Channel {
 struct Driver {
     connection: Connection,
     queue: mpsc::UnboundedReceiver<(Method, Bytes, Responder)>,
-    /// The calls in flight, by the id that is the `key` of their [`CallInfo`].
+    /// The calls in flight, keyed by the ID stored in the `key` field of their [`CallInfo`].
     waiting: BTreeMap<u64, Responder>,
     next_id: u64,
 }
 
 impl Driver {
-    /// Is ready when the channel is dropped or the connection has failed.
+    /// Drives the connection. Completes when the channel is dropped or the connection fails.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CallError>> {
         self.connection.receive(cx, |_, info, body| {
             if let Some(responder) = self.waiting.remove(&info.key) {

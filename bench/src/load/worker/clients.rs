@@ -1,4 +1,4 @@
-//! Closed loops of any operation on etcd's API. The first failed operation ends a run with an error.
+//! Runs arbitrary etcd API operations in a closed loop. A run fails as soon as any operation fails.
 
 use super::channel::Channel;
 use crate::load::plan::Plan;
@@ -11,29 +11,30 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// The bounds of a transaction of [`Clients::fill`]. etcd keeps 15,000 of them in memory, so they must be small.
+/// The size limits for each [`Clients::fill`] transaction. They must be small because etcd keeps
+/// 15,000 transactions in memory.
 const FILL_BYTES_MAX: usize = 32 << 10;
 const FILL_PUTS_MAX: usize = 100;
-/// The transactions of [`Clients::fill`] that are in flight.
+/// The number of concurrent [`Clients::fill`] transactions.
 const FILL_CLIENTS: usize = 32;
 
-/// When the clients stop starting operations.
+/// The condition under which clients stop starting new operations.
 #[derive(Clone, Copy)]
 pub(crate) enum Until {
     Count(u64),
     Elapsed(Duration),
 }
 
-/// One operation of one client.
+/// The context for a single operation by one client.
 #[derive(Clone, Copy)]
 pub(crate) struct Turn<'a> {
     pub(crate) channel: &'a Channel,
     pub(crate) client: u64,
-    /// Counts the operations of all clients, from 0 in each run.
+    /// The sequence number of the operation across all clients, starting at 0 in each run.
     pub(crate) number: u64,
 }
 
-/// The clients of a plan, with their connections.
+/// A plan's clients and their connections.
 pub(crate) struct Clients {
     pub(crate) plan: Plan,
     channels: Vec<Channel>,
@@ -47,19 +48,20 @@ impl Clients {
         Ok(Self { plan, channels })
     }
 
-    /// A connection for calls that are not measured.
+    /// Returns a connection for unmeasured calls.
     pub(crate) fn channel(&self) -> Result<&Channel> {
-        Ok(self.channels.first().ok_or("the plan has no endpoint")?)
+        Ok(self.channels.first().ok_or("no endpoints configured")?)
     }
 
-    /// Runs `operation` for the plan's time, after a warm-up of at most a quarter of that.
+    /// Runs `operation` for the plan's duration, after a warm-up of at most a quarter of that time.
     pub(crate) async fn measure(&self, operation: impl AsyncFn(Turn) -> Result) -> Result<Timing> {
         let [time, warmup] = [self.plan.seconds, self.plan.warmup].map(Duration::from_secs);
         self.run(Until::Elapsed(warmup.min(time / 4)), &operation).await?;
         self.run(Until::Elapsed(time), &operation).await
     }
 
-    /// Runs `operation` in all clients. The timing ends with the last operation, so it suits slow ones too.
+    /// Runs `operation` on all clients. The measurement lasts until the last operation completes,
+    /// so this is also accurate for slow operations.
     pub(crate) async fn run(
         &self,
         until: Until,
@@ -92,7 +94,8 @@ impl Clients {
         stopwatch.stop()
     }
 
-    /// Writes each of the plan's keys once. It uses transactions, which take a fraction of the time of single puts.
+    /// Writes each key in the plan once. Keys are batched in transactions, which is much faster
+    /// than individual puts.
     pub(crate) async fn fill(&self) -> Result {
         let Plan { keys, val_size, .. } = self.plan;
         let batch = self.fill_batch();
@@ -104,23 +107,23 @@ impl Clients {
         self.run_with(FILL_CLIENTS, Until::Count(keys.div_ceil(batch)), write).await.map(drop)
     }
 
-    /// The values that [`Self::fill`] writes, by the number of their key.
+    /// Returns the values that [`Self::fill`] writes, indexed by key number.
     pub(crate) fn filled_values(&self) -> Vec<Bytes> {
         let value = value(self.plan.val_size, false);
         (0..self.plan.keys).map(|key| distinct(&value, key / self.fill_batch())).collect()
     }
 
-    /// The number of keys that one transaction fills.
+    /// Returns the number of keys in each fill transaction.
     fn fill_batch(&self) -> u64 {
         (FILL_BYTES_MAX / self.plan.val_size.max(1)).clamp(1, FILL_PUTS_MAX) as u64
     }
 }
 
-/// Counts the keys of the load generator, fails unless there are `expected`, and returns the store's revision.
+/// Checks that exactly `expected` benchmark keys exist, and returns the current revision.
 pub(crate) async fn check_count(channel: &Channel, expected: u64) -> Result<i64> {
     let response = channel.call(&RangeRequest { count_only: true, ..all_keys() }).await?;
     if response.count != expected as i64 || !response.kvs.is_empty() {
-        return Err(format!("{} keys were counted instead of {expected}", response.count).into());
+        return Err(format!("expected {expected} keys, found {}", response.count).into());
     }
-    Ok(response.header.ok_or("a response has no header")?.revision)
+    Ok(response.header.ok_or("response is missing its header")?.revision)
 }

@@ -1,6 +1,8 @@
-//! A worker drives one connection and all its calls in one task, so a burst of responses wakes it once.
+//! Load workers. Each worker drives one connection and all of its calls from a single task, so a
+//! burst of responses causes only one wakeup.
 //!
-//! `channel` and `clients` run operations of several calls. It may use `request`, `stats` and `wire`.
+//! `channel` and `clients` run operations that consist of several calls. This module may use
+//! `request`, `stats` and `wire`.
 
 pub(crate) mod channel;
 pub(crate) mod clients;
@@ -19,7 +21,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use timer::Timer;
 
-/// How long to wait before a broken connection is dialled again.
+/// How long to wait before reconnecting after a connection fails.
 const REDIAL_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -42,7 +44,7 @@ enum Exit {
 }
 
 impl Worker {
-    /// Runs until all due operations have ended, or until the deadline.
+    /// Runs until all scheduled operations have completed or the deadline passes.
     pub(crate) async fn run(mut self, deadline: Instant) {
         if tokio::time::timeout_at(deadline.into(), self.work()).await.is_err() {
             self.give_up();
@@ -66,7 +68,7 @@ impl Worker {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exit> {
-        // Responses first, because they free slots.
+        // Process responses first, since they free up slots for new calls.
         let received = self.collect(cx);
         let over = received.is_ok() && self.begin(cx);
         let Some(connection) = &mut self.connection else { return Poll::Ready(Exit::Broken) };
@@ -90,11 +92,12 @@ impl Worker {
         })
     }
 
-    /// Starts the due operations while slots are free. Returns true if none will ever be due again.
+    /// Starts the operations that are due, as long as there are free slots. Returns true if there
+    /// are no operations left to start.
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(connection) = &mut self.connection else { return false };
         let mut now = Instant::now();
-        // The server may limit the streams of a connection.
+        // The server may limit the number of concurrent streams per connection.
         while connection.calls() < self.slots && connection.ready() {
             match self.pace.take(now) {
                 Next::Begin(due) => {

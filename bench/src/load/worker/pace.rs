@@ -1,21 +1,22 @@
-//! Decides when operations start.
+//! Decides when each operation starts.
 //!
-//! At a fixed rate, latency counts from an operation's intended start, which does not move when the server is slow.
-//! This avoids coordinated omission.
+//! In fixed-rate mode, latency is measured from an operation's scheduled start time, even if a slow
+//! server delays the actual start. This avoids coordinated omission.
 
 use std::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub(crate) enum Pace {
-    /// Closed loop: whenever a slot is free, until the end.
+    /// Closed loop: start an operation whenever a slot is free, until `end`.
     Closed { end: Instant },
-    /// Closed loop, for a number of operations.
+    /// Closed loop with a fixed number of operations.
     Count { left: u64 },
-    /// Open loop: on schedule, until the end.
+    /// Open loop: start operations on a fixed schedule, until `end`.
     Open { schedule: Schedule, end: Instant },
 }
 
-/// A worker's operation `next` is number `next * workers + worker` of the whole run.
+/// One worker's share of a fixed-rate schedule. The worker's operation `next` is operation
+/// `next * workers + worker` of the whole run.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     pub(crate) start: Instant,
@@ -27,14 +28,14 @@ pub(crate) struct Schedule {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// Start an operation with this intended start time.
+    /// Start an operation that was scheduled for the given time.
     Begin(Instant),
     Wait(Instant),
     Over,
 }
 
 impl Pace {
-    /// Takes the next start, if it is due.
+    /// Returns what to do next, and advances the schedule if an operation is due.
     pub(crate) fn take(&mut self, now: Instant) -> Next {
         match self {
             Self::Closed { end } if now < *end => Next::Begin(now),
@@ -86,13 +87,13 @@ mod tests {
     }
 
     #[test]
-    fn a_late_start_keeps_its_intended_time() {
+    fn a_late_start_keeps_its_scheduled_time() {
         let start = Instant::now();
         let mut pace = open(start, 0, 1, 10);
         let ms = |ms| start + Duration::from_millis(ms);
         assert_eq!(due(&mut pace, start), [ms(0)]);
         assert_eq!(pace.take(ms(3)), Next::Wait(ms(10)));
-        // After a pause of 45 ms four are due, each with its own start time.
+        // After a 45 ms pause, four operations are due, each with its original start time.
         assert_eq!(due(&mut pace, ms(45)), [ms(10), ms(20), ms(30), ms(40)]);
     }
 

@@ -1,4 +1,5 @@
-//! A precise timer. Tokio's has a resolution of 1 ms, which would add to the measured latency.
+//! A high-resolution timer. The Tokio timer has a resolution of 1 ms, which would inflate the
+//! measured latency.
 
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
@@ -17,14 +18,17 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    #[expect(deprecated, reason = "the unsafe successor wants the promise that OwnedFd is by type")]
+    #[expect(
+        deprecated,
+        reason = "the replacement is unsafe, and OwnedFd already meets its contract"
+    )]
     pub(crate) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let fd = timerfd_create(TimerfdClockId::Monotonic, flags)?;
         Ok(Self { fd: AsyncFd::new(fd)?, set_for: None })
     }
 
-    /// Ready at `at`.
+    /// Returns `Poll::Ready` once the time `at` has been reached.
     pub(crate) fn poll_until(&mut self, at: Instant, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.set_for != Some(at) {
             self.set(at.saturating_duration_since(Instant::now()))?;
@@ -66,11 +70,11 @@ mod tests {
     #[test]
     fn the_timer_is_never_early_and_can_be_reused() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("a runtime").block_on(async {
-            let mut timer = Timer::new().expect("a timer");
+        runtime.expect("failed to build runtime").block_on(async {
+            let mut timer = Timer::new().expect("failed to create timer");
             for _ in 0..3 {
                 let at = Instant::now() + Duration::from_millis(2);
-                std::future::poll_fn(|cx| timer.poll_until(at, cx)).await.expect("it rings");
+                std::future::poll_fn(|cx| timer.poll_until(at, cx)).await.expect("timer failed");
                 assert!(Instant::now() >= at);
             }
         });

@@ -1,4 +1,4 @@
-//! The servers and agents of one system, and the faults that they suffer.
+//! Runs the servers and agents of one system, and injects faults into them.
 
 use crate::harness::cluster::{Cluster, Node, System, ask, client};
 use crate::harness::consul::{self, FOR_LOAD};
@@ -16,7 +16,8 @@ use xtask::{Result, shell};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const SERVICES: usize = 50;
-/// The host whose DNS is asked, the one at which Consul caches answers, and the one that fails.
+/// The roles of the hosts. The observer receives the DNS queries, the caching host has the Consul
+/// DNS cache enabled, and the victim is the one that fails.
 pub(super) const OBSERVER: usize = 1;
 pub(super) const CACHING: usize = 2;
 pub(super) const VICTIM: usize = 3;
@@ -30,7 +31,7 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Returns when every service is in the catalog.
+    /// Starts the servers and agents, and waits until every service is in the catalog.
     pub(super) fn start(setup: &Setup, subject: Subject) -> Result<Self> {
         let (program, servers) = match subject {
             Subject::Trimaran => (setup.trimaran()?, start_servers(setup)?),
@@ -50,7 +51,8 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Both systems read the same services, each with a TCP check every ten seconds.
+    /// Starts the agent on one host. Both systems use the same service definitions, each with a TCP
+    /// check that runs every ten seconds.
     fn start_agent(&self, host: usize) -> Result<Node> {
         let data = self.agents.dir.join(format!("h{host}"));
         let address = ip(host);
@@ -85,14 +87,14 @@ impl Fleet {
     }
 
     fn server(&self) -> Result<&Node> {
-        Ok(self.servers.nodes.first().ok_or("there is no server")?)
+        Ok(self.servers.nodes.first().ok_or("no servers are running")?)
     }
 
     fn at_server(&self, path: &str) -> Result<Value> {
         get(&self.server()?.address(0), path)
     }
 
-    /// The status of each node's own check, and the index of its last change.
+    /// Returns the status and modify index of each node's `serfHealth` check.
     pub(super) fn node_checks(&self) -> Result<BTreeMap<String, String>> {
         let all = self.at_server("/v1/health/state/any?filter=CheckID==serfHealth")?;
         let text = |check: &Value, name| check.get(name).map(Value::to_string).unwrap_or_default();
@@ -102,15 +104,17 @@ impl Fleet {
         Ok(all.as_array().into_iter().flatten().map(describe).collect())
     }
 
-    /// The time from `start` until the observer's DNS names so many hosts for a service.
+    /// Waits until a DNS lookup on the observer returns `hosts` addresses for a service. Returns
+    /// the seconds elapsed since `start`.
     pub(super) fn seconds_until_dns_has(&self, hosts: usize, start: Instant) -> Result<f64> {
         let has_them = || dns::count(&dns_address(OBSERVER), 0).ok().filter(|it| *it == hosts);
-        self.agents.wait(&format!("name {hosts} hosts in DNS"), has_them)?;
+        self.agents.wait(&format!("return {hosts} hosts in DNS"), has_them)?;
         Ok(start.elapsed().as_secs_f64())
     }
 
-    /// Restores a backup that lacks a service. The time runs from the end of the restore, and so includes the start of our
-    /// servers.
+    /// Restores a backup that is missing a service, and returns the seconds until the service is
+    /// back in the catalog. Timing starts when the restore completes, so for Trimaran it includes
+    /// server startup.
     pub(super) fn seconds_to_repair_restore(&mut self, round: usize) -> Result<f64> {
         let backup = self.agents.dir.join("backup");
         let http = self.server()?.address(0);
@@ -146,10 +150,10 @@ pub(super) fn start_servers(setup: &Setup) -> Result<Cluster> {
     Cluster::launch(setup, System::Trimaran, "--insecure", &["--listen-consul-urls=http"])
 }
 
-/// The JSON of a successful response.
+/// Sends a GET request and parses the response body as JSON.
 pub(super) fn get(address: &str, path: &str) -> Result<Value> {
     let response = ask(address, &format!("GET {path} HTTP/1.0\r\n\r\n"))?;
-    let (_, body) = response.split_once("\r\n\r\n").ok_or("a response has no body")?;
+    let (_, body) = response.split_once("\r\n\r\n").ok_or("response has no body")?;
     Ok(serde_json::from_str(body).map_err(|_| format!("{path}: {response:.300}"))?)
 }
 
@@ -161,7 +165,7 @@ fn dns_address(host: usize) -> String {
     format!("{}:{DNS_PORT}", ip(host))
 }
 
-/// Runs `work` on a thread in the network of a host.
+/// Runs `work` on a new thread in the given host's network namespace.
 pub(super) fn on_host(host: usize, work: impl FnOnce() -> Result<f64> + Send) -> Result<f64> {
     let network = fs::File::open(format!("/run/netns/n{host}"))?;
     let there = || {
@@ -170,10 +174,10 @@ pub(super) fn on_host(host: usize, work: impl FnOnce() -> Result<f64> + Send) ->
         work().map_err(|why| why.to_string())
     };
     Ok(std::thread::scope(|scope| scope.spawn(there).join())
-        .map_err(|_| "the load has panicked")??)
+        .map_err(|_| "the load thread panicked")??)
 }
 
-/// Drops all packets from and to a host. To the others, it has lost its power.
+/// Drops all packets to and from a host. To the other hosts, this looks like a power failure.
 pub(super) fn cut_off(host: usize) -> Result {
     shell::capture(&mut shell::command(&format!("bridge link set dev n{host} state 0"))).map(drop)
 }

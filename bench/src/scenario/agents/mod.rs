@@ -1,7 +1,9 @@
-//! Compares the agents with Consul's: three servers, and three hosts with 50 services each.
+//! Compares Trimaran agents with Consul agents, using three servers and three hosts with 50
+//! services each.
 //!
-//! The hosts are the machines of `tests/machines.sh`, among which the command runs itself again. `fleet` starts one system
-//! there, and `idle` measures many agents without processes.
+//! The hosts are network namespaces created by `tests/machines.sh`, and the command re-executes
+//! itself inside that environment. `fleet` runs one system there, and `idle` measures a large
+//! number of simulated agents.
 
 mod fleet;
 mod idle;
@@ -18,21 +20,21 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use xtask::{Result, shell};
 
-/// Longer than either system takes to give a host up.
+/// The duration of a partition. It is longer than either system takes to mark a host as failed.
 const PARTITION: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Partitions and restores of each system
+    /// Number of partitions and restores for each system
     #[arg(long, default_value_t = 3)]
     times: usize,
-    /// Seconds of each DNS load
+    /// Duration of each DNS measurement, in seconds
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Seconds of full load on Trimaran, in which no host may be taken for dead
+    /// How long to run Trimaran at full load. No host may be marked as failed during this time
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     steady: u64,
-    /// Number of idle agents that the load generator plays
+    /// Number of idle agents to simulate
     #[arg(long, default_value_t = 5000)]
     idle: u32,
     /// Measure only this system
@@ -40,7 +42,7 @@ pub(crate) struct Args {
     only: Option<Subject>,
 }
 
-/// The medians of one system, by the names of their rows.
+/// The median results for one system, with their table row labels.
 type Figures = Vec<(&'static str, f64)>;
 
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
@@ -70,7 +72,8 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     under_load
 }
 
-/// The programs are built and installed first, because the machines reach no network.
+/// Re-executes this command inside `tests/machines.sh`. The binaries are built and installed first,
+/// because that environment has no internet access.
 fn run_among_machines(setup: &Setup) -> Result {
     let mut command = Command::new(shell::root().join("tests/machines.sh"));
     command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
@@ -83,13 +86,13 @@ fn measure(fleet: &mut Fleet, args: &Args) -> Result<Figures> {
         eprintln!("{name}: {runs:.2?}");
         figures.push((name, median(runs)));
     };
-    // Every check has run by then.
+    // Wait until every health check has run at least once.
     sleep(Duration::from_secs(15));
     let sizes: Vec<u64> = fleet.agents.nodes.iter().map(|it| memory(it.pid())).collect();
     add("memory of an agent, MiB", vec![mean_mib(&sizes)]);
     let rates = |host| (0..3).map(|_| dns_rate(host, args.seconds)).collect::<Result<_>>();
-    add("DNS answers a second", rates(OBSERVER)?);
-    add("the same, with Consul's `use_cache`", rates(CACHING)?);
+    add("DNS responses per second", rates(OBSERVER)?);
+    add("DNS responses per second, with `use_cache` in Consul", rates(CACHING)?);
     let mut deaths = Vec::new();
     let mut returns = Vec::new();
     for round in 0..args.times {
@@ -99,7 +102,8 @@ fn measure(fleet: &mut Fleet, args: &Args) -> Result<Figures> {
         sleep(PARTITION.saturating_sub(start.elapsed()));
         fleet::reconnect(VICTIM)?;
         returns.push(fleet.seconds_until_dns_has(HOSTS, Instant::now())?);
-        // The next death begins at another moment of the heartbeat, and after all have heard of the return.
+        // Wait for all nodes to see the host return. Vary the delay so that each failure occurs at
+        // a different point in the heartbeat cycle.
         sleep(Duration::from_millis(5000 + (1000 * round / args.times) as u64));
     }
     add("from a host's death until it leaves DNS, s", deaths);
@@ -109,7 +113,8 @@ fn measure(fleet: &mut Fleet, args: &Args) -> Result<Figures> {
     Ok(figures)
 }
 
-/// The queries come from the agent's own host, as those of an application do. Other sources have a limit.
+/// Measures DNS responses per second. The queries are sent from the agent's own host, as an
+/// application's would be, because other sources are rate-limited.
 fn dns_rate(host: usize, seconds: u64) -> Result<f64> {
     let flags = format!("put --clients 64 --conns 64 --keys {SERVICES} --seconds {seconds}");
     let mut plan = Plan::from_args(&flags)?;
@@ -119,7 +124,7 @@ fn dns_rate(host: usize, seconds: u64) -> Result<f64> {
     })
 }
 
-/// Fails if the status of a node's own check has changed under load.
+/// Runs the servers at full load, and fails if any node's health status changes.
 fn steady(fleet: &Fleet, seconds: u64) -> Result {
     let before = fleet.node_checks()?;
     let mut plan = Plan::from_args(&format!("put --clients 256 --conns 256 --seconds {seconds}"))?;
@@ -127,10 +132,14 @@ fn steady(fleet: &Fleet, seconds: u64) -> Result {
     let rate = Timing::of(&closed::measure(&plan, &http::put(plan.val_size))?)?.per_second;
     let after = fleet.node_checks()?;
     if before != after {
-        return Err(format!("a host was taken for dead: {before:?} became {after:?}").into());
+        return Err(format!(
+            "a host was incorrectly marked as failed: node checks changed from {before:?} to \
+             {after:?}"
+        )
+        .into());
     }
     println!(
-        "{seconds} s at {rate:.0} puts a second: none of {} hosts was taken for dead\n",
+        "ran for {seconds} s at {rate:.0} puts/s; none of the {} hosts was marked as failed\n",
         after.len()
     );
     Ok(())

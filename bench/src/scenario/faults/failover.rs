@@ -1,7 +1,7 @@
-//! Measures how long writes are unavailable after the leader is killed or frozen.
+//! Measures how long writes are unavailable after the leader is killed or paused.
 //!
-//! The clusters run side by side with the same default timeouts, and lose their leaders in turn. Before each fault, all
-//! members are back and up to date.
+//! Both clusters run at the same time with the same default timeouts, and faults alternate between
+//! them. Before each fault, all members must be running and caught up.
 
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::compaction::with_compactions;
@@ -16,10 +16,11 @@ const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Faults of each kind for each system
+    /// Number of faults of each type for each system
     #[arg(long, default_value_t = 20)]
     times: usize,
-    /// Then run Trimaran under full load for this long; fail if a put fails or the leader changes
+    /// Afterwards, run Trimaran at full load for this long, and fail if any put fails or the leader
+    /// changes
     #[arg(long, value_name = "SECONDS")]
     steady: Option<u64>,
     #[command(flatten)]
@@ -40,12 +41,16 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     println!("new terms: {}", last_term - term);
     println!("leader changes: {}", last_changes - changes);
     if last_term > term || last_changes > changes || report.errors > 0 {
-        return Err(format!("the cluster was not steady\n{}", cluster.log_tails()).into());
+        return Err(format!(
+            "the cluster had failed puts or a leader change under load\n{}",
+            cluster.log_tails()
+        )
+        .into());
     }
     compacted
 }
 
-/// The term, and the most leader changes that a member has seen.
+/// Returns the current term and the highest number of leader changes seen by any member.
 fn leadership(cluster: &Cluster) -> Result<(u64, f64)> {
     let term = cluster.wait_until_converged()?.term;
     let mut changes = 0.0;
@@ -87,7 +92,8 @@ fn compare(setup: &Setup, times: usize, systems: &[System<'_>]) -> Result {
     Ok(())
 }
 
-/// Signals the leader, measures the outage, and brings the member back.
+/// Sends a signal to the leader, measures the outage in milliseconds, and then restarts or resumes
+/// that member.
 pub(in crate::scenario) fn outage_ms(cluster: &mut Cluster, signal: Signal) -> Result<f64> {
     cluster.wait_until_converged()?;
     let pid = cluster.leader()?.pid();

@@ -1,4 +1,5 @@
-//! Measures how long writes pause while a cluster with data grows from one member to three.
+//! Measures how long writes stall while a cluster that contains data grows from one member to
+//! three.
 
 use crate::harness::cluster::{Cluster, LARGEST_QUOTA, NODES, System};
 use crate::harness::results::{median, rotated};
@@ -12,7 +13,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// How long the writer runs before the growth, to show the pauses that the machine causes by itself.
+/// How long to write before adding members, to measure the stalls that occur on this machine
+/// anyway.
 const BASELINE: Duration = Duration::from_secs(3);
 const ETCD_ADD_DELAY: Duration = Duration::from_secs(6);
 const FILL_CLIENTS: usize = 256;
@@ -22,34 +24,35 @@ pub(crate) struct Args {
     /// Number of keys
     #[arg(long, default_value_t = 300_000)]
     keys: u64,
-    /// Size of a value
+    /// Size of each value
     #[arg(long, value_name = "BYTES", default_value_t = 1_000)]
     val_size: usize,
-    /// Runs of each row, each with a new cluster
+    /// Number of runs for each method. Each run uses a new cluster
     #[arg(long, default_value_t = 3)]
     times: usize,
 }
 
-/// A way to add a member.
+/// A method of adding a member.
 struct Method {
     name: &'static str,
     system: System<'static>,
     is_learner: bool,
 }
 
-/// A plain `member add` stops an etcd of one member until the second has the data, so a learner is its best way.
+/// The methods to compare. etcd is only measured with learners, because a plain `member add` makes
+/// a single-member etcd cluster unavailable until the new member has caught up.
 const METHODS: [Method; 3] = [
     Method { name: "trimaran, --join", system: System::Trimaran, is_learner: false },
     Method { name: "trimaran, learner", system: System::Trimaran, is_learner: true },
     Method { name: "etcd, learner", system: System::Etcd, is_learner: true },
 ];
 
-#[derive(Debug)]
 struct Growth {
     method: &'static str,
     baseline_pause: Duration,
     pause: Duration,
-    /// The time from the start of each new member until it votes and serves, summed.
+    /// The time from starting a new member until it is a serving voter, summed over the new
+    /// members.
     took: Duration,
 }
 
@@ -58,7 +61,10 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     for round in 0..args.times {
         for method in rotated(&METHODS, round) {
             let run = measure(setup, args, method)?;
-            eprintln!("{run:.1?}");
+            let Growth { method, baseline_pause, pause, took } = &run;
+            eprintln!(
+                "{method}: longest pause {pause:.1?} (baseline {baseline_pause:.1?}), grew in {took:.1?}"
+            );
             runs.push(run);
         }
     }
@@ -91,7 +97,8 @@ fn measure(setup: &Setup, args: &Args, method: &Method) -> Result<Growth> {
     let mut took = Duration::ZERO;
     let mut pause = Duration::ZERO;
     while cluster.nodes.len() < NODES {
-        // The five seconds for which etcd refuses a `member add` after a member has connected do not count.
+        // etcd rejects `member add` for five seconds after a member connects. Exclude that wait
+        // from the measurement.
         if method.system == System::Etcd {
             thread::sleep(ETCD_ADD_DELAY);
         }
@@ -103,7 +110,7 @@ fn measure(setup: &Setup, args: &Args, method: &Method) -> Result<Growth> {
     Ok(Growth { method: method.name, baseline_pause, pause, took })
 }
 
-/// Writes random values, because a store may compress others, or keep equal ones only once.
+/// Fills the store with random values, so that it cannot compress or deduplicate them.
 async fn fill(endpoint: &str, args: &Args) -> Result {
     let client = &Client::builder([endpoint]).timeout(Duration::from_secs(60)).build()?.plain();
     let mut random = Prng::new(1);
@@ -118,7 +125,7 @@ async fn fill(endpoint: &str, args: &Args) -> Result {
     Ok(())
 }
 
-/// Returns the time from the start of the new member until it votes and serves.
+/// Adds a member, and returns the time from starting it until it is a serving voter.
 fn add_voter(cluster: &mut Cluster, method: &Method) -> Result<Duration> {
     let learner = if method.is_learner { Some(cluster.add_learner()?) } else { None };
     let started = Instant::now();

@@ -1,16 +1,17 @@
-//! Measures the effect of slow links and disks, by running the scenes of `crates/cli/tests/suite/links` with both systems.
+//! Measures the impact of slow network links and disks, by running the scenarios in
+//! `crates/cli/tests/suite/links` against both systems.
 
 use crate::harness::setup::Setup;
 use xtask::{Result, shell};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Scenes, separated by commas: narrow, narrow-stall, thin-stall, lost-200, lost-500, lost-1000, lost-1500, jump,
-    /// bytes-2, bytes-100, bytes-300, reads-30, reads-100, reads-300, reads-500, reads-jitter, catch-up,
-    /// catch-up-load, forgotten, cut, hung-disk
+    /// Comma-separated list of scenarios: narrow, narrow-stall, thin-stall, lost-200, lost-500,
+    /// lost-1000, lost-1500, jump, bytes-2, bytes-100, bytes-300, reads-30, reads-100, reads-300,
+    /// reads-500, reads-jitter, catch-up, catch-up-load, forgotten, cut, hung-disk
     #[arg(default_value = "all")]
     scenes: String,
-    /// Systems, separated by commas: raft, paxos, zab, etcd
+    /// Comma-separated list of systems: raft, paxos, zab, etcd
     #[arg(long, value_name = "SYSTEMS", default_value = "raft,etcd")]
     of: String,
 }

@@ -1,4 +1,5 @@
-//! Measures what a dead leader, a lost node, new members, and slow links and disks cost.
+//! Measures the impact of leader failures, node replacements, membership changes, and slow network
+//! links and disks.
 
 pub(crate) mod failover;
 pub(crate) mod grow;

@@ -1,4 +1,5 @@
-//! Measures how long it takes to restore the replicas of a lost node that held a gibibyte, and the effect on latency.
+//! Measures how long it takes to rebuild the replicas of a failed node that held 1 GiB, and how
+//! this affects latency.
 
 use crate::harness::cluster::client;
 use crate::harness::dev::{Dev, DevNode};
@@ -13,9 +14,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// How long the cluster waits before it replaces a node.
+/// How long the cluster waits before replacing a failed node.
 const GRACE: Duration = Duration::from_secs(10);
-/// The load during the measurement, as a share of the maximum throughput.
+/// The load during the measurement, as a fraction of the maximum throughput.
 const LOAD_SHARE: f64 = 0.3;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -29,7 +30,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let flags = format!("--with replace-after={GRACE:?} --with quota-backend-bytes=8589934592");
     let dev = Dev::start(setup, "replace", &format!("--direct -n 4 {flags}"))?;
     let mut nodes = dev.nodes()?;
-    let DevNode { name: victim, pid, .. } = nodes.pop().ok_or("`dev list` lists no node")?;
+    let DevNode { name: victim, pid, .. } = nodes.pop().ok_or("`dev list` returned no nodes")?;
     let endpoints = nodes.iter().map(|node| node.endpoint.as_str()).collect::<Vec<_>>().join(",");
     client(&dev.trimaran, &endpoints, "keyspace create data --shards 12 --replicas 3")?;
     let load = args.load.over("put --keyspace data --keys 1400000 --val-size 1024 --seconds 40");
@@ -49,13 +50,14 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let during = during.map_err(|_| "the load generator panicked")??;
     print!("during the replacement:\n{during}");
     let seconds = restored?.duration_since(killed + GRACE).as_secs_f64();
-    println!("seconds after the grace period: {seconds:.2}");
+    println!("recovery time after the grace period: {seconds:.2} s");
     let ratio = during.latency_us.p99 / before.latency_us.p99;
-    println!("p99, during / before: {ratio:.2}");
+    println!("p99 latency ratio (during / before): {ratio:.2}");
     Ok(())
 }
 
-/// Returns the time at which no shard is on the victim or moving.
+/// Waits until no shard is assigned to the victim or still moving, and returns the time at which
+/// that happened.
 fn wait_until_restored(trimaran: &Path, endpoints: &str, victim: &str) -> Result<Instant> {
     let start = Instant::now();
     while start.elapsed() < TIMEOUT {
@@ -64,7 +66,7 @@ fn wait_until_restored(trimaran: &Path, endpoints: &str, victim: &str) -> Result
             return Ok(Instant::now());
         }
     }
-    Err(format!("the replicas are not restored after {TIMEOUT:?}").into())
+    Err(format!("replicas were not rebuilt within {TIMEOUT:?}").into())
 }
 
 fn is_restored(json: &str, victim: &str) -> Result<bool> {

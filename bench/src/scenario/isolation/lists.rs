@@ -1,4 +1,4 @@
-//! Lists of 20 MB through etcd's API.
+//! Generates load with 20 MB range reads through the etcd API.
 
 use crate::load::plain::closed::Outcomes;
 use crate::load::plan::Plan;
@@ -11,7 +11,7 @@ use client::wire::RangeRequest;
 use std::sync::atomic::{AtomicBool, Ordering};
 use xtask::Result;
 
-/// The listed keys begin above those of the measured client.
+/// The first listed key number. It is higher than any key used by the measured client.
 const FIRST: u64 = 1_000_000;
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 2048;
@@ -26,7 +26,7 @@ pub(super) fn fill(endpoint: &str) -> Result {
     block_on(async { Clients::connect(plan).await?.run(Until::Count(KEYS), write).await.map(drop) })
 }
 
-/// Two clients list all keys again and again, until `is_over`.
+/// Runs two clients that repeatedly list all keys until `is_over` is set.
 pub(super) fn flood(endpoint: &str, is_over: &AtomicBool) -> Result<Outcomes> {
     let request = RangeRequest { range_end: key(FIRST + KEYS).into(), ..range(FIRST, false) };
     let client = async || -> Result<u64> {
@@ -34,7 +34,7 @@ pub(super) fn flood(endpoint: &str, is_over: &AtomicBool) -> Result<Outcomes> {
         let mut served = 0;
         while !is_over.load(Ordering::Relaxed) {
             if channel.call(&request).await?.kvs.len() as u64 != KEYS {
-                return Err("a list is incomplete".into());
+                return Err("a list response is missing keys".into());
             }
             served += 1;
         }

@@ -1,4 +1,4 @@
-//! The costliest requests of ZooKeeper and Consul, and the data that they need.
+//! Defines the most expensive ZooKeeper and Consul requests, and loads the data they operate on.
 
 use crate::harness::cluster::Cluster;
 use crate::load::plain::call::Call;
@@ -9,26 +9,26 @@ use serde_json::{Value, json};
 use std::thread;
 use xtask::Result;
 
-/// The children of one znode, the other znodes, and Consul's keys.
+/// The size of each data set: the children of one znode, the top-level znodes, and the Consul keys.
 pub(super) const ROWS: u64 = 50_000;
-/// The instances of one service on one node of Consul's catalog.
+/// The number of service instances registered on a single node in the Consul catalog.
 const INSTANCES: u64 = 20_000;
-/// The first of the znodes and keys that get the largest values.
+/// The first key number for the znodes and keys that hold maximum-size values.
 const FIRST_LARGE: u64 = 80_000_000;
 pub(super) const LARGE_KEYS: u64 = zookeeper::BATCH;
 const ZNODE_BYTES_MAX: usize = 1_000_000;
 const CONSUL_VALUE_BYTES_MAX: usize = 512 << 10;
-/// The most that the server accepts.
+/// The maximum number of operations that the server accepts in one request.
 const SETS_IN_MULTI: u64 = 8192;
 const OPERATIONS_IN_TXN: usize = 128;
-/// The sessions that watch one znode during `zk-events`.
+/// The number of sessions that watch the same znode during `zk-events`.
 const WATCHERS: usize = 600;
 
 pub(super) const EVENTS: &str = "zk-events";
 pub(super) const UNDONE: &str = "consul-undone";
 const WATCHED: u64 = ROWS - 1;
 
-/// The position of an API's listener among those of a node.
+/// An API, numbered by the index of its listener on each node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Api {
     ZooKeeper,
@@ -70,8 +70,9 @@ pub(super) const LOADS: [Load; 10] = [
     },
 ];
 
-/// Runs `work` while many sessions have a persistent watch on one znode that they may not read. Each change is checked for
-/// each of them, but they get no event, and so are not closed for being slow.
+/// Runs `work` while many sessions hold a persistent watch on a znode that they are not allowed to
+/// read. The server must check permissions for every session on every change. No events are
+/// delivered, so the sessions are not closed as slow consumers.
 pub(super) fn with_watchers<T>(
     cluster: &Cluster,
     work: impl FnOnce() -> Result<T> + Send,
@@ -81,11 +82,11 @@ where
 {
     for_each_key(&plan(cluster, Api::ZooKeeper, 1, 1)?, &zookeeper::forbid_reading(WATCHED))?;
     let watchers = plan(cluster, Api::ZooKeeper, WATCHERS, WATCHERS as u64)?;
-    // `work` needs a runtime of its own, and so another thread.
+    // `work` starts its own async runtime, so it must run on a separate thread.
     hold(&watchers, &zookeeper::add_watch(WATCHED), || {
         let work = || work().map_err(|error| error.to_string());
         Ok(thread::scope(|scope| scope.spawn(work).join())
-            .map_err(|_| "the load has panicked")??)
+            .map_err(|_| "the load thread panicked")??)
     })
 }
 
@@ -96,7 +97,7 @@ pub(super) fn plan(cluster: &Cluster, api: Api, conns: usize, keys: u64) -> Resu
     Ok(plan)
 }
 
-/// Sends `call` for the numbers below `count`.
+/// Sends `call` once for each key number in `0..count`.
 fn send(cluster: &Cluster, api: Api, count: u64, call: Call) -> Result {
     for_each_key(&plan(cluster, api, 12, count)?, &call)
 }
@@ -133,7 +134,8 @@ fn set_large_znode() -> Call {
     zookeeper::set(ZNODE_BYTES_MAX).shifted(FIRST_LARGE)
 }
 
-/// A transaction that keeps changing a check of the node that has all instances.
+/// Builds a transaction that repeatedly toggles a health check on the node that has all service
+/// instances.
 fn toggle_node_check() -> Call {
     let set = |status| {
         let check = json!({ "Node": "host", "CheckID": "disk", "Name": "disk", "Status": status });
@@ -144,7 +146,7 @@ fn toggle_node_check() -> Call {
     http::custom("PUT", "/v1/txn", move |_| body.clone())
 }
 
-/// A transaction that deletes all keys, and is then undone.
+/// Builds a transaction that deletes all keys and then fails, which forces a rollback.
 fn delete_and_fail() -> Call {
     let op = |verb, key| json!({ "KV": { "Verb": verb, "Key": key } });
     let body = json!([op("delete-tree", "bench/"), op("get", "missing")]).to_string();

@@ -1,7 +1,8 @@
-//! Measures what the costliest requests of other users do to an etcd client of the same cluster.
+//! Measures how expensive requests from other users affect an etcd client on the same cluster.
 //!
-//! The client sends small requests at a fixed rate, first alone and then beside each load in turn. `loads` has the loads
-//! of ZooKeeper and Consul, and `lists` that of etcd's API.
+//! The client sends small requests at a fixed rate, first on an idle cluster and then alongside
+//! each background load in turn. `loads` defines the ZooKeeper and Consul loads, and `lists`
+//! defines the etcd load.
 
 mod lists;
 mod loads;
@@ -21,26 +22,27 @@ use std::thread;
 use std::time::Instant;
 use xtask::Result;
 
-/// Puts beside lists of znodes at the client's node, relative to the same lists at another node.
+/// Measures puts while znodes are listed on the client's node, compared with listing them on a
+/// different node.
 const SAME_NODE: &str = "zk-same-node";
-/// Gets beside lists of 20 MB.
+/// Measures gets while other clients run 20 MB range reads.
 const ETCD_LISTS: &str = "etcd-lists";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The loads to run [default: all]
+    /// Background loads to run [default: all]
     #[arg(value_parser = names())]
     loads: Vec<String>,
-    /// Duration of each load
+    /// Duration of each load, in seconds
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Connections of a load that is spread over the nodes
+    /// Number of connections for loads that are spread across all nodes
     #[arg(long, default_value_t = 12)]
     conns: usize,
-    /// Number of runs of each build, each in a new cluster
+    /// Number of runs for each build. Each run uses a new cluster
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     pairs: u64,
-    /// Alternate with this other build of Trimaran
+    /// Alternate runs with this other Trimaran binary
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
 }
@@ -55,7 +57,7 @@ impl Args {
     }
 }
 
-/// The client's latency beside a load, and what that load has achieved.
+/// The client's latency under a background load, and the throughput of that load.
 struct Loaded {
     latency: Latency,
     served_per_second: f64,
@@ -63,7 +65,7 @@ struct Loaded {
     memory_mib: f64,
 }
 
-/// One run of one load.
+/// The results of one run with one background load.
 struct Sample {
     load: &'static str,
     build: &'static str,
@@ -71,7 +73,7 @@ struct Sample {
     reference: Latency,
 }
 
-const HEADER: &str = "| load | build | its requests/s | of which failed | p50, ms | reference | ratio \
+const HEADER: &str = "| load | build | load requests/s | failed/s | p50, ms | reference | ratio \
                       | p99, ms | reference | ratio | MiB |\n\
                       |---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
@@ -87,7 +89,8 @@ const COLUMNS: [fn(&Sample) -> f64; 9] = [
     |it| it.loaded.memory_mib,
 ];
 
-/// A line of the table, with the medians of these runs of one load and build.
+/// Formats a table row with the medians of the given runs, which must all have the same load and
+/// build.
 fn line(runs: &[&Sample]) -> String {
     let Some(Sample { load, build, .. }) = runs.first() else { return String::new() };
     let medians = COLUMNS.map(|column| median(runs.iter().copied().map(column).collect()));
@@ -106,7 +109,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         for &system in rotated(&builds, pair) {
             let build = system.name();
             let name = format!("pair {} of {}, {build}", pair + 1, args.pairs);
-            eprintln!("{name}: writing the data");
+            eprintln!("{name}: loading data");
             let cluster = &Cluster::launch(setup, system, &timeout, &listeners)?;
             let mut run = Run { args, cluster, build, samples: &mut samples, errors: 0 };
             if let Err(error) = run.measure() {
@@ -125,17 +128,17 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     if !problems.is_empty() {
         return Err(problems.join("\n").into());
     }
-    println!("\nNo request of the etcd client failed, and no group had a new leader.");
+    println!("\nNo etcd client requests failed, and there were no leader changes.");
     Ok(())
 }
 
-/// All loads on one cluster.
+/// A run of all selected loads against one cluster.
 struct Run<'a> {
     args: &'a Args,
     cluster: &'a Cluster,
     build: &'static str,
     samples: &'a mut Vec<Sample>,
-    /// The failed requests of the etcd client.
+    /// The number of failed etcd client requests.
     errors: u64,
 }
 
@@ -171,13 +174,13 @@ impl Run<'_> {
         let errors = self.errors;
         if errors > 0 || new_leaders > 0 {
             return Err(
-                format!("{errors} failed requests, {new_leaders} reports of a new leader").into()
+                format!("{errors} failed requests, {new_leaders} leader change events").into()
             );
         }
         Ok(())
     }
 
-    /// Writes only the data that the selected loads need.
+    /// Loads only the data that the selected loads need.
     fn fill(&self, loads: &[&Load]) -> Result {
         loads::wait_until_serving(self.cluster)?;
         if self.args.wants(SAME_NODE) || loads.iter().any(|load| load.api == Api::ZooKeeper) {
@@ -193,7 +196,7 @@ impl Run<'_> {
         self.cluster.settle()
     }
 
-    /// Runs the etcd client with these arguments of `bench load`.
+    /// Runs the etcd client with the given `bench load` arguments.
     fn client(&mut self, workload: &str) -> Result<Latency> {
         let flags = format!("--rate 200 --conns 1 --keys 1000 --seconds {}", self.args.seconds);
         let report = self.cluster.load(&format!("{workload} {flags}"))?;
@@ -213,7 +216,7 @@ impl Run<'_> {
             let load = scope.spawn(|| flood(&is_over));
             let (latency, peaks) = peak_memory(&self.cluster.pids(), || self.client(workload));
             is_over.store(true, Ordering::Relaxed);
-            let outcomes = load.join().map_err(|_| "the load has panicked")??;
+            let outcomes = load.join().map_err(|_| "the load thread panicked")??;
             let seconds = start.elapsed().as_secs_f64();
             Ok(Loaded {
                 latency: latency?,
@@ -232,7 +235,7 @@ impl Run<'_> {
 
     fn record(&mut self, load: &'static str, loaded: Loaded, reference: Latency) -> Result {
         if loaded.served_per_second == 0.0 && load != UNDONE {
-            return Err(format!("no request of {load} was served").into());
+            return Err(format!("all {load} requests failed").into());
         }
         let sample = Sample { load, build: self.build, loaded, reference };
         eprint!("{}", line(&[&sample]));
@@ -241,9 +244,9 @@ impl Run<'_> {
     }
 }
 
-/// What the members have reported about new leaders of any group.
+/// Returns the leader election events that the members have recorded, for all groups.
 fn leader_events(cluster: &Cluster) -> Result<BTreeSet<String>> {
     let events = cluster.client("events --code leader --limit 0 -w json")?;
     let events: BTreeSet<_> = events.lines().map(String::from).collect();
-    Ok(Some(events).filter(|it| !it.is_empty()).ok_or("the members report no leader")?)
+    Ok(Some(events).filter(|it| !it.is_empty()).ok_or("no leader events found")?)
 }

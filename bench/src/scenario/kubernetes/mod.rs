@@ -1,6 +1,7 @@
-//! Compares Trimaran with etcd under the steady load of a large Kubernetes cluster, at fixed rates.
+//! Compares Trimaran with etcd under the steady, fixed-rate load of a large Kubernetes cluster.
 //!
-//! `resource` has the keys and requests, `schedule` says when they are due, `traffic` sends them, and `watch` checks their events.
+//! `resource` defines the keys and requests, `schedule` decides when to send them, `traffic` sends
+//! them, and `watch` checks the resulting events.
 
 mod resource;
 mod schedule;
@@ -23,23 +24,23 @@ use xtask::Result;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Number of runs of each system
+    /// Number of runs for each system
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     pairs: u64,
     /// Measure only one system
     #[arg(long, value_enum, value_name = "SYSTEM")]
     only: Option<Subject>,
-    /// Compare with this other build of Trimaran instead of etcd
+    /// Compare with this other Trimaran binary instead of etcd
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
     #[command(flatten)]
     shape: Shape,
 }
 
-/// One run of one system.
+/// The results of one run against one system.
 struct Run {
     measured: Measured,
-    /// The means of the nodes' peaks.
+    /// The peak memory usage in MiB, averaged across the nodes.
     anonymous_mib: f64,
     resident_mib: f64,
 }
@@ -51,9 +52,9 @@ struct Row {
 
 const ROWS: [Row; 9] = [
     Row { name: "all", sample: |run| latency("updates and gets", run.measured.small) },
-    Row { name: "lease", sample: |run| latency("updates of a lease", run.measured.leases) },
-    Row { name: "update", sample: |run| latency("updates of an object", run.measured.updates) },
-    Row { name: "get", sample: |run| latency("gets of an object", run.measured.gets) },
+    Row { name: "lease", sample: |run| latency("lease updates", run.measured.leases) },
+    Row { name: "update", sample: |run| latency("object updates", run.measured.updates) },
+    Row { name: "get", sample: |run| latency("object gets", run.measured.gets) },
     Row { name: "event", sample: |run| latency("events", run.measured.events) },
     Row { name: "list", sample: |run| latency("paged lists", run.measured.lists) },
     Row { name: "compaction", sample: |run| latency("compactions", run.measured.compactions) },
@@ -94,9 +95,12 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     }
     if !errors.is_empty() {
         println!("\n{}", errors.join("\n"));
-        return Err("FAILED: the latencies omit these requests and events".into());
+        return Err(
+            "FAILED: the requests and events above failed, and are not included in the latencies"
+                .into(),
+        );
     }
-    println!("\nNo request failed, and no event was missed.");
+    println!("\nNo requests failed, and no events were missed.");
     Ok(())
 }
 
@@ -115,7 +119,7 @@ fn measure(setup: &Setup, system: System<'_>, shape: &Shape) -> Result<Run> {
     })
 }
 
-/// A percentile is left out if there are too few requests for it.
+/// Builds a latency sample. Percentiles are omitted if there are too few requests to compute them.
 fn latency(what: &str, latency: Latency) -> Sample {
     let millis = |micros: f64, needed| if latency.count < needed { f64::NAN } else { micros / 1e3 };
     let name = format!("{} {what}: p50", count(latency.count));
@@ -127,10 +131,15 @@ fn latency(what: &str, latency: Latency) -> Sample {
 
 fn cpu(run: &Run) -> Sample {
     Sample::new("CPU time of all nodes per second", Unit::Millis, run.measured.server_cores * 1e3)
-        .with("of the load generator", Unit::Millis, run.measured.client_cores * 1e3)
+        .with(
+            "CPU time of the load generator per second",
+            Unit::Millis,
+            run.measured.client_cores * 1e3,
+        )
 }
 
-/// etcd maps its database, so its resident size includes page cache that Trimaran's does not.
+/// Builds a memory sample, with and without mapped files. etcd memory-maps its database, so its
+/// resident size includes page cache, while Trimaran's does not.
 fn memory(run: &Run) -> Sample {
     let sample = Sample::new("peak memory of a node", Unit::Mebibytes, run.anonymous_mib);
     sample.with("with mapped files", Unit::Mebibytes, run.resident_mib)

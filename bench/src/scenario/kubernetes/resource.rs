@@ -1,4 +1,5 @@
-//! The objects of one kind, and the requests that an API server makes for them. Every response is checked.
+//! Models one Kubernetes resource type and the requests that an API server makes for it. Every
+//! response is verified.
 
 use crate::load::error::CallError;
 use crate::load::request::workload::{distinct, scattered, swap_key, value};
@@ -13,28 +14,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex;
 
 const KEY_BYTES: usize = 65;
-/// The page size of Kubernetes' clients.
+/// The page size used by Kubernetes clients.
 const PAGE: i64 = 500;
 
 pub(super) struct Resource {
     pub(super) prefix: &'static str,
     sizes: Range<usize>,
     letters: Bytes,
-    /// An update holds the lock of its object, so that the next one cannot conflict with it.
+    /// The state of each object. Updates hold the object's lock, so that they cannot conflict with
+    /// each other.
     revisions: Vec<Mutex<Stored>>,
     writes: AtomicU64,
 }
 
-/// What the client knows of an object.
+/// The client's view of an object.
 #[derive(Default)]
 struct Stored {
-    /// 0 before it exists.
+    /// The last known revision, or 0 if the object does not exist yet.
     revision: i64,
-    /// The last update has failed, and may have changed the revision.
+    /// True if the last update failed with an unknown outcome, so the revision may have changed.
     is_uncertain: bool,
 }
 
-/// The object's revision in the response to an update whose comparison has failed.
+/// Returns the object's current revision from the response to a failed compare-and-swap.
 fn found_revision(response: &TxnResponse) -> Option<i64> {
     match &response.responses.first()?.response {
         Some(Response::ResponseRange(range)) => Some(range.kvs.first()?.mod_revision),
@@ -43,7 +45,8 @@ fn found_revision(response: &TxnResponse) -> Option<i64> {
 }
 
 impl Resource {
-    /// The Lease objects of nodes. They are ordinary keys, and use none of etcd's leases.
+    /// Creates the resource for node Lease objects. These are ordinary keys and do not use etcd
+    /// leases.
     pub(super) fn leases(count: u64) -> Self {
         Self::new("/registry/leases/kube-node-lease/", 450..550, count)
     }
@@ -62,7 +65,7 @@ impl Resource {
         self.revisions.len() as u64
     }
 
-    /// Keys sort as their numbers do.
+    /// Returns the key for an object. Keys sort in the same order as their numbers.
     fn key(&self, number: u64) -> Bytes {
         let name = format!("{}group-{:06}/name-{:03}-", self.prefix, number / 1000, number % 1000);
         format!("{name:x<KEY_BYTES$}").into()
@@ -90,14 +93,14 @@ impl Resource {
                 *stored = Stored { revision, is_uncertain: false };
                 return Ok(revision);
             }
-            // Like an API server, it repeats the update with the revision that it has found.
+            // Retry the update with the current revision, as an API server would.
             stored.revision =
                 found_revision(&response).filter(|_| may_conflict).ok_or(CallError::BadResponse)?;
             may_conflict = false;
         }
     }
 
-    /// Makes a linearizable read of an object, and returns the store's revision.
+    /// Performs a linearizable read of an object, and returns the current store revision.
     pub(super) async fn read(&self, channel: &Channel, number: u64) -> Result<i64, CallError> {
         let request = RangeRequest { key: self.key(number), ..Default::default() };
         let response = channel.call(&request).await?;
@@ -107,7 +110,7 @@ impl Resource {
         Ok(response.header.ok_or(CallError::BadResponse)?.revision)
     }
 
-    /// Lists these objects in pages, all at the revision of the first page.
+    /// Lists the given objects page by page, reading all pages at the revision of the first one.
     pub(super) async fn list(
         &self,
         channel: &Channel,
@@ -139,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_65_bytes_and_sort_as_their_numbers() {
+    fn keys_are_65_bytes_and_sort_in_numeric_order() {
         for resource in [Resource::leases(0), Resource::pods(0)] {
             let keys = [0, 9, 10, 999, 1000, 50_000].map(|number| resource.key(number));
             assert!(keys.is_sorted_by(|left, right| left < right));

@@ -1,4 +1,5 @@
-//! Says when requests are due, and starts each one then, whether or not earlier ones have ended.
+//! Schedules requests and starts each one on time, without waiting for earlier requests to
+//! complete.
 
 use crate::load::error::CallError;
 use crate::load::stats::recorder::{Kind, Recorder, Success};
@@ -9,7 +10,8 @@ use std::future::poll_fn;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// The time of a run. The warm-up lasts from `start` to `from`.
+/// The timeline of a run. The warm-up lasts from `start` to `from`, and the measurement from `from`
+/// to `end`.
 #[derive(Clone, Copy)]
 pub(super) struct Schedule {
     pub(super) start: Instant,
@@ -17,7 +19,8 @@ pub(super) struct Schedule {
     pub(super) end: Instant,
 }
 
-/// How a request, or the delivery of an event, has ended. A write that succeeds has its revision.
+/// The outcome of a request or an event delivery. For a successful write, the result is its
+/// revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Outcome {
     pub(super) due: Instant,
@@ -26,7 +29,8 @@ pub(super) struct Outcome {
 }
 
 impl Schedule {
-    /// One random moment in each interval. At exact intervals, requests of different kinds would always coincide.
+    /// Yields one random time in each interval. Without jitter, different types of requests would
+    /// always coincide.
     pub(super) fn jittered(self, interval: Duration, seed: u64) -> impl Iterator<Item = Instant> {
         let mut random = Prng::new(seed);
         self.moments(interval, move || {
@@ -34,7 +38,7 @@ impl Schedule {
         })
     }
 
-    /// The middle of each interval.
+    /// Yields the midpoint of each interval.
     pub(super) fn regular(self, interval: Duration) -> impl Iterator<Item = Instant> {
         self.moments(interval, move || interval / 2)
     }
@@ -48,7 +52,7 @@ impl Schedule {
         all.take_while(move |due| *due < self.end)
     }
 
-    /// Records the latency of what was due after the warm-up, and all errors.
+    /// Records the latency of requests scheduled after the warm-up, and all errors.
     pub(super) fn record(self, outcomes: &[&[Outcome]]) -> Recorder {
         let mut recorder = Recorder::new(self.from, self.end);
         for outcome in outcomes.iter().copied().flatten() {
@@ -61,7 +65,8 @@ impl Schedule {
     }
 }
 
-/// Starts `request` with the next number at each of the moments, and waits until all have ended.
+/// Starts a sequentially numbered `request` at each of the given times, and waits for all of them
+/// to complete.
 pub(super) async fn open_loop(
     moments: impl Iterator<Item = Instant>,
     request: impl AsyncFn(u64) -> Result<i64, CallError>,

@@ -1,4 +1,5 @@
-//! Sends the requests of three API servers, one at each member, and measures them.
+//! Simulates the traffic of three API servers, each connected to a different member, and measures
+//! its latency.
 
 use super::resource::Resource;
 use super::schedule::{Outcome, Schedule, open_loop};
@@ -25,34 +26,34 @@ use xtask::Result;
 const SECOND: Duration = Duration::from_secs(1);
 /// How often a kubelet renews its lease.
 const RENEWAL: Duration = Duration::from_secs(10);
-/// How long after the last response an event may still arrive.
+/// How long to wait for outstanding events after the last response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size of the Kubernetes cluster, and its rates.
+/// The size and request rates of the simulated Kubernetes cluster.
 #[derive(clap::Args)]
 pub(super) struct Shape {
-    /// Duration of each measurement
+    /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 20, value_parser = positive())]
     seconds: u32,
-    /// Seconds of load before it
+    /// Duration of the warm-up before each measurement, in seconds
     #[arg(long, default_value_t = 3, value_parser = positive())]
     warmup: u32,
-    /// Nodes of Kubernetes; each updates its lease every ten seconds
+    /// Number of Kubernetes nodes. Each one renews its lease every ten seconds
     #[arg(long, default_value_t = 5000, value_parser = positive())]
     nodes: u32,
-    /// Objects of 5 to 15 kB
+    /// Number of objects, each 5 to 15 kB in size
     #[arg(long, default_value_t = 50_000, value_parser = positive())]
     objects: u32,
-    /// Updates of objects per second, and as many gets
+    /// Number of object updates per second. Gets run at the same rate
     #[arg(long, default_value_t = 100, value_parser = positive())]
     rate: u32,
-    /// Objects in a list, which reads pages of 500
+    /// Number of objects in each list. Lists are read in pages of 500
     #[arg(long, default_value_t = 2000, value_parser = positive())]
     listed: u32,
-    /// Interval of the lists
+    /// Interval between lists
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = positive())]
     list_every: u32,
-    /// Interval of the compactions; each keeps the history of one interval
+    /// Interval between compactions. Each compaction retains one interval of history
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = positive())]
     compact_every: u32,
 }
@@ -63,7 +64,7 @@ fn positive() -> RangedU64ValueParser<u32> {
 
 /// The result of a run.
 pub(super) struct Measured {
-    /// Leases, updates and gets together.
+    /// The combined latency of lease updates, object updates and gets.
     pub(super) small: Latency,
     pub(super) leases: Latency,
     pub(super) updates: Latency,
@@ -76,7 +77,7 @@ pub(super) struct Measured {
     pub(super) client_cores: f64,
 }
 
-/// The updates of one resource, and their events at all members.
+/// The outcomes of the updates to one resource, and of their watch events on all members.
 struct Updates {
     writes: Vec<Outcome>,
     events: Vec<Outcome>,
@@ -91,7 +92,7 @@ impl Members {
         Ok(Self(try_join_all(dials).await?))
     }
 
-    /// The members take requests in turn.
+    /// Returns the connection for a request, distributing requests round-robin across the members.
     fn channel(&self, number: u64) -> Result<&Channel, CallError> {
         self.0.get(number as usize % self.0.len()).ok_or(CallError::Connect)
     }
@@ -105,7 +106,8 @@ pub(super) struct Traffic<'a> {
 }
 
 impl<'a> Traffic<'a> {
-    /// Creates all objects, each with its own request. Batches would inflate etcd's memory, which holds its last entries.
+    /// Creates all objects, using one request per object. Batching would inflate etcd's memory
+    /// usage, since etcd keeps its most recent log entries in memory.
     pub(super) fn fill(shape: &'a Shape, cluster: &'a Cluster) -> Result<Self> {
         let leases = Resource::leases(shape.nodes.into());
         let pods = Resource::pods(shape.objects.into());
@@ -114,7 +116,8 @@ impl<'a> Traffic<'a> {
         block_on(async {
             let clients = Clients::connect(plan).await?;
             for resource in [&pods, &leases] {
-                // Objects are not created in the order of their keys, so a list does not read the files in sequence.
+                // Create the objects out of key order, so that lists do not benefit from sequential
+                // disk reads.
                 let create = async |turn: Turn<'_>| {
                     resource.write(turn.channel, scattered(turn.number, resource.count())).await?;
                     Ok(())
@@ -133,7 +136,8 @@ impl<'a> Traffic<'a> {
         let servers = self.cluster.pids();
         let client = [std::process::id()];
         thread::scope(|scope| {
-            // On the same thread, the decoding of a page would count as latency of the other requests.
+            // Run lists on a separate thread. Otherwise, the time to decode a page would add to the
+            // latency of other requests.
             let lister = scope.spawn(|| block_on(self.list(schedule)));
             let (leases, pods, gets, compactions, server_cores, client_cores) = block_on(async {
                 tokio::try_join!(
@@ -145,7 +149,7 @@ impl<'a> Traffic<'a> {
                     cores_used(&client, schedule),
                 )
             })?;
-            let lists = lister.join().map_err(|_| "the lists have panicked")??;
+            let lists = lister.join().map_err(|_| "the list thread panicked")??;
             let small = [&leases.writes[..], &pods.writes, &gets].concat();
             let events = [leases.events, pods.events].concat();
             let latency = |outcomes: &[Outcome]| schedule.record(&[outcomes]).all();
@@ -164,7 +168,7 @@ impl<'a> Traffic<'a> {
         })
     }
 
-    /// Updates each object in turn, while each member has a watch of all.
+    /// Updates each object in turn, while watching the whole resource on every member.
     async fn update(
         &self,
         resource: &Resource,
@@ -189,7 +193,7 @@ impl<'a> Traffic<'a> {
     async fn read(&self, schedule: Schedule) -> Result<Vec<Outcome>> {
         let members = Members::dial(self.cluster).await?;
         let count = self.pods.count();
-        // The offset keeps the gets away from the objects that were just updated.
+        // Offset the gets so that they do not read objects that were just updated.
         let read = async |number| {
             self.pods.read(members.channel(number)?, scattered(number + count / 2, count)).await
         };
@@ -207,7 +211,8 @@ impl<'a> Traffic<'a> {
         open_loop(schedule.regular(SECOND * self.shape.list_every), list).await
     }
 
-    /// Compacts at the revision that was current at the previous compaction, as Kubernetes does.
+    /// Periodically compacts to the revision that was current at the previous compaction, as
+    /// Kubernetes does.
     async fn compact(&self, schedule: Schedule) -> Result<Vec<Outcome>> {
         let members = Members::dial(self.cluster).await?;
         let previous = Cell::new(self.leases.read(members.channel(0)?, 0).await?);
@@ -221,7 +226,7 @@ impl<'a> Traffic<'a> {
     }
 }
 
-/// The mean number of cores that these processes use after the warm-up.
+/// Returns the mean number of cores used by the given processes during the measurement.
 async fn cores_used(pids: &[u32], schedule: Schedule) -> Result<f64> {
     sleep_until(schedule.from.into()).await;
     let before = cpu::used(pids)?;

@@ -1,4 +1,5 @@
-//! The watch that fills an API server's cache, and the check that it has received each write once and in order.
+//! Simulates the watch that feeds an API server's cache, and checks that it receives each write
+//! exactly once and in order.
 
 use super::schedule::Outcome;
 use crate::load::error::CallError;
@@ -19,7 +20,7 @@ struct Arrival {
 pub(super) struct Watch(mpsc::UnboundedReceiver<Arrival>);
 
 impl Watch {
-    /// Watches a prefix with previous values, as Kubernetes does, and waits for the confirmation.
+    /// Watches a prefix with `prev_kv` enabled, as Kubernetes does, and waits for confirmation.
     pub(super) async fn open(endpoint: &str, keys: &str) -> Result<Self, CallError> {
         let request =
             WatchCreateRequest { prev_kv: true, progress_notify: true, ..prefix(keys.as_bytes()) };
@@ -42,7 +43,8 @@ impl Watch {
         Ok(Self(arrivals))
     }
 
-    /// Waits for the events of these writes until the deadline. An event is due when its write was.
+    /// Collects the events for the given writes until the deadline. Event latency is measured from
+    /// the write's scheduled start time.
     pub(super) async fn deliveries(
         mut self,
         writes: &[Outcome],
@@ -64,7 +66,7 @@ fn match_events(writes: &[Outcome], arrivals: &[Arrival]) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     let mut newest = 0;
     for &Arrival { revision, has_previous, at } in arrivals {
-        // A write that has failed may have an event too.
+        // An event may have no matching write, since a failed write may still have been applied.
         let write = expected.remove(&revision);
         if revision <= newest || !has_previous {
             outcomes.push(Outcome { due: at, ended: at, result: Err(CallError::Watch) });

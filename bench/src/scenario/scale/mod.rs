@@ -1,5 +1,5 @@
-//! Measures what many shards and many nodes cost. Each row has a cluster of its own, except that `nodes` and `join`
-//! share one.
+//! Measures the cost of large numbers of shards and nodes. Each benchmark uses its own cluster,
+//! except for `nodes` and `join`, which share one.
 
 mod nodes;
 mod observe;
@@ -10,18 +10,19 @@ use crate::harness::setup::{LoadFlags, Setup};
 use clap::ValueEnum;
 use xtask::Result;
 
-/// The size of a large keyspace.
+/// The number of shards in a large keyspace.
 const SHARDS: usize = 1000;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The rows to measure [default: all]
+    /// Benchmarks to run [default: all]
     #[arg(value_enum)]
     rows: Vec<Row>,
-    /// Rounds of puts for each keyspace of the row `put`
+    /// Number of rounds for each keyspace in the `put` benchmark
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Cluster sizes of the row `nodes`, ascending; in `join`, one more node joins the last
+    /// Cluster sizes for the `nodes` benchmark, in ascending order. `join` adds one node to the
+    /// largest cluster
     #[arg(long, value_name = "COUNT,…", value_delimiter = ',', default_value = "3,10,30")]
     nodes: Vec<usize>,
     #[command(flatten)]
@@ -30,19 +31,19 @@ pub(crate) struct Args {
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq)]
 enum Row {
-    /// CPU time of a put with 64 and 200 active shards, compared with one
+    /// CPU time per put with 64 and 200 active shards, compared with a single shard
     Put,
-    /// CPU time of a range with limit 1 over 1,000 shards
+    /// CPU time of a range read with limit 1 across 1,000 shards
     Range,
-    /// Latency of writes after SIGSTOP of a node that leads a quarter of 1,000 shards
+    /// Write latency after pausing a node that leads a quarter of 1,000 shards
     Freeze,
     /// Time to create 1,000 shards
     Create,
-    /// Time to replace 800 almost empty replicas of a dead node
+    /// Time to rebuild the 800 nearly empty replicas of a failed node
     Rebuild,
-    /// CPU time, memory, connections and traffic of a node in clusters of several sizes
+    /// Per-node CPU time, memory, connections and traffic at several cluster sizes
     Nodes,
-    /// Replicas that move when one more node joins
+    /// Number of replicas that move when a node joins
     Join,
 }
 

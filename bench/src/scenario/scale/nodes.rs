@@ -1,5 +1,5 @@
-//! The rows `nodes` and `join`: what a node costs as one cluster grows. At each size, a node has the same number of
-//! replicas.
+//! The `nodes` and `join` benchmarks, which measure per-node costs as a cluster grows. The number
+//! of replicas per node is the same at every cluster size.
 
 use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
 use crate::harness::cluster::{Cluster, Node, memory};
@@ -14,10 +14,10 @@ use xtask::Result;
 const SHARDS_PER_NODE: usize = 10;
 const IDLE_TIME: Duration = Duration::from_secs(5);
 
-/// Rebalancing has ended when no shard has moved for this long.
+/// Rebalancing is considered complete once no shard has moved for this long.
 const CALM_TIME: Duration = Duration::from_secs(3);
 
-/// Measures the row `nodes` if `costs`, and the row `join` if `joins`.
+/// Runs the `nodes` benchmark if `costs` is true, and the `join` benchmark if `joins` is true.
 pub(super) fn run(
     setup: &Setup,
     load: &LoadFlags,
@@ -38,21 +38,22 @@ pub(super) fn run(
         observe::create_filled(&cluster, SHARDS_PER_NODE * size)?;
         if costs {
             leader = metadata_leader(&cluster)?.or(leader);
-            idle.push((size, idle_costs(&cluster, leader.ok_or("no metadata leader is known")?)?));
-            // A fixed rate that two cores sustain with thirty nodes.
+            idle.push((size, idle_costs(&cluster, leader.ok_or("no metadata leader found")?)?));
+            // Use a fixed rate that is low enough for thirty nodes on two cores.
             let puts = load.over(&format!("put --keyspace {KEYSPACE} --rate 500 --seconds 3"));
             let cpu = cluster.load(&puts)?.server_cpu_us;
-            println!("nodes: {size}: CPU of all nodes for a put, at 500 a second: {cpu:.0} µs");
+            println!("nodes: {size}: total CPU time per put at 500 puts/s: {cpu:.0} µs");
         }
     }
     if let [(few, least), .., (many, most)] = idle.as_slice() {
         let ratio = most / least;
-        println!("nodes: idle CPU of a node, among {many} / among {few}: {ratio:.2}");
+        println!("nodes: idle CPU per node, {many} nodes / {few} nodes: {ratio:.2}");
     }
     if joins { join(&mut cluster) } else { Ok(()) }
 }
 
-/// The position of the metadata leader in `cluster.nodes`, if the first node's recent events name one.
+/// Returns the index of the metadata leader in `cluster.nodes`, or `None` if the first node's
+/// recent events do not mention one.
 fn metadata_leader(cluster: &Cluster) -> Result<Option<usize>> {
     let node = observe::first_node(cluster)?;
     let events = block_on(async {
@@ -63,13 +64,14 @@ fn metadata_leader(cluster: &Cluster) -> Result<Option<usize>> {
     Ok(observe::member_ids(cluster)?.into_iter().position(|it| Some(it) == id))
 }
 
-/// Prints what an idle node uses, and returns its mean share of a core, in percent.
+/// Prints the resource usage of idle nodes, and returns their mean CPU usage as a percentage of one
+/// core.
 fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
     let each = |value: &dyn Fn(&Node) -> Result<f64>| -> Result<Vec<f64>> {
         cluster.nodes.iter().map(value).collect()
     };
     let sent = || each(&|node| node.metric("etcd_network_peer_sent_bytes_total"));
-    // The scrapes are outside the interval of the CPU time.
+    // Scrape metrics outside the CPU measurement, so that scraping is not counted.
     let sent_before = sent()?;
     let sent_start = Instant::now();
     let clocks = cluster.pids().into_iter().map(|pid| CpuClock::start(vec![pid]));
@@ -86,7 +88,7 @@ fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
         ("idle CPU, % of a core", &cpu),
         ("resident memory, MiB", &resident),
         ("open sockets", &sockets),
-        ("bytes sent to peers in a second", &sent),
+        ("bytes sent to peers per second", &sent),
     ] {
         let size = all.len();
         let of_leader = all.get(leader).unwrap_or(&f64::NAN);
@@ -95,20 +97,21 @@ fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
     Ok(mean(&cpu))
 }
 
-/// The growth of each counter in a second.
+/// Returns the per-second rate of increase of each counter.
 fn rates(before: &[f64], after: &[f64], start: Instant) -> Vec<f64> {
     let seconds = start.elapsed().as_secs_f64();
     before.iter().zip(after).map(|(before, after)| (after - before) / seconds).collect()
 }
 
-/// The connections of a process, and its few listeners.
+/// Returns the number of open sockets in a process, including its few listeners.
 fn sockets(pid: u32) -> Result<usize> {
     let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
     let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
     Ok(targets.filter(|it| it.to_string_lossy().starts_with("socket:")).count())
 }
 
-/// Counts every replica that is assigned to a node for the first time, also one that moves again later.
+/// Adds a node and counts the replicas that move. Every new replica assignment is counted, even if
+/// the replica later moves again.
 fn join(cluster: &mut Cluster) -> Result {
     observe::settle(cluster)?;
     let replicas = |shards: &[client::own::Shard]| -> BTreeSet<(u64, u64)> {
@@ -132,6 +135,6 @@ fn join(cluster: &mut Cluster) -> Result {
     let moved = seen.len() - before.len();
     let share = before.len() as f64 / size as f64;
     let ratio = moved as f64 / share;
-    println!("join: node {size}: {moved} replicas moved / its share of {share:.1}: {ratio:.2}");
+    println!("join: node {size}: {moved} replicas moved / fair share of {share:.1}: {ratio:.2}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Sets up keyspaces, and reads the placement of their shards and the CPU time of their nodes.
+//! Helpers for creating keyspaces and for observing shard placement and CPU time.
 
 use crate::harness::cluster::{Cluster, Node, System};
 use crate::harness::setup::Setup;
@@ -12,33 +12,36 @@ use std::time::Duration;
 use std::{fs, thread};
 use xtask::Result;
 
-/// The keyspace of most rows.
+/// The keyspace that most of the benchmarks use.
 pub(super) const KEYSPACE: &str = "many";
 
-/// Often enough for times of seconds, and seldom enough to add little load.
+/// The polling interval. It is short enough to measure durations of a few seconds, but long enough
+/// to add little load.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Idle shards are quiescent after this long.
+/// The time after which idle shards become quiescent.
 const QUIESCENCE_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) fn start(setup: &Setup, nodes: usize, flags: &str) -> Result<Cluster> {
     let mut cluster = Cluster::start_with(setup, System::Trimaran, flags)?;
     cluster.grow_to(nodes)?;
-    // A member gets no shards of a new keyspace before it has published its name.
+    // Wait for all members to publish their names. Until then, a member is not assigned any shards
+    // of a new keyspace.
     member_ids(&cluster)?;
     Ok(cluster)
 }
 
-/// A client that sends each call to this node, once.
+/// Returns a client that sends all requests to the given node, without retries.
 pub(super) fn client_of(node: &Node) -> Result<Client> {
     Ok(Client::builder([&node.endpoint]).timeout(Duration::from_secs(10)).build()?.plain())
 }
 
 pub(super) fn first_node(cluster: &Cluster) -> Result<&Node> {
-    Ok(cluster.nodes.first().ok_or("the cluster has no node")?)
+    Ok(cluster.nodes.first().ok_or("the cluster has no nodes")?)
 }
 
-/// Creates a keyspace with ten small keys for each shard, and waits until it is quiescent under its preferred leaders.
+/// Creates a keyspace with ten small keys per shard, and waits until all shards are quiescent and
+/// on their preferred leaders.
 pub(super) fn create_filled(cluster: &Cluster, shards: usize) -> Result {
     cluster.client(&format!("keyspace create {KEYSPACE} --shards {shards}"))?;
     settle(cluster)?;
@@ -49,7 +52,7 @@ pub(super) fn create_filled(cluster: &Cluster, shards: usize) -> Result {
     settle(cluster)
 }
 
-/// Waits until no shard moves, each has its preferred leader, and all are quiescent.
+/// Waits until no shard is moving, and all shards are quiescent and on their preferred leaders.
 pub(super) fn settle(cluster: &Cluster) -> Result {
     cluster.wait("settle", || {
         thread::sleep(POLL_INTERVAL);
@@ -62,7 +65,7 @@ pub(super) fn settle(cluster: &Cluster) -> Result {
     Ok(())
 }
 
-/// The shards of all keyspaces but `default`, as the metadata assigns them.
+/// Returns the shard assignments from the metadata, for all keyspaces except `default`.
 pub(super) fn shards(cluster: &Cluster) -> Result<Vec<Shard>> {
     let node = first_node(cluster)?;
     let all = block_on(async {
@@ -74,7 +77,7 @@ pub(super) fn shards(cluster: &Cluster) -> Result<Vec<Shard>> {
     Ok(all.into_iter().filter(|it| it.name != "default").flat_map(|it| it.shards).collect())
 }
 
-/// The leader of each group that has one.
+/// Returns the leader of each group that has one.
 fn leaders(cluster: &Cluster) -> Result<BTreeMap<u64, u64>> {
     block_on(async {
         let mut leaders = BTreeMap::new();
@@ -89,11 +92,11 @@ fn leaders(cluster: &Cluster) -> Result<BTreeMap<u64, u64>> {
     })
 }
 
-/// The ids of the members, in the order of `cluster.nodes`.
+/// Returns the member IDs, in the same order as `cluster.nodes`.
 pub(super) fn member_ids(cluster: &Cluster) -> Result<Vec<u64>> {
     let node = first_node(cluster)?;
-    // A member publishes its name some time after it has joined.
-    cluster.wait("name its members", || {
+    // A member only publishes its name some time after it joins.
+    cluster.wait("publish all member names", || {
         let members = block_on(async {
             Ok(client_of(node)?.send(MemberListRequest { linearizable: true }).await?)
         })
@@ -104,8 +107,8 @@ pub(super) fn member_ids(cluster: &Cluster) -> Result<Vec<u64>> {
     })
 }
 
-/// The CPU time of each thread of some processes, in nanoseconds. The total of a process in `stat` counts in steps of
-/// 10 ms, which is too coarse here.
+/// A snapshot of the per-thread CPU time of a set of processes, in nanoseconds. The per-process
+/// total in `/proc/<pid>/stat` has a resolution of 10 ms, which is too coarse for these benchmarks.
 pub(super) struct CpuClock {
     pids: Vec<u32>,
     threads: BTreeMap<PathBuf, u64>,
@@ -117,7 +120,7 @@ impl CpuClock {
         for pid in &pids {
             for task in fs::read_dir(format!("/proc/{pid}/task"))? {
                 let path = task?.path().join("schedstat");
-                // The thread may just have ended.
+                // The thread may have just exited.
                 let Ok(stat) = fs::read_to_string(&path) else { continue };
                 threads.insert(path, stat.split(' ').next().unwrap_or_default().parse()?);
             }
@@ -125,7 +128,8 @@ impl CpuClock {
         Ok(Self { pids, threads })
     }
 
-    /// The CPU time since the start, without that of threads which have ended. Those had been idle for seconds.
+    /// Returns the CPU time used since the clock was started. Threads that have exited are not
+    /// counted, but they had been idle for seconds before exiting.
     pub(super) fn elapsed(&self) -> Result<Duration> {
         let used = |(thread, now): (&PathBuf, &u64)| {
             now.saturating_sub(self.threads.get(thread).copied().unwrap_or(0))

@@ -1,4 +1,5 @@
-//! The rows `freeze`, `create` and `rebuild`: how long four nodes take to get many shards working.
+//! The `freeze`, `create` and `rebuild` benchmarks, which measure how long a four-node cluster
+//! takes to make many shards available.
 
 use super::SHARDS;
 use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
@@ -16,20 +17,23 @@ use xtask::Result;
 
 const NODES: usize = 4;
 
-/// Puts start at this interval for two seconds after the signal, whatever became of earlier ones.
+/// The interval between puts during the two seconds after the signal. Puts do not wait for earlier
+/// ones to complete.
 const PUT_INTERVAL: Duration = Duration::from_millis(2);
 const PUTS: u32 = 1000;
 const ATTEMPTS_MAX: u32 = 100;
 
-/// With three replicas of each, one of four nodes holds 800.
+/// The number of shards for `rebuild`. With three replicas per shard, each of the four nodes holds
+/// 800 replicas.
 const REBUILT_SHARDS: usize = 1067;
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
 
-/// The client is like etcd's: it knows no shards and does not number its writes. It repeats a write that fails.
+/// Pauses a node and measures put latency. Like the etcd client, this client is not shard-aware and
+/// does not use idempotent writes. It retries failed writes.
 pub(super) fn freeze(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, "")?;
     observe::create_filled(&cluster, SHARDS)?;
-    let (victim, others) = cluster.nodes.split_last().ok_or("the cluster has no node")?;
+    let (victim, others) = cluster.nodes.split_last().ok_or("the cluster has no nodes")?;
     let mut puts = block_on(async {
         let mut clients = Vec::new();
         for node in others {
@@ -54,15 +58,15 @@ pub(super) fn freeze(setup: &Setup) -> Result {
     };
     let repeated = puts.iter().filter(|(_, failures)| *failures > 0).count();
     println!(
-        "freeze: {PUTS} puts, {repeated} repeated after an error; p50 {:.2} s, max {:.2} s",
+        "freeze: {PUTS} puts, {repeated} retried after an error; p50 {:.2} s, max {:.2} s",
         seconds(50),
         seconds(100)
     );
-    println!("freeze: p99 in seconds: {:.2}", seconds(99));
+    println!("freeze: p99 {:.2} s", seconds(99));
     Ok(())
 }
 
-/// Returns the time from `due` until the put succeeded, and how often it failed before.
+/// Retries a put until it succeeds. Returns the time since `due` and the number of failed attempts.
 async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Duration, u32)> {
     let key = format!("freeze/{number}").into();
     let value = vec![b'v'; 256].into();
@@ -78,7 +82,7 @@ async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Du
     Ok((due.elapsed(), failures))
 }
 
-/// `keyspace create` ends when every shard has a leader.
+/// Measures `keyspace create`, which returns once every shard has a leader.
 pub(super) fn create(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, "")?;
     let start = Instant::now();
@@ -86,7 +90,7 @@ pub(super) fn create(setup: &Setup) -> Result {
     cluster.client(&format!("keyspace create {KEYSPACE} --shards {SHARDS}"))?;
     let seconds = start.elapsed().as_secs_f64();
     let cpu = clock.elapsed()?;
-    println!("create: seconds for {SHARDS} shards ({cpu:.1?} of CPU): {seconds:.2}");
+    println!("create: created {SHARDS} shards in {seconds:.2} s, using {cpu:.1?} of CPU time");
     Ok(())
 }
 
@@ -94,7 +98,7 @@ pub(super) fn rebuild(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, &format!("--replace-after {REPLACE_AFTER:?}"))?;
     observe::create_filled(&cluster, REBUILT_SHARDS)?;
     let ids = observe::member_ids(&cluster)?;
-    let (victim, id) = cluster.nodes.last().zip(ids.last()).ok_or("the cluster has no node")?;
+    let (victim, id) = cluster.nodes.last().zip(ids.last()).ok_or("the cluster has no nodes")?;
     let is_lost = |shard: &Shard| shard.nodes.contains(id);
     let lost = observe::shards(&cluster)?.into_iter().filter(is_lost).count();
     send_signal(victim.pid(), Signal::KILL)?;
@@ -106,6 +110,6 @@ pub(super) fn rebuild(setup: &Setup) -> Result {
         shards.iter().all(|it| !it.moving && !is_lost(it)).then_some(())
     })?;
     let seconds = start.elapsed().as_secs_f64();
-    println!("rebuild: seconds for {lost} replicas, after --replace-after: {seconds:.2}");
+    println!("rebuild: rebuilt {lost} replicas in {seconds:.2} s after --replace-after expired");
     Ok(())
 }

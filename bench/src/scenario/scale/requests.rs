@@ -1,4 +1,4 @@
-//! The rows `put` and `range`: the CPU time that a request takes on all nodes together.
+//! The `put` and `range` benchmarks, which measure the total CPU time per request across all nodes.
 
 use super::SHARDS;
 use super::observe::{self, CpuClock, KEYSPACE};
@@ -11,11 +11,12 @@ use client::wire::RangeRequest;
 use std::time::Duration;
 use xtask::Result;
 
-/// A range is charged with all CPU time until the next one, because it may wake shards.
+/// The interval between range reads. All CPU time in the interval is attributed to the read,
+/// because it may wake up quiescent shards.
 const RANGE_INTERVAL: Duration = Duration::from_millis(100);
 const RANGES: usize = 21;
 
-/// Compares keyspaces of one cluster that differ only in their number of shards.
+/// Compares keyspaces in the same cluster that differ only in their number of shards.
 pub(super) fn put(setup: &Setup, load: &LoadFlags, rounds: usize) -> Result {
     let cluster = observe::start(setup, 3, "")?;
     let keyspaces = ["1", "64", "200"];
@@ -26,7 +27,7 @@ pub(super) fn put(setup: &Setup, load: &LoadFlags, rounds: usize) -> Result {
     let mut results = Results::default();
     for round in 0..rounds {
         for &keyspace in rotated(&keyspaces, round) {
-            // The shards of the previous run quiesce during the warm-up.
+            // The warm-up gives the shards from the previous run time to quiesce.
             let load = load.over(&format!("put --keyspace {keyspace} --warmup 2 --seconds 3"));
             results.add(keyspace, "put", cluster.load(&load)?);
         }
@@ -39,7 +40,8 @@ pub(super) fn put(setup: &Setup, load: &LoadFlags, rounds: usize) -> Result {
     Ok(())
 }
 
-/// With three nodes, the one that is asked holds all shards; with more, it forwards some parts.
+/// Measures the CPU time of a range read. With three nodes, the receiving node hosts all shards.
+/// With more, it must forward parts of the request.
 pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
     let cluster = observe::start(setup, nodes, "")?;
     observe::create_filled(&cluster, SHARDS)?;
@@ -51,7 +53,7 @@ pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
                 median_cpu_ms(&cluster, async || first_key(&client, serializable).await).await?;
             let net = ms - idle;
             println!(
-                "range: ms of CPU, limit 1, {SHARDS} shards, {nodes} nodes, {level}: {net:.2}"
+                "range: limit 1, {SHARDS} shards, {nodes} nodes, {level}: {net:.2} ms of CPU time"
             );
         }
         Ok(())
@@ -63,10 +65,15 @@ async fn first_key(client: &Client, serializable: bool) -> Result {
     let range_end = vec![0].into();
     let request = RangeRequest { key, range_end, limit: 1, serializable, ..Default::default() };
     let found = client.send(request).await?.kvs.len();
-    if found == 1 { Ok(()) } else { Err(format!("a range with limit 1 has {found} keys").into()) }
+    if found == 1 {
+        Ok(())
+    } else {
+        Err(format!("a range read with limit 1 returned {found} keys").into())
+    }
 }
 
-/// The median CPU time of the intervals that begin with `call`.
+/// Invokes `call` at the start of each interval, and returns the median CPU time per interval in
+/// milliseconds.
 async fn median_cpu_ms(cluster: &Cluster, call: impl AsyncFn() -> Result) -> Result<f64> {
     let mut all = Vec::new();
     for _ in 0..RANGES {

@@ -1,7 +1,8 @@
-//! Measures what many watchers of the same keys cost the writers.
+//! Measures how many watchers on the same keys affect writers.
 //!
-//! Open-loop puts run alone and then with the watchers, which connect first to the leader and then to a follower. The
-//! watchers run in a low-priority process. They cannot keep up; the question is whether anything worse happens.
+//! Open-loop puts run first without watchers and then with them. The watchers connect to the leader
+//! in one run and to a follower in the next. They run in a low-priority process and are expected to
+//! fall behind. The benchmark shows whether that also harms the servers or the writers.
 
 pub(crate) mod relay;
 
@@ -16,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 use xtask::Result;
 
-/// How long the servers are idle before their memory is read.
+/// How long to leave the servers idle before measuring their memory.
 const SETTLE: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,7 +32,7 @@ pub(crate) struct Args {
     /// Puts per second
     #[arg(long, default_value_t = 1000)]
     rate: u64,
-    /// Duration of each run
+    /// Duration of each run, in seconds
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// Number of repetitions
@@ -48,9 +49,9 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         if args.only.as_ref().is_none_or(|only| only == system.name()) {
             let cluster = Cluster::start(setup, system)?;
             cluster.load(&puts)?; // warm-up
-            println!("{}, watchers at the leader", system.name());
+            println!("{}, watchers on the leader", system.name());
             measure(args, &cluster, cluster.leader()?, &puts)?;
-            println!("{}, watchers at a follower", system.name());
+            println!("{}, watchers on a follower", system.name());
             measure(args, &cluster, cluster.follower()?, &puts)?;
         }
     }
@@ -74,9 +75,12 @@ fn measure(args: &Args, cluster: &Cluster, node: &Node, puts: &str) -> Result {
     for Metric { name, value } in [P50, P99, CPU] {
         let alone = value(&alone);
         let watched = value(&watched);
-        println!("  put {name}: {alone:.0} alone, {watched:.0} watched: {:.2}x", watched / alone);
+        println!(
+            "  put {name}: {alone:.0} without watchers, {watched:.0} with watchers: {:.2}x",
+            watched / alone
+        );
     }
-    println!("  failed puts: {} alone, {} watched", alone.errors, watched.errors);
+    println!("  failed puts: {} without watchers, {} with watchers", alone.errors, watched.errors);
     let rate = |count: u64| count as f64 / (last.seconds - first.seconds);
     println!(
         "  delivered: {:.0} events/s in {:.0} responses/s, {:.0} MiB/s; gaps: {}",
@@ -88,7 +92,8 @@ fn measure(args: &Args, cluster: &Cluster, node: &Node, puts: &str) -> Result {
     let lag = cluster.revision()? as f64 - last.slowest as f64;
     println!("  lag of the slowest watcher: {lag} revisions, {:.1} s", lag / args.rate as f64);
     let peak = cluster.pids().into_iter().zip(peaks).find(|(pid, _)| *pid == node.pid());
-    // The second run of puts needs as much memory as the first; the rest is the watchers'.
+    // Assume that the second batch of puts needs as much memory as the first, and attribute the
+    // rest to the watchers.
     let growth = (unwatched - initial).max(0.0);
     let loaded = peak.map_or(f64::NAN, |(_, peak)| peak as f64 - unwatched - growth);
     let [idle, loaded] = [idle, loaded].map(|bytes| bytes / 1024.0 / args.watchers as f64);
@@ -103,7 +108,7 @@ struct Watchers {
 }
 
 impl Watchers {
-    /// Returns when all watchers exist.
+    /// Starts the process and waits until all watchers have been created.
     fn start(args: &Args, endpoint: &str) -> Result<Self> {
         let Args { watchers, conns, .. } = args;
         let listen = format!(
@@ -112,7 +117,7 @@ impl Watchers {
         let mut nice = Command::new("nice");
         nice.args(["-n", "19"]).arg(std::env::current_exe()?).args(listen.split(' '));
         let mut child = nice.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-        let stdout = BufReader::new(child.stdout.take().ok_or("no pipe")?);
+        let stdout = BufReader::new(child.stdout.take().ok_or("failed to capture stdout")?);
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || {
             stdout.lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
@@ -122,10 +127,10 @@ impl Watchers {
         Ok(watchers)
     }
 
-    /// The latest totals. Waits if there are no new ones.
+    /// Returns the latest totals, waiting for new ones if necessary.
     fn totals(&self) -> Result<Totals> {
         let line = self.lines.try_iter().last().or_else(|| self.lines.recv_timeout(TIMEOUT).ok());
-        Ok(serde_json::from_str(&line.ok_or("the watchers do not report")?)?)
+        Ok(serde_json::from_str(&line.ok_or("the watcher process stopped reporting")?)?)
     }
 }
 

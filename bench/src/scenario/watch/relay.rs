@@ -1,4 +1,5 @@
-//! Compares the delay of events at a member that does not hold their shard with that at members that do.
+//! Compares watch latency on members that host a shard with the latency on a member that must relay
+//! its events.
 
 use crate::harness::cluster;
 use crate::harness::dev::Dev;
@@ -15,23 +16,24 @@ const PUTS_PER_SECOND: u64 = 100;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Number of watches, each on a key of its own
+    /// Number of watches, each on a different key
     #[arg(long, default_value_t = 10_000)]
     watches: usize,
-    /// Number of runs at each member
+    /// Number of runs for each member
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Duration of each run
+    /// Duration of each run, in seconds
     #[arg(long, default_value_t = 6)]
     seconds: u64,
 }
 
-/// Four members, three of which hold the one shard. The puts go to its leader.
+/// Runs the benchmark on four members, three of which host the only shard. Puts are sent to the
+/// shard leader.
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     const KEYSPACE: &str = "watched";
     let dev = Dev::start(setup, "relay", "--direct -n 4")?;
     let nodes = dev.nodes()?;
-    let any = &nodes.first().ok_or("no node runs")?.endpoint;
+    let any = &nodes.first().ok_or("no nodes are running")?.endpoint;
     cluster::client(&dev.trimaran, any, &format!("keyspace create {KEYSPACE} --shards 1"))?;
     let shards = cluster::client(&dev.trimaran, any, &format!("shard list {KEYSPACE} -w json"))?;
     let is_in = |field: &str, name: &str| {
@@ -41,7 +43,8 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let member = |role| {
         let node =
             nodes.iter().find(|it| (is_in("members", &it.name), is_in("leader", &it.name)) == role);
-        node.map(|it| &*it.endpoint).ok_or_else(|| format!("no such member in {shards}"))
+        node.map(|it| &*it.endpoint)
+            .ok_or_else(|| format!("no member has the required role in {shards}"))
     };
     let leader = member((true, true))?;
     let pids = nodes.iter().map(|it| it.pid).collect::<Vec<_>>();
@@ -66,7 +69,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
             let figures =
                 [("p50", latency.p50), ("p99", latency.p99), ("CPU per put", timing.cpu_us)];
             let figures = figures.map(|(name, micros)| (name, micros / 1e3));
-            println!("  {} of {}, at the {role}: {figures:.2?}", round + 1, args.rounds);
+            println!("  round {} of {}, {role}: {figures:.2?}", round + 1, args.rounds);
             figures
                 .into_iter()
                 .for_each(|(name, it)| runs.entry((name, role)).or_default().push(it));

@@ -1,4 +1,5 @@
-//! Draws the time and the CPU time of every workload, as fractions of the peer's, in one SVG chart.
+//! Draws an SVG chart of the time and CPU time of every workload, relative to the system that
+//! Trimaran is compared with.
 
 use crate::harness::sample::{Comparison, Section, Unit};
 use crate::harness::svg::{page, rectangle, text};
@@ -12,9 +13,9 @@ const PEER: &str = "#8a8a8a55";
 const TOP: f64 = 38.0;
 const LINE: f64 = 19.0;
 const MARGIN: f64 = 12.0;
-/// The left edge and the heading of each column of bars.
+/// The x coordinate and heading of each column of bars.
 const COLUMNS: [(f64, &str); 2] = [(410.0, "time"), (655.0, "CPU time of all nodes")];
-/// The length of the peer's bar. Trimaran's is cut off there.
+/// The length of the other system's bar. Trimaran's bar is clipped to this length.
 const PEER_WIDTH: f64 = 185.0;
 
 pub(super) fn draw(sections: &[Section], footer: &[String]) -> String {
@@ -74,7 +75,7 @@ mod tests {
         for wanted in
             ["width=\"37.0\"", "width=\"185.0\"", ">0.20<", ">outage<", "Compared with R&amp;D"]
         {
-            assert!(chart.contains(wanted), "{wanted} is not in {chart}");
+            assert!(chart.contains(wanted), "{wanted} not found in {chart}");
         }
     }
 }

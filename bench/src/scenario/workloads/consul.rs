@@ -1,6 +1,7 @@
-//! The rows that compare Trimaran with Consul.
+//! The workloads that compare Trimaran with Consul.
 //!
-//! The loads share one cluster of each system. The fault has new ones, in which Consul has shorter timeouts.
+//! Most workloads share one cluster per system. The failover workload uses new clusters, in which
+//! Consul has shorter timeouts.
 
 use super::flags::{ConsulFlags, Flags};
 use super::side::Side;
@@ -19,7 +20,7 @@ use crate::load::stats::timing::Timing;
 use rustix::process::Signal;
 use xtask::Result;
 
-/// The listeners of a node.
+/// The indexes of a node's listeners.
 const HTTP: usize = 0;
 const DNS: usize = 1;
 const INSTANCES_PER_SERVICE: u64 = 10;
@@ -67,7 +68,7 @@ fn start(setup: &Setup, build: Option<System<'_>>, raft_multiplier: u8) -> Resul
     Ok(side)
 }
 
-/// Writes the keys that the rows with small values use, and those that are listed.
+/// Starts a cluster and preloads the keys for the small-value and list workloads.
 fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Result<Side> {
     let side = start(setup, build, FOR_LOAD)?;
     let Plan { keys, clients, val_size, .. } = plan(flags, &side, "")?;
@@ -78,12 +79,12 @@ fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Re
     Ok(side)
 }
 
-/// The flags for a few clients that write this many batches.
+/// Returns the load flags for writing the given number of batches with a few clients.
 fn few(batches: u64) -> String {
     format!("--clients 16 --conns 16 --keys {batches}")
 }
 
-/// HTTP/1.1 has no pipelining here, so each client has a connection.
+/// Builds a plan with one connection per client, since HTTP/1.1 requests are not pipelined.
 fn plan(flags: &Flags, side: &Side, row: &str) -> Result<Plan> {
     let mut plan = flags.plan(side, HTTP, row)?;
     plan.conns = Some(plan.clients);

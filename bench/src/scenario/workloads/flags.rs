@@ -1,4 +1,4 @@
-//! The flags of `bench workloads`, and the load that they describe.
+//! The `bench workloads` flags, and the load plans derived from them.
 
 use super::side::Side;
 use crate::harness::cluster::System;
@@ -8,35 +8,36 @@ use clap::value_parser;
 use std::path::PathBuf;
 use xtask::Result;
 
-/// The duration of a run unless `--seconds` is given.
+/// The default duration of a run, in seconds.
 const SECONDS: u64 = 5;
-/// The keys of the rows with large values.
+/// The number of keys in the large-value workloads.
 const LARGE_KEYS: u64 = 200;
 
 #[derive(clap::Args)]
 pub(super) struct Flags {
-    /// Number of runs of each system for a row
+    /// Number of runs for each system and workload
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     pub(super) pairs: u64,
     /// Measure only one system
     #[arg(long, value_enum, value_name = "SYSTEM")]
     pub(super) only: Option<Subject>,
-    /// Compare with this other build of Trimaran instead of the peers
+    /// Compare with this other Trimaran binary instead of etcd, ZooKeeper and Consul
     #[arg(long, value_name = "PROGRAM")]
     pub(super) baseline: Option<PathBuf>,
-    /// The members that receive requests
+    /// Which members to send requests to
     #[arg(long, value_enum, default_value = "leader")]
     to: To,
-    /// Seconds of load before each run
+    /// Duration of the warm-up before each run, in seconds
     #[arg(long, default_value_t = 1)]
     pub(super) warmup: u64,
-    /// Size of a large value
+    /// Size of each value in the large-value workloads
     #[arg(long, value_name = "BYTES", default_value_t = 100_000)]
     large_size: u64,
-    /// Operations per second of `put` and `get` [default: closed loop], `watch-keys` and `consul-blocking` [default: 500]
+    /// Operations per second for `put` and `get` [default: closed loop], and for `watch-keys` and
+    /// `consul-blocking` [default: 500]
     #[arg(long)]
     pub(super) rate: Option<u64>,
-    /// Compact the history at this interval during `put`, as a long run needs [default: never]
+    /// Compact the history at this interval during `put`. Required for long runs [default: never]
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..))]
     pub(super) compact_every: Option<u64>,
     #[command(flatten)]
@@ -48,38 +49,38 @@ pub(super) struct Flags {
 }
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Compared with ZooKeeper")]
+#[command(next_help_heading = "ZooKeeper options")]
 pub(super) struct ZookeeperFlags {
-    /// Seconds of load in which Java compiles ZooKeeper, before the first row
+    /// Duration of the JIT warm-up for ZooKeeper before the first workload
     #[arg(long, value_name = "SECONDS", default_value_t = 32)]
     pub(super) jit: u64,
-    /// ZooKeeper's tickTime; it detects a frozen leader after five ticks
+    /// The ZooKeeper tickTime. ZooKeeper detects a paused leader after five ticks
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     pub(super) tick: u32,
-    /// Further options for Java, which override the built-in ones
+    /// Additional JVM options, which override the built-in ones
     #[arg(long, value_name = "OPTIONS", default_value = "", allow_hyphen_values = true)]
     pub(super) java: String,
-    /// Znodes of `zk-memory`
+    /// Number of znodes for `zk-memory`
     #[arg(long, default_value_t = 1_000_000)]
     pub(super) znodes: u64,
-    /// Watches of `zk-memory`, each on another znode
+    /// Number of watches for `zk-memory`, each on a different znode
     #[arg(long, default_value_t = 100_000)]
     pub(super) watches: u64,
-    /// Sessions of `zk-memory`, each with its own connection
+    /// Number of sessions for `zk-memory`, each with its own connection
     #[arg(long, default_value_t = 10_000)]
     pub(super) sessions: u64,
 }
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Compared with Consul")]
+#[command(next_help_heading = "Consul options")]
 pub(super) struct ConsulFlags {
-    /// Queries of `consul-blocking`, each with its own key and connection
+    /// Number of queries for `consul-blocking`, each with its own key and connection
     #[arg(long, default_value_t = 10_000)]
     pub(super) queries: u64,
-    /// Instances of `consul-dns`; each service has ten
+    /// Number of service instances for `consul-dns`. Each service has ten instances
     #[arg(long, default_value_t = 5000)]
     pub(super) instances: u64,
-    /// Queries in flight in `consul-dns`; many more overflow a socket's buffer
+    /// Number of queries in flight for `consul-dns`. Much higher values overflow the socket buffer
     #[arg(long, default_value_t = 64)]
     pub(super) resolvers: u64,
 }
@@ -89,7 +90,8 @@ impl Flags {
         Subject::selected(self.only)
     }
 
-    /// The build of Trimaran that plays this part, or `None` for the real peer.
+    /// Returns the Trimaran build to run as `subject`, or `None` to run the real etcd, ZooKeeper or
+    /// Consul.
     pub(super) fn build(&self, subject: Subject) -> Option<System<'_>> {
         subject.pick([Some(System::Trimaran), self.baseline.as_deref().map(System::Baseline)])
     }
@@ -98,7 +100,8 @@ impl Flags {
         self.load.seconds.unwrap_or(SECONDS)
     }
 
-    /// The plan for a side's listener, with the user's flags and then those of the row.
+    /// Builds the load plan for one of a cluster's listeners. The workload's own flags in `row`
+    /// override the user's flags.
     pub(super) fn plan(&self, side: &Side, listener: usize, row: &str) -> Result<Plan> {
         let mut plan = Plan::from_args(&format!("{} {row}", self.defaults()))?;
         plan.pids = side.cluster.pids();
@@ -113,22 +116,23 @@ impl Flags {
         self.load.over(&format!("put --seconds {SECONDS} --warmup {}", self.warmup))
     }
 
-    /// `--keys` divided by `divisor`, so that one flag scales all rows. It is a multiple of 100, for whole batches.
+    /// Returns `--keys` divided by `divisor`, so that a single flag scales all workloads. The
+    /// result is rounded up to a multiple of 100 to fill whole batches.
     pub(super) fn keys(&self, divisor: u64) -> Result<u64> {
         Ok(Plan::from_args(&self.defaults())?.keys.div_ceil(divisor).next_multiple_of(100))
     }
 
-    /// The flags of a row with large values.
+    /// Returns the load flags for large-value workloads.
     pub(super) fn large(&self) -> String {
         format!("--clients 16 --conns 16 --keys {LARGE_KEYS} --val-size {}", self.large_size)
     }
 
-    /// The flags of a row that lists keys.
+    /// Returns the load flags for list workloads.
     pub(super) fn list(&self) -> Result<String> {
         Ok(format!("--clients 4 --conns 4 --keys {}", self.keys(10)?))
     }
 
-    /// The flag of a row that always writes at a fixed rate.
+    /// Returns the rate flag for workloads that always write at a fixed rate.
     pub(super) fn paced(&self) -> String {
         format!("--rate {}", self.rate.unwrap_or(500))
     }

@@ -1,7 +1,8 @@
-//! Compares every workload with etcd, ZooKeeper and Consul, each through its own API, in tables and one chart.
+//! Compares Trimaran with etcd, ZooKeeper and Consul on every workload, using each system's own
+//! API. Produces result tables and a chart.
 //!
-//! The two systems of a row alternate, so that noise on the machine affects both. Only the tables go to the standard
-//! output; progress, single runs and errors go to the standard error.
+//! Runs alternate between the two systems, so that noise on the machine affects both equally. The
+//! tables are written to stdout. Progress, individual runs and errors are written to stderr.
 
 mod chart;
 mod consul;
@@ -29,10 +30,11 @@ const SUITES: [&Suite; 3] = [&etcd::SUITE, &zookeeper::SUITE, &consul::SUITE];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The rows to measure; the name of a peer stands for all its rows [default: all]
+    /// Workloads to run. Use etcd, zookeeper or consul to select all workloads for that system
+    /// [default: all]
     #[arg(value_parser = names())]
     rows: Vec<String>,
-    /// Where to write the chart [default: target/bench/workloads.svg]
+    /// Output path for the chart [default: target/bench/workloads.svg]
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
     #[command(flatten)]
@@ -53,7 +55,8 @@ impl Args {
         suite.rows().filter(|row| self.wants(suite, row)).count()
     }
 
-    /// Says what is measured, where, when and by which command.
+    /// Returns the footer lines, which state the setup, machine, date and command line of the
+    /// measurement.
     fn footer(&self) -> [String; 3] {
         let Flags { pairs, compact_every, .. } = self.flags;
         let compactions =
@@ -85,7 +88,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         let path = args.svg.clone().unwrap_or(work_dir()?.join("workloads.svg"));
         let chart = chart::draw(&sections, &args.footer());
         std::fs::write(&path, chart).map_err(|why| format!("{}: {why}", path.display()))?;
-        eprintln!("The chart is {}", path.display());
+        eprintln!("wrote chart to {}", path.display());
     }
     let all = sections.iter().flat_map(|section| &section.rows);
     let failed: Vec<_> = all.filter(|row| row.has_failed()).map(|row| row.name).collect();
@@ -96,19 +99,20 @@ struct Runner<'a> {
     setup: &'a Setup,
     args: &'a Args,
     start: Instant,
-    /// The number of the current row, and of all rows.
+    /// The number of the current workload. `rows` is the total number.
     row: usize,
     rows: usize,
 }
 
-/// The running clusters of Trimaran and of the peer.
+/// The running clusters, first for Trimaran and then for the other system.
 type Sides = [Option<Side>; 2];
 
 impl Runner<'_> {
-    /// Prints each row when it is measured. After a row has failed, the later ones still run.
+    /// Runs the selected workloads in a suite, printing each result as it completes. A failed
+    /// workload does not stop the remaining ones.
     fn measure_suite(&mut self, suite: &Suite) -> Result<Section> {
         let peer = match self.args.flags.baseline {
-            Some(_) => format!("the baseline, through {}'s API", suite.name),
+            Some(_) => format!("baseline ({} API)", suite.name),
             None => (suite.peer)(self.setup)?,
         };
         println!("{}", table::header(&peer));
@@ -161,7 +165,7 @@ impl Runner<'_> {
 
     fn progress(&self, (name, _): &Row) -> String {
         format!(
-            "{:>4} s  row {} of {}, {name}:",
+            "{:>4} s  workload {} of {}, {name}:",
             self.start.elapsed().as_secs(),
             self.row,
             self.rows
@@ -175,7 +179,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_row_has_its_own_name() {
+    fn workload_names_are_unique() {
         let mut names = BTreeSet::from(SUITES.map(|suite| suite.name));
         for (name, _) in SUITES.iter().flat_map(|suite| suite.rows()) {
             assert!(names.insert(name), "{name}");

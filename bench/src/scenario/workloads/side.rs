@@ -1,4 +1,4 @@
-//! The cluster of one of the two systems that a row compares.
+//! One side of a comparison, that is, a running cluster of one of the two systems.
 
 use crate::harness::cluster::{Cluster, Node, mean_mib, memory, peak_memory};
 use crate::harness::sample::{Sample, Unit};
@@ -12,12 +12,13 @@ use xtask::Result;
 pub(super) struct Side {
     pub(super) name: &'static str,
     pub(super) cluster: Cluster,
-    /// The leader of the data that is measured.
+    /// Finds the leader responsible for the benchmark data.
     pub(super) find_leader: fn(&Cluster) -> Result<&Node>,
 }
 
 impl Side {
-    /// Runs a row. One that measures CPU time and no memory gets the peak memory during the run.
+    /// Runs a workload. If it reports CPU time but not memory, the peak memory during the run is
+    /// filled in.
     pub(super) fn measure(
         &mut self,
         row: impl FnOnce(&mut Self) -> Result<Sample>,
@@ -31,28 +32,30 @@ impl Side {
         Ok(sample)
     }
 
-    /// The mean resident memory of the nodes.
+    /// Returns the mean resident memory of the nodes, in MiB.
     pub(super) fn memory_mib(&self) -> f64 {
         mean_mib(&self.cluster.pids().into_iter().map(memory).collect::<Vec<_>>())
     }
 
-    /// Waits until every member responds to `probe`, which must succeed only at a member that follows a leader.
+    /// Waits until `probe` succeeds on every member. The probe must be a request that only succeeds
+    /// if the member has a leader.
     pub(super) fn wait_until_serving(&self, probe: &Call) -> Result {
         let mut plan = Plan::from_args("put --clients 3 --conns 3 --keys 3")?;
         plan.endpoints = self.addresses(0);
         self.cluster.wait("serve", || closed::for_each_key(&plan, probe).ok())
     }
 
-    /// The addresses of a listener at all members.
+    /// Returns the address of the given listener on each member.
     pub(super) fn addresses(&self, listener: usize) -> Vec<String> {
         self.cluster.nodes.iter().map(|node| node.address(listener)).collect()
     }
 
     pub(super) fn leader(&self) -> Result<&Node> {
-        self.cluster.wait("have a leader", || (self.find_leader)(&self.cluster).ok())
+        self.cluster.wait("elect a leader", || (self.find_leader)(&self.cluster).ok())
     }
 
-    /// Signals the leader, measures the time without writes, and brings the member back.
+    /// Sends a signal to the leader, measures the write outage, and then restarts or resumes that
+    /// member.
     pub(super) fn outage(&mut self, probe: &Call, write: &Call, signal: Signal) -> Result<Sample> {
         self.wait_until_serving(probe)?;
         let mut pid = None;

@@ -1,4 +1,5 @@
-//! Describes the rows that compare Trimaran with one peer, and the clusters that they run on.
+//! Defines suites of workloads that compare Trimaran with one other system, and the clusters they
+//! run on.
 
 use super::flags::Flags;
 use super::side::Side;
@@ -7,34 +8,36 @@ use crate::harness::sample::Sample;
 use crate::harness::setup::Setup;
 use xtask::Result;
 
-/// A row's name on the command line, and one run of it. The run fails if a response is wrong.
+/// A workload, as its command-line name and a function that performs one run. The run fails if any
+/// response is incorrect.
 pub(super) type Row = (&'static str, fn(&Flags, &mut Side) -> Result<Sample>);
 
-/// All rows for one peer.
+/// All workloads that compare Trimaran with one other system.
 pub(super) struct Suite {
-    /// The peer's name on the command line.
+    /// The name of the other system on the command line.
     pub(super) name: &'static str,
-    /// The peer's name and version.
+    /// Returns the display name and version of the other system.
     pub(super) peer: fn(&Setup) -> Result<String>,
     pub(super) stages: &'static [Stage],
 }
 
-/// Rows that need the same kind of cluster.
+/// A group of workloads that need the same cluster setup.
 pub(super) struct Stage {
-    /// Starts and prepares this build of Trimaran, or the peer if there is none.
+    /// Starts and prepares a cluster of the given Trimaran build, or of the other system if the
+    /// build is `None`.
     pub(super) start: fn(&Setup, &Flags, Option<System<'_>>) -> Result<Side>,
     pub(super) clusters: Clusters,
     pub(super) rows: &'static [Row],
 }
 
-/// How long the clusters of a stage live.
+/// The lifetime of a stage's clusters.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Clusters {
-    /// Every run has a new cluster, and the other system is not running.
+    /// Every run uses a new cluster, and only one system is running at a time.
     PerRun,
-    /// The same, and each system runs only once.
+    /// Like `PerRun`, but each system is only measured once.
     Once,
-    /// One cluster of each system serves all rows, because it takes long to prepare.
+    /// All workloads share one cluster per system, because preparing a cluster is slow.
     Shared,
 }
 

@@ -1,7 +1,8 @@
-//! The rows that compare Trimaran with ZooKeeper.
+//! The workloads that compare Trimaran with ZooKeeper.
 //!
-//! The loads share one cluster of each system. The faults have new ones, because ZooKeeper's election takes longer
-//! with a large tree, and so does the memory.
+//! Most workloads share one cluster per system. The failover workloads use new clusters, because
+//! ZooKeeper elections take longer with a large data tree. The memory workload also uses new
+//! clusters.
 
 use super::flags::{Flags, ZookeeperFlags};
 use super::side::Side;
@@ -22,13 +23,13 @@ use std::thread;
 use std::time::Duration;
 use xtask::Result;
 
-/// The name of the peer's side.
+/// The name of the ZooKeeper side of the comparison.
 const PEER: &str = "zookeeper";
-/// The time that allocators get to return free pages to the kernel.
+/// How long to wait for the allocators to return free pages to the kernel.
 const RELEASE_DELAY: Duration = Duration::from_secs(2);
-/// The sessions that the clients share in the pipelined rows.
+/// The number of sessions shared by the clients in the pipelined workloads.
 const PIPELINED_SESSIONS: usize = 16;
-/// The number of the first znode with large data.
+/// The key number of the first znode with a large value.
 const FIRST_LARGE: u64 = 90_000_000;
 
 pub(super) const SUITE: Suite = Suite {
@@ -98,7 +99,7 @@ fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Re
     create(flags, &side, "", 0, keys.max(clients as u64))?;
     create(flags, &side, PARENT, 0, flags.keys(10)?)?;
     create(flags, &side, "", FIRST_LARGE, plan(flags, &side, &flags.large())?.keys)?;
-    // Trimaran gets a short warm-up too, so that neither side starts with untouched memory.
+    // Trimaran also gets a short warm-up, so that neither system starts with untouched memory.
     let seconds = if side.name == PEER { flags.zookeeper.jit } else { flags.zookeeper.jit / 6 };
     if seconds == 0 {
         return Ok(side);
@@ -108,7 +109,8 @@ fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Re
         let row = format!("{row} --warmup 0 --seconds {}", (seconds * sixteenths / 16).max(1));
         measure(&plan(flags, &side, &row)?, &call)
     };
-    // The rarer requests come first, because each new kind makes Java discard code that it has compiled.
+    // Run the less common request types first, because each new type makes the JVM discard compiled
+    // code.
     warm_up(&flags.list()?, children(flags.keys(10)?), 1)?;
     warm_up(&multi_flags(flags)?, set_batch(val_size), 3)?;
     warm_up("", get(val_size, false), 3)?;
@@ -116,7 +118,7 @@ fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Re
     Ok(side)
 }
 
-/// Each client has its own connection unless `--conns` is given.
+/// Builds a plan with one connection per client, unless `--conns` is given.
 fn plan(flags: &Flags, side: &Side, row: &str) -> Result<Plan> {
     let mut plan = flags.plan(side, 0, row)?;
     plan.conns.get_or_insert(plan.clients);
@@ -127,7 +129,7 @@ fn measure(plan: &Plan, call: &Call) -> Result<Timing> {
     Timing::of(&closed::measure(plan, call)?)
 }
 
-/// Creates at least this many znodes below `parent`, from the number `first` on.
+/// Creates at least the given number of znodes under `parent`, starting at key number `first`.
 fn create(flags: &Flags, side: &Side, parent: &str, first: u64, znodes: u64) -> Result {
     let plan =
         plan(flags, side, &format!("--clients 8 --conns 8 --keys {}", znodes.div_ceil(BATCH)))?;
@@ -203,7 +205,7 @@ fn outage(flags: &Flags, side: &mut Side, signal: Signal) -> Result<Sample> {
     side.outage(&sync(), &write, signal)
 }
 
-/// Measures the mean of the three nodes. The sessions are spread over all of them.
+/// Measures the mean memory usage of the three nodes, with the sessions spread across all of them.
 fn footprint(flags: &Flags, side: &mut Side) -> Result<Sample> {
     let ZookeeperFlags { znodes, watches, sessions, .. } = flags.zookeeper;
     create(flags, side, "", 0, znodes)?;

@@ -1,13 +1,14 @@
-//! A model checker that exhaustively explores small, bounded configurations ("worlds").
+//! A model checker that exhaustively explores small, bounded configurations, called worlds.
 //!
-//! The replicas are those of `consensus`, not a model of them: a state is three
-//! of them with their disks and the messages between them, a step is one input of
-//! one replica. From a start, every order of messages, syncs, timers and crashes
-//! is followed until nothing new comes; in every state the rules of the
-//! protocol's paper and our own are checked (see `rules`).
+//! It runs the actual replicas from the `consensus` crate rather than an abstract model. A state
+//! consists of three replicas, their disks and the messages between them, and a step feeds one
+//! input to one replica. From the initial state, the checker tries every interleaving of message
+//! deliveries, disk syncs, timeouts and crashes until it finds no new states. In each state, it
+//! checks the safety properties from the protocol's paper as well as our own invariants (see
+//! `rules`).
 //!
-//! Two techniques keep this feasible: parts of states are interned (`intern`), and the transitions of a replica are
-//! memoized (`kernel`).
+//! Two techniques keep this feasible: the components of a state are interned (`intern`), and
+//! replica transitions are memoized (`kernel`).
 
 pub mod model;
 pub mod rules;

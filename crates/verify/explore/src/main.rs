@@ -1,4 +1,4 @@
-//! `cargo xtask explore`: checks all worlds, or the named ones.
+//! Implements `cargo xtask explore`, which model-checks the named worlds, or all worlds by default.
 
 use consensus::protocol::ProtocolKind;
 use explore::model::scope::WorldSpec;
@@ -8,22 +8,23 @@ use explore::{trace, worlds};
 use std::io::Write as _;
 use std::process::ExitCode;
 
-/// The bound on memory: a state takes about 150 bytes with all that belongs to it.
+/// The maximum number of states, which bounds memory usage. Each state takes about 150 bytes in
+/// total.
 const STATES_MAX: usize = 16_000_000;
 
-/// The file for the trace of a counterexample.
+/// The file that a counterexample trace is written to.
 const TRACE_FILE: &str = "target/explore.txt";
 
 const ABSTRACTED: &str = "\
-Left out: clocks and chance (a timer may be over at any time; every leader that was
-ever heard was heard just now, or long ago where a vote is asked for; log time stands
-still), bounds on bytes and counts, turns of more than one input, the bytes of
-messages and records. Any message may be lost, repeated or reordered. Pre-votes are
-granted to whoever asks, but in the worlds that say otherwise.";
+Not modeled: clocks, randomness, size and count limits, turns with more than one input,
+and the encoding of messages and records. Timers may fire at any time, and log time does
+not advance. A known leader always counts as recently heard from, except when a vote is
+requested. Any message may be lost, duplicated or reordered. Pre-votes are always granted,
+unless the world exchanges them as messages.";
 
 fn main() -> ExitCode {
     let names: Vec<String> = std::env::args().skip(1).collect();
-    // A world that is too large to exhaust is searched only if its full name is given.
+    // Worlds that are too large to explore exhaustively must be selected by their full name.
     let selects = |name: &String, scope: &WorldSpec| {
         let is_whole = worlds::whole().any(|it| it.full_name() == scope.full_name());
         *name == scope.full_name() || is_whole && worlds::is(scope, name)
@@ -31,7 +32,7 @@ fn main() -> ExitCode {
     let unknown = names.iter().find(|name| !worlds::all().any(|it| selects(name, it)));
     if let Some(name) = unknown {
         let known: Vec<String> = worlds::all().map(WorldSpec::full_name).collect();
-        print_line(&format!("no world is called `{name}`; there are {}", known.join(", ")));
+        print_line(&format!("unknown world `{name}`; expected one of: {}", known.join(", ")));
         return ExitCode::FAILURE;
     }
     let named = |scope: &&WorldSpec| names.iter().any(|name| selects(name, scope));
@@ -41,11 +42,11 @@ fn main() -> ExitCode {
         worlds::all().filter(named).collect()
     };
     print_line(ABSTRACTED);
-    print_line("Asked in every state and of every step:");
+    print_line("Properties checked in every state and step:");
     list(RULES);
     for kind in ProtocolKind::ALL {
         if wanted.iter().any(|scope| scope.protocol == *kind) {
-            print_line(&format!("and where {} is spoken:", kind.name()));
+            print_line(&format!("Additional properties for {}:", kind.name()));
             list(rules::of(*kind));
         }
     }
@@ -57,15 +58,16 @@ fn list(rules: &[&str]) {
     rules.iter().for_each(|rule| print_line(&format!("  - {rule}")));
 }
 
-/// Whether no rule breaks and no state is left.
+/// Explores one world and prints the result. Returns true if the search was exhaustive and found no
+/// violation.
 fn explore(scope: &WorldSpec) -> bool {
-    print_line(&format!("{}: {}\n  {:?}", scope.full_name(), scope.about, scope.budget));
+    print_line(&format!("{}: {}\n  budget: {}", scope.full_name(), scope.about, scope.budget));
     let mut search = Search::new(scope);
     let report = search.run(STATES_MAX);
     print_line(&report.line(scope));
     report_violation(&mut search, &report);
     if !report.exhausted && report.violation.is_none() {
-        print_line(&format!("  NOT EXHAUSTED: more than {STATES_MAX} states"));
+        print_line(&format!("  INCOMPLETE: exceeded the limit of {STATES_MAX} states"));
     }
     report.exhausted && report.violation.is_none()
 }
@@ -75,12 +77,12 @@ fn report_violation(search: &mut Search<'_>, report: &SearchReport) {
     let text = trace::render(search, &violation.steps, &violation.what);
     print_line(&text);
     match std::fs::write(TRACE_FILE, text) {
-        Ok(()) => print_line(&format!("written to {TRACE_FILE}")),
-        Err(why) => print_line(&format!("{TRACE_FILE} cannot be written: {why}")),
+        Ok(()) => print_line(&format!("wrote trace to {TRACE_FILE}")),
+        Err(why) => print_line(&format!("failed to write {TRACE_FILE}: {why}")),
     }
 }
 
 fn print_line(line: &str) {
-    // Nothing can be done about a closed stdout.
+    // Ignore write errors, since there is nowhere to report them if stdout is closed.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -1,5 +1,7 @@
-//! Backups, and the data directories that are made from them. Each part of the input is the head of a backup or one of
-//! its chunks, without checksums. The input is also read as it is, which reaches the errors of the framing.
+//! Fuzzes the backup parser and the import of backups into a data directory.
+//!
+//! Each part of the input is a backup header or a chunk, without checksums. The unmodified input is
+//! also parsed, to exercise the framing errors.
 
 use crate::input::{parts, sealed_chunk, with_crc};
 use base::GroupId;
@@ -18,11 +20,11 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     let whole = Bytes::copy_from_slice(input);
     _ = (backup::read_end(&whole), backup::read_missing(&whole));
     let backups = read(whole).map(|found| vec![found]).or_else(|| assemble_all(input))?;
-    // With and without the options that change the state.
+    // Import both with and without the options that modify the state.
     [0, 1000].into_iter().try_for_each(|bump| import(&backups, bump))
 }
 
-/// The head, the chunks and the end of the backup with which `file` begins.
+/// Parses the backup at the start of `file` into its header, chunks and trailer.
 fn read(mut file: Bytes) -> Option<Vec<Found>> {
     let mut reading = Reading::new();
     let mut found = Vec::new();
@@ -38,7 +40,7 @@ fn assemble_all(input: &[u8]) -> Option<Vec<Vec<Found>>> {
     backups.map(|parts| read(assemble(parts)?)).collect()
 }
 
-/// Makes a backup from a head and chunks. docs/internals/formats.md has the layout.
+/// Assembles a valid backup from a header and chunks. See docs/internals/formats.md for the layout.
 fn assemble(parts: &[&[u8]]) -> Option<Bytes> {
     let (head, payloads) = parts.split_first()?;
     let mut file = with_crc(head).to_vec();

@@ -1,5 +1,7 @@
-//! The files of a checkpoint, and the identity file. The first part of the input is a manifest or an identity, and the
-//! others are chunks, all without their checksums.
+//! Fuzzes the checkpoint files and the identity file.
+//!
+//! The first part of the input is a manifest or an identity file, and the remaining parts are
+//! chunks. All parts omit their checksums.
 
 use crate::input::{parts, sealed_chunk, with_crc};
 use crate::shard::{self, KEYSPACE};
@@ -15,10 +17,10 @@ use metadata::state::Metadata;
 use model::contract::DataModel;
 use model::machine::Machine;
 
-/// Where the common header of files ends with its owner.
+/// The byte range of the owner, which is the last field in the common file header.
 const OWNER: std::ops::Range<usize> = 40..64;
 
-/// The owner that a file of ours names.
+/// Reads the owner from a file header.
 pub(crate) fn owner_in(file: &[u8]) -> Option<Owner> {
     let mut reader = Reader::new(Bytes::copy_from_slice(file.get(OWNER)?));
     Some(Owner {
@@ -48,7 +50,8 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
         shard::assert_valid_metadata(&Metadata::decode(chunks.first()?).ok()?);
         return Some(());
     };
-    // The hash in the first chunk refuses almost every mutation at the very end. This way leads around it.
+    // The state hash in the first chunk would reject almost every mutated input in the final step.
+    // Restore the data model directly to bypass that check.
     let data = match service {
         ServiceKind::Etcd => restore_data::<etcd::Data>(&chunks),
         ServiceKind::ZooKeeper => restore_data::<zookeeper::Data>(&chunks),
@@ -61,7 +64,7 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     data.map(drop)
 }
 
-/// The payload of a chunk's file, after its length and its checksums were made to fit.
+/// Fixes up the length and checksums of a chunk file, then decodes it and returns its payload.
 fn open_chunk(owner: &Owner, group: GroupId, file: &[u8]) -> Option<Bytes> {
     let (head, payload) = file.split_at_checked(CHUNK_HEAD_BYTES - 8)?;
     let payload = sealed_chunk(payload);
@@ -77,7 +80,7 @@ fn open_chunk(owner: &Owner, group: GroupId, file: &[u8]) -> Option<Bytes> {
     files.open_chunk(&chunk, &[head, payload].concat().into()).ok()
 }
 
-/// Restores only the data model's part of a state. `model::machine::snapshot` has the layout.
+/// Restores only the data model's part of a state. See `model::machine::snapshot` for the layout.
 fn restore_data<M: DataModel>(chunks: &[Bytes]) -> Option<State>
 where
     State: From<Machine<M>>,

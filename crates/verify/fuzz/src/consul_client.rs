@@ -1,4 +1,4 @@
-//! What Consul's clients send: HTTP requests, DNS questions, and the rules of ACL policies.
+//! Fuzzes the input from Consul clients: HTTP requests, DNS queries and ACL policy rules.
 
 use crate::input::parts;
 use crate::shard::{self, KEYSPACE};
@@ -16,19 +16,22 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No exchange needs more steps if nothing fails and nothing changes.
+/// The maximum number of steps that an exchange needs in the absence of failures and concurrent
+/// changes.
 const STEPS_MAX: usize = 16;
 
 thread_local! {
-    /// Ids and secrets count up from 0x101, above the built-in ones, so that later requests of an input can name them.
+    /// The last generated ID or secret. Values are sequential so that later requests in an input
+    /// can refer to them, and start at 0x101 to avoid the built-in IDs.
     static LAST_ID: Cell<u128> = const { Cell::new(0) };
 }
 
 const NODE: &str = "host-10-0-0-1";
-/// More than the services and checks that one request can change.
+/// An upper bound on the number of services and checks that one request can change.
 const CALLS_MAX: usize = 1000;
 
-/// Each part of the input is `DNS` and a packet, or a line `METHOD TARGET [SECRET]` and a body.
+/// Serves a sequence of requests. Each part of the input is either `DNS` followed by a packet, or a
+/// `METHOD TARGET [SECRET]` line followed by a body.
 pub(crate) fn requests(input: &[u8]) -> Option<()> {
     LAST_ID.set(0x100);
     let mut state = State::new(ServiceKind::Consul, KEYSPACE);
@@ -50,11 +53,11 @@ pub(crate) fn requests(input: &[u8]) -> Option<()> {
     (refused == 0).then_some(())
 }
 
-/// The input is the text of a policy's rules.
+/// Parses the input as the rules of an ACL policy.
 pub(crate) fn rules(input: &[u8]) -> Option<()> {
     let body = serde_json::json!({ "Name": "p", "Rules": str::from_utf8(input).ok()? });
     let call = route("PUT", "/v1/acl/policy", body.to_string().into(), &context(None)).ok()?;
-    let Call::Write { command, .. } = call else { panic!("a new policy is no write") };
+    let Call::Write { command, .. } = call else { panic!("creating a policy must be a write") };
     shard::assert_round_trip(&command);
     Some(())
 }
@@ -108,7 +111,8 @@ fn serve_local(agent: &mut Agent, local: Local) -> Option<Reply> {
     Some(Reply::done())
 }
 
-/// The servers must understand every call for what an agent has accepted, and the calls must come to an end.
+/// Syncs the agent's state to the servers. The servers must be able to parse every call that the
+/// agent makes, and the sync must terminate.
 fn reconcile(agent: &mut Agent, state: &mut State) {
     for _ in 0..CALLS_MAX {
         let outputs = agent.poll(Time::ZERO);
@@ -122,7 +126,7 @@ fn reconcile(agent: &mut Agent, state: &mut State) {
             agent.on_result(id, link::decode(reply.status, reply.body.into()), Time::ZERO);
         }
     }
-    panic!("an agent does not come to rest");
+    panic!("agent did not finish syncing");
 }
 
 fn exchange(state: &mut State, call: Call) -> Reply {
@@ -143,13 +147,13 @@ fn exchange(state: &mut State, call: Call) -> Reply {
             Step::Reply(reply) => return reply,
         };
     }
-    panic!("an exchange does not end: {step:?}");
+    panic!("exchange did not terminate: {step:?}");
 }
 
 fn of_consul(response: Option<ServiceResponse>) -> Response {
     match response {
         Some(ServiceResponse::Consul(response)) => response,
-        other => panic!("a step has the response {other:?}"),
+        other => panic!("unexpected response: {other:?}"),
     }
 }
 
@@ -164,12 +168,12 @@ fn resolve(state: &State, question: &[u8]) -> Option<()> {
         let found = lookup.found(Ok(of_consul(shard::read(state, &query.into()))));
         findings.add(lookup, found);
     }
-    assert_eq!(resolution.next_lookup(&findings), None, "a question needs too many lookups");
+    assert_eq!(resolution.next_lookup(&findings), None, "DNS query needs too many lookups");
     let Outcome::Response { mut bytes, .. } = resolution.respond(&findings, 1) else {
         return None;
     };
-    assert!(bytes.len() <= DATAGRAM_BYTES_MAX, "a datagram of {} bytes", bytes.len());
+    assert!(bytes.len() <= DATAGRAM_BYTES_MAX, "datagram is too large: {} bytes", bytes.len());
     strip(&mut bytes)?;
-    assert!(bytes.len() <= question.len(), "a stripped response is larger than its query");
+    assert!(bytes.len() <= question.len(), "stripped response is larger than the query");
     Some(())
 }

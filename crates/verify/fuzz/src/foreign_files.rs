@@ -1,4 +1,4 @@
-//! The files of etcd and ZooKeeper that can be imported.
+//! Fuzzes the importers for etcd and ZooKeeper data files.
 
 use crate::input::{field, parts};
 use crate::shard::{self, KEYSPACE};
@@ -8,7 +8,7 @@ use metadata::state::Metadata;
 use recovery::bolt::{EtcdDatabase, UnappliedEntries, is_bolt};
 use recovery::zk::ZooKeeperDatabase;
 
-/// The input is a bbolt database, or a file of etcd's log.
+/// Imports the input as either a bbolt database or an etcd WAL file.
 pub(crate) fn etcd(input: &[u8]) -> Option<()> {
     if !is_bolt(input) {
         return UnappliedEntries::after(1).add(Bytes::copy_from_slice(input)).ok();
@@ -28,7 +28,7 @@ pub(crate) fn etcd(input: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Writes the FNV-1a of a meta page.
+/// Recomputes the FNV-1a checksum of a bbolt meta page.
 fn seal_meta_page(page: &mut [u8]) -> Option<()> {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let sum = page.get(16..72)?.iter().fold(0xcbf2_9ce4_8422_2325, step);
@@ -36,8 +36,11 @@ fn seal_meta_page(page: &mut [u8]) -> Option<()> {
     Some(())
 }
 
-/// The input is a zxid and a snapshot up to its checksum, and then one part for each transaction of a log. A part that
-/// begins like a log is a whole one, with whatever checksums it has.
+/// Imports the input as a ZooKeeper snapshot and transaction log.
+///
+/// The first part is a zxid followed by a snapshot without its checksum, and each remaining part is
+/// a transaction. A part that starts with the log magic is treated as a complete log file, and its
+/// checksums are left unchanged.
 pub(crate) fn zookeeper(input: &[u8]) -> Option<()> {
     let checksum = |bytes| u64::from(adler2::adler32_slice(bytes)).to_be_bytes();
     let mut parts = parts(input);
@@ -56,7 +59,7 @@ pub(crate) fn zookeeper(input: &[u8]) -> Option<()> {
         }
     }
     database.replay(&log).ok()?;
-    // Files without a digest are imported too, so a wrong one does not end the run.
+    // Ignore digest mismatches, since files without a digest can be imported too.
     _ = (database.check_digest(), database.members(), database.ephemerals());
     let machine = zookeeper::Machine::with(KEYSPACE, database.into_data().ok()?);
     shard::assert_valid(&machine.into(), KEYSPACE);

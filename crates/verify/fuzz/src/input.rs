@@ -1,12 +1,13 @@
-//! Divides an input into parts, and gives them valid checksums.
+//! Splits a fuzz input into parts and adds valid checksums to them.
 
 use base::checksum::{crc32c, hash64};
 use bytes::Bytes;
 
-/// Unlike a length before each part, a separator survives insertions and deletions.
+/// The separator between parts. Unlike a length prefix, it remains valid when the fuzzer inserts or
+/// deletes bytes.
 const SEPARATOR: &[u8] = b"\n--\n";
 
-/// The frames, requests or files of an input. There is at least one.
+/// Splits an input into parts, such as frames, requests or files. Always yields at least one part.
 pub(crate) fn parts(input: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(input);
     std::iter::from_fn(move || {
@@ -17,12 +18,13 @@ pub(crate) fn parts(input: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Appends the CRC-32C with which most of our files and headers end.
+/// Appends a CRC-32C checksum, which is the trailer of most of our files and headers.
 pub(crate) fn with_crc(bytes: &[u8]) -> Bytes {
     [bytes, &crc32c(bytes).to_le_bytes()].concat().into()
 }
 
-/// Appends the checksum with which the chunks of data models end. The chunk of the metadata has none.
+/// Appends the trailing checksum to a data model chunk. Metadata chunks have no checksum and are
+/// returned unchanged.
 pub(crate) fn sealed_chunk(bytes: &[u8]) -> Bytes {
     if bytes.starts_with(b"TRIMST") {
         [bytes, &hash64(bytes).to_le_bytes()].concat().into()
@@ -31,7 +33,7 @@ pub(crate) fn sealed_chunk(bytes: &[u8]) -> Bytes {
     }
 }
 
-/// The `N` bytes at an offset.
+/// Returns the `N` bytes at offset `at`, or `None` if they are out of bounds.
 pub(crate) fn field<const N: usize>(bytes: &mut [u8], at: usize) -> Option<&mut [u8; N]> {
     bytes.get_mut(at..)?.first_chunk_mut()
 }

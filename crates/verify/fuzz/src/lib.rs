@@ -1,8 +1,8 @@
-//! The fuzz targets: functions that give a parser arbitrary bytes and check what comes out.
+//! Fuzz targets, which feed arbitrary bytes to a parser and check the result.
 //!
-//! `cargo xtask fuzz` runs them under libFuzzer, and the tests replay the corpus in `tests/fuzz/corpus`. A target
-//! recomputes the checksums of its input, so that mutations reach the code behind them
-//! (docs/decisions/0075-fuzzing.md).
+//! `cargo xtask fuzz` runs them under libFuzzer, and the tests replay the corpus in
+//! `tests/fuzz/corpus`. Each target recomputes the checksums in its input, so that mutated inputs
+//! get past checksum validation (docs/decisions/0075-fuzzing.md).
 
 mod backups;
 mod checkpoints;
@@ -14,19 +14,20 @@ mod shard;
 mod wal;
 mod zookeeper_client;
 
-/// The most memory that a target may hold at a time. Inputs have some kilobytes, and chunks reserve a megabyte each.
+/// The peak memory limit for a target. Inputs are only a few kilobytes, but each chunk reserves a
+/// megabyte.
 const MEMORY_BYTES_MAX: u64 = 32 << 20;
 
 /// A fuzz target.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Its name, which is also that of its folder in the corpus.
+    /// The target name, which is also the name of its corpus directory.
     pub name: &'static str,
-    /// Returns `None` if the parser refuses the input, or a part of it.
+    /// The fuzz function. Returns `None` if the parser rejects any part of the input.
     body: fn(&[u8]) -> Option<()>,
 }
 
-/// All targets.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target { name: "backups", body: backups::run },
     Target { name: "checkpoints", body: checkpoints::run },
@@ -41,14 +42,18 @@ pub const TARGETS: &[Target] = &[
 ];
 
 impl Target {
-    /// Runs one input, and returns whether the parser has accepted it.
+    /// Runs the target on one input and returns true if the parser accepted it.
     ///
     /// # Panics
-    /// If the input shows a defect.
+    /// Panics if the input triggers a bug.
     pub fn run(&self, input: &[u8]) -> bool {
         let mut is_accepted = false;
         let memory = allocation_counter::measure(|| is_accepted = (self.body)(input).is_some());
-        assert!(memory.bytes_max <= MEMORY_BYTES_MAX, "{} bytes were allocated", memory.bytes_max);
+        assert!(
+            memory.bytes_max <= MEMORY_BYTES_MAX,
+            "memory limit exceeded: allocated {} bytes",
+            memory.bytes_max
+        );
         is_accepted
     }
 }

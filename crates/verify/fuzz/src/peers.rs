@@ -1,4 +1,4 @@
-//! What nodes send each other: handshakes and frames, and the entries and queries in them.
+//! Fuzzes the peer protocol: handshakes, frames, and the log entries and queries they carry.
 
 use crate::input::{parts, with_crc};
 use crate::shard::{self, KEYSPACE};
@@ -11,7 +11,8 @@ use metadata::state::change::Change;
 use node::peer::hello::Hello;
 use node::peer::summary::reencode;
 
-/// The input is a frame, a handshake without its checksum, or the body of a membership entry.
+/// Decodes the input as a handshake without its checksum, a frame, or the body of a membership
+/// entry.
 pub(crate) fn frames(input: &[u8]) -> Option<()> {
     let bytes = Bytes::copy_from_slice(input);
     if let Ok(hello) = Hello::decode(&with_crc(input)) {
@@ -25,8 +26,8 @@ pub(crate) fn frames(input: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The first byte of the input is the number of a service, or stands for the metadata. Each part is one step of its
-/// state machine.
+/// Applies the input to a state machine. The first byte selects the service, with unknown values
+/// selecting the metadata state machine. Each part of the remaining input is one step.
 pub(crate) fn entries(input: &[u8]) -> Option<()> {
     let (service, steps) = input.split_first()?;
     let steps = parts(steps).map(Bytes::copy_from_slice);
@@ -47,7 +48,8 @@ pub(crate) fn entries(input: &[u8]) -> Option<()> {
     (refused == 0).then_some(())
 }
 
-/// A step is a letter and a command, a whole entry, a query or the filter of a watch.
+/// Executes one step. A tag byte selects a command (`C`), a raw log entry (`E`), a query (`Q`) or a
+/// watch filter (`W`).
 fn step(state: &mut State, bytes: &Bytes) -> Option<()> {
     let mut reader = Reader::new(bytes.clone());
     match reader.u8().ok()? {

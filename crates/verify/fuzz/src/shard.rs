@@ -1,4 +1,5 @@
-//! A state machine without a node, and the checks that hold for all its states, requests and responses.
+//! Drives a state machine without a node, and checks the invariants that apply to all states,
+//! requests and responses.
 
 use any_model::{Command, Query, Restore, ServiceKind, ServiceResponse, State};
 use base::KeyspaceId;
@@ -8,13 +9,13 @@ use metadata::state::Metadata;
 use model::Envelope;
 use std::fmt::Debug;
 
-/// The keyspace of the entries in `tests/golden`.
+/// The keyspace used by the entries in `tests/golden`.
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(5);
 
-/// The log time between two entries, in milliseconds.
+/// The amount by which log time advances with each entry, in milliseconds.
 const STEP_MS: u64 = 1000;
 
-/// Applies an entry; `None` if it cannot be decoded or has no response.
+/// Applies an entry. Returns `None` if it cannot be decoded or produces no response.
 pub(crate) fn apply(state: &mut State, body: &Bytes) -> Option<ServiceResponse> {
     let log_time = state.log_time() + STEP_MS;
     let response = state.apply(state.applied().next(), log_time, body, &|| true).ok()?.ok()??;
@@ -22,14 +23,15 @@ pub(crate) fn apply(state: &mut State, body: &Bytes) -> Option<ServiceResponse> 
     Some(response)
 }
 
-/// Executes a command as a node does; `None` if it is for another service or the state machine refuses it.
+/// Executes a command the same way a node would. Returns `None` if the command is for a different
+/// service or the state machine rejects it.
 pub(crate) fn write(state: &mut State, command: &Command) -> Option<ServiceResponse> {
     assert_round_trip(command);
     let envelope = Envelope { keyspace: KEYSPACE, ..Envelope::default() };
     state.rejection(command).or_else(|| apply(state, &command.encode(&envelope)))
 }
 
-/// Evaluates a query; `None` if it is for another service.
+/// Evaluates a query. Returns `None` if the query is for a different service.
 pub(crate) fn read(state: &State, query: &Query) -> Option<ServiceResponse> {
     assert_round_trip(query);
     let response = state.query(query, None)?.value.ok()?;
@@ -37,13 +39,13 @@ pub(crate) fn read(state: &State, query: &Query) -> Option<ServiceResponse> {
     Some(response)
 }
 
-/// Asserts that another node decodes this value as what it is.
+/// Asserts that a value is unchanged after encoding and decoding.
 pub(crate) fn assert_round_trip<T: Codec + PartialEq + Debug>(value: &T) {
     let mut bytes = Vec::new();
     value.put(&mut bytes);
     let mut reader = Reader::new(bytes.into());
     assert_eq!(T::take(&mut reader).as_ref(), Ok(value));
-    assert_eq!(reader.left(), 0, "bytes remain of {value:?}");
+    assert_eq!(reader.left(), 0, "trailing bytes after decoding {value:?}");
 }
 
 /// Rebuilds a state from its chunks.
@@ -57,20 +59,20 @@ pub(crate) fn restore(
     restore.finish()
 }
 
-/// Asserts the invariants of a state, and that its checkpoint restores it.
+/// Asserts that the state satisfies its invariants and can be restored from a checkpoint.
 pub(crate) fn assert_valid(state: &State, keyspace: KeyspaceId) {
     state.validate();
     assert_restorable(state, keyspace);
 }
 
-/// Asserts that the checkpoint of a state restores it.
+/// Asserts that checkpointing and restoring the state preserves its hash.
 pub(crate) fn assert_restorable(state: &State, keyspace: KeyspaceId) {
     let mut frozen = state.freeze();
     let restored = restore(state.service(), keyspace, std::iter::from_fn(|| frozen.next_chunk()));
     assert_eq!(restored.map(|it| it.hash()), Ok(state.hash()));
 }
 
-/// Asserts that the checkpoint of the metadata restores it.
+/// Asserts that checkpointing and restoring the metadata preserves its hash.
 pub(crate) fn assert_valid_metadata(metadata: &Metadata) {
     let restored = Metadata::decode(&metadata.encode());
     assert_eq!(restored.map(|it| it.state_hash()), Ok(metadata.state_hash()));

@@ -1,5 +1,8 @@
-//! The write-ahead log. The first part of the input is the floor file without its checksum, or is empty. Each other
-//! part is a segment: the fields of its head, and then its records.
+//! Fuzzes write-ahead log recovery.
+//!
+//! The first part of the input is the floor file without its checksum, or is empty if there is no
+//! floor file. Each remaining part is a segment, consisting of the header fields followed by the
+//! records.
 
 use crate::checkpoints::owner_in;
 use crate::input::{field, parts, with_crc};
@@ -12,11 +15,12 @@ use journal::segment::{self, SegmentHead};
 use journal::wal::Options;
 use std::collections::BTreeMap;
 
-/// The bytes of a segment's head before its padding. The first LSN and the previous hash are the last two fields.
+/// The size of a segment header without padding. Its last two fields are the first LSN and the
+/// previous hash.
 const HEAD_FIELDS_BYTES: usize = 106;
 const SEGMENT_BYTES: u64 = 32 << 10;
 
-/// What the next record must carry to continue the log.
+/// The LSN and previous hash that the next record needs in order to continue the log.
 #[derive(Clone, Copy)]
 struct Link {
     lsn: u64,
@@ -44,8 +48,9 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     let first = recover(&mut disk, &options, &BTreeMap::new()).ok()?;
     let second = recover(&mut disk, &options, &BTreeMap::new());
     let second = second.as_ref().map(|it| (&it.groups, it.report.cut_bytes));
-    assert_eq!(second, Ok((&first.groups, 0)), "a second recovery differs");
-    // This decodes the votes and the entries. What a group's log holds depends on its protocol.
+    assert_eq!(second, Ok((&first.groups, 0)), "recovery is not idempotent");
+    // Also decode the votes and entries. Their format depends on the group's protocol, so try each
+    // one.
     for protocol in ProtocolKind::ALL {
         let mut view = journal::disk_view::DiskView::new(&mut disk);
         _ = node::lane::boot::read_groups(&mut view, owner, None, *protocol, SEGMENT_BYTES);
@@ -53,7 +58,7 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     (first.report.records > 0).then_some(())
 }
 
-/// Writes a segment that continues the log at `link`, if it is not the first one.
+/// Writes a segment that continues the log at `link`, which is `None` for the first segment.
 fn put_segment(disk: &mut MemoryDisk, part: &[u8], link: Option<Link>) -> Option<Link> {
     let (fields, records) = part.split_at_checked(HEAD_FIELDS_BYTES)?;
     let mut block = fields.to_vec();
@@ -74,8 +79,9 @@ fn put_segment(disk: &mut MemoryDisk, part: &[u8], link: Option<Link>) -> Option
     Some(link)
 }
 
-/// Links the record with which `bytes` begin and writes its checksums. Returns its size; `None` if it is incomplete.
-/// The offsets are those in docs/internals/formats.md.
+/// Chains the record at the start of `bytes` to the previous record and recomputes its checksums.
+/// Returns the record size, or `None` if the record is incomplete. See docs/internals/formats.md
+/// for the offsets.
 fn seal_record(bytes: &mut [u8], head: &SegmentHead, link: &mut Link) -> Option<usize> {
     let (header, rest) = bytes.split_at_mut_checked(HEADER_BYTES)?;
     let body = rest.get(..u32::from_le_bytes(*field(header, 96)?) as usize)?;

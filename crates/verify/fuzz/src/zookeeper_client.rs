@@ -1,5 +1,5 @@
-//! The connections of ZooKeeper's clients. Each part of the input is a frame without its length, and an empty part
-//! begins another connection to the same tree.
+//! Fuzzes ZooKeeper client connections. Each part of the input is a frame without its length
+//! prefix. An empty part opens a new connection to the same data tree.
 
 use crate::input::parts;
 use crate::shard::{self, KEYSPACE};
@@ -31,7 +31,8 @@ pub(crate) fn run(input: &[u8]) -> Option<()> {
     is_accepted.then_some(())
 }
 
-/// Appends the reply to a frame and the events that it causes; `None` if the connection ends.
+/// Processes a frame, and appends the reply and any triggered watch events to `out`. Returns `None`
+/// if the connection is closed.
 fn serve(
     connection: &mut Connection,
     state: &mut State,
@@ -51,12 +52,12 @@ fn serve(
             }
         };
         let Some(ServiceResponse::ZooKeeper(response)) = response else {
-            panic!("a step has the response {response:?}");
+            panic!("unexpected response: {response:?}");
         };
         connection.on_response(Ok(response), out).ok()?;
         next = connection.next_step();
     }
-    assert!(!out.is_empty(), "a request has no reply");
+    assert!(!out.is_empty(), "request did not produce a reply");
     let send = |change| {
         shard::assert_round_trip(&change);
         if let Change::ZooKeeper(change) = change {
@@ -72,5 +73,5 @@ fn assert_whole_frames(mut output: &[u8]) {
     {
         output = rest;
     }
-    assert!(output.is_empty(), "the output ends inside a frame");
+    assert!(output.is_empty(), "output ends with a partial frame");
 }

@@ -1,13 +1,13 @@
-//! As much of `protoc` as build scripts ask for, in pure Rust.
+//! A minimal pure-Rust replacement for `protoc`, with only the features that build scripts need.
 //!
-//! etcd-client's build script wants a `protoc`. The variable `PROTOC` names this
-//! program instead, so that nobody has to install one.
+//! The etcd-client build script requires `protoc`. Pointing the `PROTOC` environment variable at
+//! this binary avoids having to install it.
 
 use protox::Compiler;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// What `prost-build` passes.
+/// The command-line arguments that `prost-build` passes.
 #[derive(Default)]
 struct Words {
     includes: Vec<PathBuf>,
@@ -28,11 +28,12 @@ fn main() -> ExitCode {
 fn parse(mut args: impl Iterator<Item = String>) -> Result<Words, String> {
     let mut words = Words::default();
     while let Some(word) = args.next() {
-        let mut value = || args.next().map(PathBuf::from).ok_or(format!("{word} needs a value"));
+        let mut value = || args.next().map(PathBuf::from).ok_or(format!("{word} requires a value"));
         match word.as_str() {
             "-I" => words.includes.push(value()?),
             "-o" => words.out = Some(value()?),
-            // Both are always on; a set without them would only be smaller.
+            // Both options are always enabled. Omitting them would only make the descriptor set
+            // smaller.
             "--include_imports" | "--include_source_info" => (),
             flag if flag.starts_with('-') => return Err(format!("unknown flag {flag}")),
             file => words.files.push(PathBuf::from(file)),
@@ -42,7 +43,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Words, String> {
 }
 
 fn compile(words: Words) -> Result<(), String> {
-    let out = words.out.ok_or("-o says where to write")?;
+    let out = words.out.ok_or("missing output path (-o)")?;
     let mut compiler = Compiler::new(&words.includes).map_err(|why| why.to_string())?;
     compiler.include_imports(true).include_source_info(true);
     compiler.open_files(&words.files).map_err(|why| why.to_string())?;

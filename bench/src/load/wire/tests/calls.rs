@@ -1,4 +1,4 @@
-//! Responses in every valid form.
+//! Tests that every valid form of response is handled.
 
 use super::super::frame::{ACK, CANCEL, END_HEADERS, END_STREAM, Kind, number};
 use super::fixture::{BEGIN, END, Fixture, begins, data, ends, frame, response};
@@ -23,7 +23,8 @@ fn responses_may_be_reordered_and_fragmented() {
 #[test]
 fn unusual_frames_are_accepted() {
     let interim = frame(Kind::Headers, END_HEADERS, 1, b"\x08\x03103");
-    // A table size update and an unknown field, in two padded frames with a priority.
+    // A table size update and an unknown field, split across two frames, with padding and a
+    // priority.
     let head = [&[3, 0, 0, 0, 0, 9, 0x20][..], &BEGIN[..1], &[0, 0, 0]].concat();
     let head = frame(Kind::Headers, PADDED | PRIORITY, 1, &head);
     let rest = frame(Kind::Continuation, END_HEADERS, 1, b"\x00\x01x\x01y");
@@ -63,7 +64,7 @@ fn success_needs_a_message_and_status_0() {
         (0..2).for_each(|_| fixture.begin(b"body"));
         assert_eq!(fixture.receive(&response), Ok(()));
         assert_eq!(fixture.ended, [(0, Err(error))], "{response:?}");
-        // Later frames of that stream are ignored, and the other call continues.
+        // Later frames on the failed stream are ignored, and the other call is unaffected.
         let late = [data(1, b"late"), super::fixture::response(3, b"b")].concat();
         assert_eq!(fixture.receive(&late), Ok(()));
         assert_eq!(fixture.ended.last(), Some(&(1, Ok(b"b".to_vec()))));
@@ -82,7 +83,7 @@ fn a_call_that_fails_early_is_cancelled() {
 }
 
 #[test]
-fn pings_are_answered() {
+fn pings_are_acknowledged() {
     let mut fixture = Fixture::new(&[]);
     let pings = [frame(Kind::Ping, 0, 0, b"12345678"), frame(Kind::Ping, ACK, 0, b"abcdefgh")];
     assert_eq!(fixture.receive(&pings.concat()), Ok(()));

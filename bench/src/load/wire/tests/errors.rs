@@ -1,4 +1,4 @@
-//! Protocol violations close the connection.
+//! Tests that protocol violations close the connection.
 
 use super::super::frame::{END_HEADERS, END_STREAM, Kind};
 use super::fixture::{END, Fixture, begins, data, ends, frame, response, settings, window};
@@ -12,7 +12,7 @@ fn invalid_frames_close_the_connection() {
     for broken in [
         // An oversized frame.
         vec![0, 0x40, 1, 0, 0, 0, 0, 0, 1],
-        // Idle streams and invalid stream ids.
+        // Idle streams and invalid stream IDs.
         data(0, b""),
         data(2, b""),
         data(5, b""),
@@ -39,7 +39,7 @@ fn invalid_frames_close_the_connection() {
         window(1, 0x7fff_ffff),
         settings(&[(4, 0x8000_0000)]),
         settings(&[(5, 16_383)]),
-        // Interleaved or endless header blocks.
+        // Interleaved or oversized header blocks.
         frame(Kind::Continuation, END_HEADERS, 1, b""),
         [half(1), begins(1)].concat(),
         [half(1), data(1, b"")].concat(),
@@ -63,7 +63,7 @@ fn invalid_frames_close_the_connection() {
 fn the_first_frame_must_be_settings() {
     for first in [frame(Kind::Ping, 0, 0, &[0; 8]), frame(Kind::Settings, 1, 0, b"")] {
         let mut session = super::super::session::Session::new("localhost:1", None);
-        let head = super::super::frame::Head::read(&first).expect("a whole head");
+        let head = super::super::frame::Head::read(&first).expect("incomplete frame header");
         let taken = session.take(head, &first[9..], &mut |_, _| {});
         assert_eq!(taken, Err(CallError::Connection));
     }
@@ -89,7 +89,7 @@ fn an_oversized_response_is_abandoned() {
 }
 
 #[test]
-fn frames_of_closed_streams_are_ignored() {
+fn frames_on_closed_streams_are_ignored() {
     let mut fixture = Fixture::new(&[]);
     (0..2).for_each(|_| fixture.begin(b"body"));
     let late = [

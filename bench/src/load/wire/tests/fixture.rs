@@ -1,4 +1,4 @@
-//! A session whose server is played by the test.
+//! A test fixture that wraps a session and lets the test act as the server.
 
 use super::super::calls::CallInfo;
 use super::super::frame::{ACK, END_HEADERS, END_STREAM, Head, Kind, put_head, put_number};
@@ -10,7 +10,7 @@ use crate::load::stats::recorder;
 use bytes::Bytes;
 use std::time::Instant;
 
-/// `:status: 200`, and `grpc-status: 0`.
+/// The encoded header blocks for `:status: 200` and `grpc-status: 0`.
 pub(super) const BEGIN: &[u8] = &[0x88];
 pub(super) const END: &[u8] = b"\x00\x0bgrpc-status\x010";
 
@@ -23,7 +23,7 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    /// A session that has received these settings.
+    /// Creates a session that has already received the given server settings.
     pub(super) fn new(settings: &[(u16, u32)]) -> Self {
         let session = Session::new("localhost:2379", None);
         let input = Input::new();
@@ -34,7 +34,7 @@ impl Fixture {
         fixture
     }
 
-    /// Starts a put. The keys count up from 0.
+    /// Starts a put. Keys are numbered sequentially from 0.
     pub(super) fn begin(&mut self, body: &[u8]) {
         self.call(Method::Put, body);
     }
@@ -75,7 +75,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Takes the frames that the session has sent.
+    /// Removes and returns the frames that the session has sent.
     pub(super) fn sent_frames(&mut self) -> Vec<(Head, Vec<u8>)> {
         let outbox = &mut self.session.outbox;
         let bytes = outbox.pending().to_vec();
@@ -91,7 +91,8 @@ impl Fixture {
         frames
     }
 
-    /// Takes the DATA frames that were sent: stream, length and END_STREAM.
+    /// Removes the sent frames, and returns the stream ID, length and END_STREAM flag of each DATA
+    /// frame.
     pub(super) fn sent(&mut self) -> Vec<(u32, usize, bool)> {
         let sent_frames =
             self.sent_frames().into_iter().filter(|(head, _)| head.kind == Kind::Data);
@@ -131,7 +132,7 @@ pub(super) fn ends(stream: u32, block: &[u8]) -> Vec<u8> {
     frame(Kind::Headers, END_HEADERS | END_STREAM, stream, block)
 }
 
-/// A complete, successful response.
+/// Encodes a complete, successful response.
 pub(super) fn response(stream: u32, body: &[u8]) -> Vec<u8> {
     [begins(stream), data(stream, body), ends(stream, END)].concat()
 }

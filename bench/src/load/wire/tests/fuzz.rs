@@ -1,10 +1,10 @@
-//! The session never panics, whatever the server sends.
+//! Tests that no input from the server can make the session panic.
 
 use super::super::frame::Kind;
 use super::fixture::{Fixture, frame, response, settings, window};
 use base::prng::Prng;
 
-/// Mostly valid frames.
+/// Generates a random sequence of mostly valid frames.
 fn frames(random: &mut Prng) -> Vec<u8> {
     let stream = |random: &mut Prng| u32::try_from(random.below(12)).unwrap();
     let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! Request headers, decoded as a server would.
+//! Tests request headers by decoding them as a server would.
 
 use super::super::request::{Method, Requests};
 use loona_hpack::Decoder;
@@ -18,7 +18,7 @@ fn path(method: Method) -> &'static str {
 /// Decodes the next block and returns its length.
 fn read(requests: &mut Requests, server: &mut Decoder<'_>, method: Method) -> usize {
     let block = requests.block(method);
-    let fields = server.decode(block).expect("a block that can be read");
+    let fields = server.decode(block).expect("invalid header block");
     let wanted = [
         (":method", "POST"),
         (":scheme", "http"),
@@ -50,8 +50,8 @@ fn keyspace_header_is_sent_last_and_then_indexed() {
     let mut server = Decoder::new();
     for length in [true, false] {
         let block = requests.block(Method::Put);
-        assert_eq!(block.len() > 60, length, "literal_name out once");
-        let fields = server.decode(block).expect("a block that can be read");
+        assert_eq!(block.len() > 60, length, "the name should be sent as a literal only once");
+        let fields = server.decode(block).expect("invalid header block");
         let last = fields.last().map(|(name, value)| (name.as_slice(), value.as_slice()));
         assert_eq!(last, Some((&b"trimaran-keyspace"[..], &b"orders"[..])));
     }

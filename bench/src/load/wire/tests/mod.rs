@@ -1,4 +1,4 @@
-//! Tests of the HTTP/2 client against scripted frames and against a server made with `h2`.
+//! Tests the HTTP/2 client against scripted frames and against a real `h2` server.
 
 mod calls;
 mod errors;

@@ -1,4 +1,4 @@
-//! Tests against a server made with `h2`, over a socket.
+//! Tests the client against an `h2` server over a real socket.
 
 use super::super::calls::CallInfo;
 use super::super::request::Method;
@@ -13,14 +13,15 @@ use std::task::Poll;
 use std::time::Instant;
 use tokio::net::TcpListener;
 
-/// An echo server.
+/// Runs an echo server.
 async fn serve(listener: TcpListener, builder: Builder) {
     loop {
         let Ok((socket, _)) = listener.accept().await else { return };
-        socket.set_nodelay(true).expect("a TCP socket");
+        socket.set_nodelay(true).expect("failed to set TCP_NODELAY");
         let builder = builder.clone();
         drop(tokio::spawn(async move {
-            let mut connection = builder.handshake::<_, Bytes>(socket).await.expect("a client");
+            let mut connection =
+                builder.handshake::<_, Bytes>(socket).await.expect("handshake failed");
             while let Some(call) = connection.accept().await {
                 let Ok((request, respond)) = call else { return };
                 drop(tokio::spawn(echo(request, respond)));
@@ -37,15 +38,15 @@ async fn echo(request: Request<h2::RecvStream>, mut respond: SendResponse<Bytes>
     let mut stream = request.into_body();
     let mut body = BytesMut::from(path.as_ref());
     while let Some(Ok(piece)) = stream.data().await {
-        stream.flow_control().release_capacity(piece.len()).expect("what advance");
+        stream.flow_control().release_capacity(piece.len()).expect("failed to release capacity");
         body.extend_from_slice(&piece);
     }
     let mut response = Response::new(());
     response.headers_mut().insert("content-type", grpc());
-    let mut response = respond.send_response(response, false).expect("an open stream");
-    response.send_data(body.freeze(), false).expect("an open stream");
+    let mut response = respond.send_response(response, false).expect("stream closed");
+    response.send_data(body.freeze(), false).expect("stream closed");
     let status = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from(0))]);
-    response.send_trailers(status).expect("an open stream");
+    response.send_trailers(status).expect("stream closed");
 }
 
 fn grpc() -> HeaderValue {
@@ -53,8 +54,8 @@ fn grpc() -> HeaderValue {
 }
 
 async fn listen(builder: Builder) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("its number").to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind");
+    let address = listener.local_addr().expect("no local address").to_string();
     drop(tokio::spawn(serve(listener, builder)));
     address
 }
@@ -65,7 +66,7 @@ fn info(key: u64) -> CallInfo {
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(future)
+    runtime.expect("failed to build runtime").block_on(future)
 }
 
 const CALLS: [(Method, &str); 3] = [
@@ -74,9 +75,9 @@ const CALLS: [(Method, &str); 3] = [
     (Method::Txn, "/etcdserverpb.KV/Txn"),
 ];
 
-/// Makes `count` calls, up to ten at once, and checks their responses.
+/// Makes `count` calls, up to ten at a time, and checks their responses.
 async fn run(address: &str, count: u64, size: usize) {
-    let mut connection = Connection::dial(address, None).await.expect("a server");
+    let mut connection = Connection::dial(address, None).await.expect("failed to connect");
     let body = |key: u64| Bytes::from(key.to_be_bytes().repeat(size.div_ceil(8)));
     let of = |key: u64| CALLS[usize::try_from(key % 3).unwrap()];
     let mut begun = 0;
@@ -84,15 +85,15 @@ async fn run(address: &str, count: u64, size: usize) {
     poll_fn(|cx| {
         let received = connection.receive(cx, |_, info, response| {
             let wanted = [of(info.key).1.as_bytes(), &body(info.key)].concat();
-            assert!(response.expect("an response") == wanted);
+            assert!(response.expect("call failed") == wanted);
             ended += 1;
         });
-        received.expect("a connection");
+        received.expect("receive failed");
         while connection.ready() && connection.calls() < 10 && begun < count {
             connection.begin(of(begun).0, body(begun), info(begun));
             begun += 1;
         }
-        connection.send(cx).expect("a connection");
+        connection.send(cx).expect("send failed");
         if ended == count { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
@@ -124,12 +125,12 @@ fn small_server_limits_are_respected() {
 #[test]
 fn dialling_fails_without_settings() {
     block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("its number").to_string();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind");
+        let address = listener.local_addr().expect("no local address").to_string();
         let silent = async { drop(listener.accept().await) };
         let (_, dialled) = tokio::join!(silent, Connection::dial(&address, None));
         assert_eq!(dialled.err(), Some(CallError::Connection));
-        tokio::time::pause(); // Nobody accepts this connection; skip to its timeout.
+        tokio::time::pause(); // This connection is never accepted, so skip ahead to its timeout.
         assert_eq!(Connection::dial(&address, None).await.err(), Some(CallError::Connect));
     });
 }

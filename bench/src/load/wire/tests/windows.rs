@@ -1,4 +1,4 @@
-//! Flow control.
+//! Tests flow control.
 
 use super::super::frame::Kind;
 use super::fixture::{Fixture, begins, data, ends, response, settings, window};
@@ -11,7 +11,7 @@ fn large_request_is_split_by_frame_size_and_connection_window() {
     let mut fixture = Fixture::new(&[(WINDOW, 1 << 20)]);
     fixture.begin(&[1; 40_000]);
     assert_eq!(fixture.sent(), [(1, 16_384, false), (1, 16_384, false), (1, 7232, true)]);
-    // The connection's window has 25,535 bytes left, whatever the streams' say.
+    // The connection window has only 25,535 bytes left, regardless of the stream windows.
     fixture.begin(&[1; 30_000]);
     fixture.begin(b"behind");
     assert_eq!(fixture.sent(), [(3, 16_384, false), (3, 9151, false)]);
@@ -40,7 +40,7 @@ fn settings_change_the_windows_of_open_streams() {
     let mut fixture = Fixture::new(&[(WINDOW, 10)]);
     fixture.begin(&[1; 30]);
     assert_eq!(fixture.sent(), [(1, 10, false)]);
-    // The window goes to -6, -3 and 10.
+    // The stream window changes to -6, then -3, then 10.
     assert_eq!(fixture.receive(&[settings(&[(WINDOW, 4)]), window(1, 3)].concat()), Ok(()));
     assert_eq!(fixture.sent(), []);
     assert_eq!(fixture.receive(&settings(&[(WINDOW, 17)])), Ok(()));
@@ -63,7 +63,7 @@ fn early_response_resets_a_partially_sent_request() {
 }
 
 #[test]
-fn no_more_calls_begin_than_the_server_allows() {
+fn the_concurrent_stream_limit_is_respected() {
     let mut fixture = Fixture::new(&[(CALLS, 2)]);
     (0..2).for_each(|_| fixture.begin(b"body"));
     assert!(!fixture.session.ready() && !fixture.session.is_exhausted());

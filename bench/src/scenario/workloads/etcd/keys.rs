@@ -1,4 +1,4 @@
-//! The rows that write and read single keys.
+//! Workloads that read and write individual keys.
 
 use super::measure::{check, measure_writes, with_clients};
 use crate::harness::compaction::with_compactions;
@@ -15,7 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use xtask::Result;
 
-/// As many as etcd allows by default.
+/// The number of puts per transaction, which is the default limit in etcd.
 const PUTS_PER_TXN: u64 = 128;
 const LOOP_CPU: &str = "trimaran_event_loop_cpu_seconds_total";
 const ONE_CLIENT: &str = "--clients 1 --conns 1 --keys 1000";
@@ -27,7 +27,7 @@ pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
         let memory_mib = side.memory_mib();
         return Ok(measure_load(name, side, &plan)?.with_memory(memory_mib));
     };
-    // Compactions bound the history, so the row reports the peak memory of the run.
+    // Compaction keeps the history bounded, so it is fair to report the peak memory of the run.
     let interval = Duration::from_secs(seconds);
     let name = format!("{name}, with a compaction every {seconds} s");
     let (sample, compacted) =
@@ -42,7 +42,8 @@ pub(super) fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
     measure_load(format!("linearizable get of {}", size(plan.val_size)), side, &plan)
 }
 
-/// Runs the plan. The CPU time of the leader's event loop bounds the rate on any number of cores.
+/// Runs the plan, and also measures the CPU time of the leader's event loop. The event loop limits
+/// throughput no matter how many cores are available.
 fn measure_load(name: String, side: &Side, plan: &Plan) -> Result<Sample> {
     let leader = side.leader()?;
     thread::scope(|scope| {
@@ -52,8 +53,8 @@ fn measure_load(name: String, side: &Side, plan: &Plan) -> Result<Sample> {
         let start = Instant::now();
         thread::sleep(Duration::from_secs(plan.seconds));
         let cores = (leader.metric(LOOP_CPU)? - before) / start.elapsed().as_secs_f64();
-        let timing = Timing::of(&load.join().map_err(|_| "the load has panicked")??)?;
-        // etcd and release 0.1 lack the metric.
+        let timing = Timing::of(&load.join().map_err(|_| "the load thread panicked")??)?;
+        // etcd and Trimaran 0.1 do not export this metric.
         let limit = if cores > 0.0 { timing.per_second / cores } else { f64::NAN };
         Ok(Sample::throughput(name, timing)
             .with_p50(timing)
@@ -63,7 +64,8 @@ fn measure_load(name: String, side: &Side, plan: &Plan) -> Result<Sample> {
     })
 }
 
-/// Writes all keys, and returns the plan for `bench load`, whose generator is the cheapest.
+/// Writes all keys and returns a plan for the `bench load` generator, which has the lowest CPU
+/// overhead.
 fn filled(flags: &Flags, side: &Side, verb: Verb) -> Result<Plan> {
     with_clients(flags, side, "", async |clients| {
         clients.fill().await?;
@@ -110,7 +112,7 @@ async fn measure_puts(side: &Side, clients: &Clients) -> Result<(Timing, f64)> {
         let before = newest.get();
         let revision = channel.put(&put(scattered(number, clients.plan.keys), &value)).await?;
         newest.set(revision.max(newest.get()));
-        check(revision > before, "a put has no new revision")
+        check(revision > before, "a put did not advance the revision")
     })
     .await
 }
@@ -120,11 +122,11 @@ async fn measure_gets(clients: &Clients) -> Result<Timing> {
     let values = clients.filled_values();
     let get = async |Turn { channel, number, .. }: Turn<'_>| {
         let key = scattered(number, clients.plan.keys);
-        let value = values.get(key as usize).ok_or("a key was not filled")?;
+        let value = values.get(key as usize).ok_or("key was not preloaded")?;
         let request = range(key, false);
         let found = channel.call(&request).await?.kvs;
         let is_right = matches!(&found[..], [it] if it.key == request.key && it.value == value);
-        check(is_right, "a get has not returned its key and value")
+        check(is_right, "a get returned the wrong key or value")
     };
     clients.measure(get).await
 }
@@ -134,12 +136,13 @@ pub(super) fn transactions(flags: &Flags, side: &mut Side) -> Result<Sample> {
         let value = value(clients.plan.val_size, false);
         let keys = clients.plan.keys;
         let write = async |Turn { channel, number, .. }: Turn<'_>| {
-            // Consecutive numbers are scattered to different keys, which a transaction requires.
+            // A transaction must not write the same key twice. Consecutive numbers always map to
+            // distinct keys.
             let numbers = number * PUTS_PER_TXN..(number + 1) * PUTS_PER_TXN;
             let keys = numbers.map(|number| scattered(number, keys.max(PUTS_PER_TXN)));
             let response = channel.call(&put_all(keys, &value)).await?;
             let is_whole = response.succeeded && response.responses.len() as u64 == PUTS_PER_TXN;
-            check(is_whole, "a transaction has not made all its puts")
+            check(is_whole, "a transaction did not apply all of its puts")
         };
         let (timing, memory_mib) = measure_writes(side, clients, 100, write).await?;
         let name = format!("transaction of {PUTS_PER_TXN} puts");

@@ -1,4 +1,4 @@
-//! The rows with leases and locks.
+//! Lease and lock workloads.
 
 use super::measure::{check, measure_writes, with_clients};
 use crate::harness::sample::Sample;
@@ -13,7 +13,7 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use std::cell::Cell;
 use xtask::Result;
 
-/// No lease expires during a run.
+/// The lease TTL, which is long enough that no lease expires during a run.
 const TTL_SECONDS: i64 = 3600;
 const CONTENDERS: usize = 32;
 
@@ -25,20 +25,22 @@ pub(super) fn grants(flags: &Flags, side: &mut Side) -> Result<Sample> {
     })
 }
 
-/// Each keep-alive is a stream with one request, as `KeepAliveOnce` of etcd's client sends it.
+/// Measures keep-alives. Each one opens a new stream and sends a single request, like
+/// `KeepAliveOnce` in the etcd client.
 pub(super) fn keep_alives(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, "", async |clients| {
         let leases = Leases::grant(clients).await?;
         let renew = async |turn: Turn<'_>| {
             let id = leases.of(turn)?;
             let response = turn.channel.call(&LeaseKeepAliveRequest { id }).await?;
-            check(response.id == id && response.ttl == TTL_SECONDS, "a lease was not renewed")
+            check(response.id == id && response.ttl == TTL_SECONDS, "failed to renew a lease")
         };
         Ok(Sample::throughput("keep-alive on a new stream", clients.measure(renew).await?))
     })
 }
 
-/// Each client takes the lock of the Lock service, makes a put, and releases the lock.
+/// Measures a contended lock. Each client acquires the lock through the Lock service, writes a key,
+/// and releases the lock.
 pub(super) fn contended_lock(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, &format!("--clients {CONTENDERS} --conns 16"), async |clients| {
         let leases = Leases::grant(clients).await?;
@@ -47,7 +49,7 @@ pub(super) fn contended_lock(flags: &Flags, side: &mut Side) -> Result<Sample> {
         let hold = async |turn: Turn<'_>| {
             let lock = LockRequest { name: "lock".into(), lease: leases.of(turn)? };
             let key = turn.channel.call(&lock).await?.key;
-            check(!is_held.replace(true), "two clients hold the lock")?;
+            check(!is_held.replace(true), "two clients hold the lock at the same time")?;
             turn.channel.put(&write).await?;
             is_held.set(false);
             Ok(turn.channel.call(&UnlockRequest { key }).await.map(drop)?)
@@ -67,12 +69,12 @@ impl Leases {
     }
 
     fn of(&self, turn: Turn<'_>) -> Result<i64> {
-        Ok(*self.0.get(turn.client as usize).ok_or("a client has no lease")?)
+        Ok(*self.0.get(turn.client as usize).ok_or("no lease found for client")?)
     }
 }
 
 async fn grant(channel: &Channel) -> Result<i64> {
     let lease = channel.call(&LeaseGrantRequest { ttl: TTL_SECONDS, id: 0 }).await?;
-    check(lease.id != 0 && lease.ttl == TTL_SECONDS, "a lease was not granted")?;
+    check(lease.id != 0 && lease.ttl == TTL_SECONDS, "failed to grant a lease")?;
     Ok(lease.id)
 }

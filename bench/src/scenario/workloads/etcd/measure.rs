@@ -1,4 +1,5 @@
-//! What the rows of etcd's API share: connecting, checking, and measuring writes.
+//! Helpers shared by the etcd workloads, for connecting clients, checking responses and measuring
+//! writes.
 
 use crate::load::run::block_on;
 use crate::load::stats::timing::Timing;
@@ -8,7 +9,7 @@ use crate::scenario::workloads::side::Side;
 use std::time::Duration;
 use xtask::Result;
 
-/// Connects the clients that the row's flags describe, and runs `work`.
+/// Connects clients according to the workload's flags in `row`, and runs `work` with them.
 pub(super) fn with_clients<T>(
     flags: &Flags,
     side: &Side,
@@ -19,8 +20,8 @@ pub(super) fn with_clients<T>(
     block_on(async { work(&Clients::connect(plan).await?).await })
 }
 
-/// Measures an operation that makes the store grow. Returns the memory after a warm-up of `warmup` operations, because
-/// at the end the faster system would hold more data.
+/// Measures an operation that grows the store. Memory is sampled after `warmup` operations rather
+/// than at the end, when the faster system would hold more data.
 pub(super) async fn measure_writes(
     side: &Side,
     clients: &Clients,
@@ -33,7 +34,7 @@ pub(super) async fn measure_writes(
     Ok((clients.run(Until::Elapsed(time), &operation).await?, memory_mib))
 }
 
-/// Fails with `problem` unless the condition holds.
+/// Returns `problem` as an error if the condition is false.
 pub(super) fn check(condition: bool, problem: &str) -> Result {
     if condition { Ok(()) } else { Err(problem.into()) }
 }

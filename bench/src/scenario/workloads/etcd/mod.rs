@@ -1,4 +1,4 @@
-//! The rows that compare Trimaran with etcd. Every run has a new cluster.
+//! The workloads that compare Trimaran with etcd. Every run uses a new cluster.
 
 mod keys;
 mod leases;
@@ -60,7 +60,7 @@ fn start(setup: &Setup, _: &Flags, build: Option<System<'_>>) -> Result<Side> {
 }
 
 fn outage(flags: &Flags, side: &mut Side, signal: Signal) -> Result<Sample> {
-    // The measurement itself begins with one second of writes.
+    // The outage measurement includes its own one-second warm-up.
     thread::sleep(Duration::from_secs(flags.warmup.saturating_sub(1)));
     Ok(outage_sample(signal, outage_ms(&mut side.cluster, signal)?))
 }

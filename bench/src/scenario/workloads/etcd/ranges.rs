@@ -1,4 +1,4 @@
-//! The rows that list, count, delete and compact many keys.
+//! Workloads that list, count, delete and compact many keys.
 
 use super::measure::{check, with_clients};
 use crate::harness::sample::{Sample, count};
@@ -14,14 +14,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 use xtask::Result;
 
-/// The page size of Kubernetes' clients.
+/// The page size used by Kubernetes clients.
 const PAGE: i64 = 500;
 const KEYS_PER_RANGE: u64 = 100;
-/// How often each key is written before the compaction.
+/// The number of times each key is written before the compaction.
 const VERSIONS: u64 = 10;
-/// The time that followers get to apply the preceding writes, so that a short run does not pay for them.
+/// How long to wait for followers to apply the setup writes, so that this work does not distort a
+/// short run.
 const SETTLE: Duration = Duration::from_millis(300);
-/// gRPC's status for a compacted revision.
+/// The gRPC status code returned for a compacted revision.
 const OUT_OF_RANGE: u16 = 11;
 
 pub(super) fn lists_in_pages(flags: &Flags, side: &mut Side) -> Result<Sample> {
@@ -32,7 +33,8 @@ pub(super) fn lists_at_once(flags: &Flags, side: &mut Side) -> Result<Sample> {
     lists(flags, side, 0, "at once")
 }
 
-/// Each list reads all its pages at the revision of the first. A `limit` of 0 asks for one page.
+/// Measures lists of all keys. Each list reads all pages at the revision of the first page. A
+/// `limit` of 0 disables pagination.
 fn lists(flags: &Flags, side: &Side, limit: i64, how: &str) -> Result<Sample> {
     with_clients(flags, side, &flags.list()?, async |clients| {
         clients.fill().await?;
@@ -46,15 +48,19 @@ fn lists(flags: &Flags, side: &Side, limit: i64, how: &str) -> Result<Sample> {
                     expected.next().is_some_and(|key| it.key == key)
                         && it.value.len() == clients.plan.val_size
                 });
-                check(is_right, "a list has a wrong key or value")?;
+                check(is_right, "a list returned the wrong key or value")?;
                 let Some(last) = page.kvs.last().filter(|_| page.more) else { break };
-                check(page.kvs.len() as i64 == limit, "a page is not full")?;
+                check(
+                    page.kvs.len() as i64 == limit,
+                    "a page other than the last one is not full",
+                )?;
                 request.key = [&last.key[..], b"\0"].concat().into();
                 if request.revision == 0 {
-                    request.revision = page.header.ok_or("a page has no header")?.revision;
+                    request.revision =
+                        page.header.ok_or("response is missing its header")?.revision;
                 }
             }
-            check(expected.next().is_none(), "a list is incomplete")
+            check(expected.next().is_none(), "a list is missing keys")
         };
         let name = format!("list of {} keys {how}", count(clients.plan.keys));
         Ok(Sample::throughput(name, clients.measure(list).await?))
@@ -84,7 +90,7 @@ pub(super) fn range_deletes(flags: &Flags, side: &mut Side) -> Result<Sample> {
     })
 }
 
-/// Writes the plan's keys, and measures their deletion in ranges of `width`.
+/// Writes the plan's keys, then measures deleting them in ranges of `width` keys.
 async fn delete_all(clients: &Clients, width: u64) -> Result<Timing> {
     clients.fill().await?;
     sleep(SETTLE).await;
@@ -94,14 +100,18 @@ async fn delete_all(clients: &Clients, width: u64) -> Result<Timing> {
         let end = if width > 1 { key(first + width) } else { Vec::new() };
         let request =
             DeleteRangeRequest { key: key(first).into(), range_end: end.into(), prev_kv: false };
-        check(channel.call(&request).await?.deleted == width as i64, "a delete has missed keys")
+        check(
+            channel.call(&request).await?.deleted == width as i64,
+            "a delete removed the wrong number of keys",
+        )
     };
     let timing = clients.run(Until::Count(ranges), delete).await?;
     check_count(clients.channel()?, 0).await?;
     Ok(timing)
 }
 
-/// One physical compaction, which responds when the old versions are gone.
+/// Measures a single physical compaction, which only returns once the old versions have been
+/// removed.
 pub(super) fn compaction(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, &flags.list()?, async |clients| {
         for _ in 0..VERSIONS {
@@ -115,7 +125,10 @@ pub(super) fn compaction(flags: &Flags, side: &mut Side) -> Result<Sample> {
         let compact = async |turn: Turn<'_>| Ok(turn.channel.call(&request).await.map(drop)?);
         let timing = clients.run(Until::Count(1), compact).await?;
         let old = channel.call(&RangeRequest { revision: revision - 1, ..range(0, false) }).await;
-        check(old.err() == Some(CallError::Status(OUT_OF_RANGE)), "the history is not compacted")?;
+        check(
+            old.err() == Some(CallError::Status(OUT_OF_RANGE)),
+            "an old revision is still readable after compaction",
+        )?;
         check_count(channel, keys).await?;
         let name = format!("compaction of {} keys with {VERSIONS} versions each", count(keys));
         Ok(Sample::latency(name, timing))

@@ -1,4 +1,4 @@
-//! The rows with watches.
+//! Watch workloads.
 
 use super::measure::{check, measure_writes, with_clients};
 use crate::harness::sample::{Sample, count};
@@ -17,11 +17,13 @@ use tokio::sync::Mutex;
 use xtask::Result;
 
 const ONE_CLIENT: &str = "--clients 1 --conns 1";
-/// The keys that a history writes, and how many of them the row with many watches follows.
+/// The number of distinct keys in the history, and how many of them the `history-keys` workload
+/// watches.
 const HISTORY_KEYS: u64 = 1000;
 const HISTORY_WATCHES: u64 = 200;
 
-/// Each client updates its own key as Kubernetes does, and one watch receives all changes.
+/// Measures compare-and-swap as Kubernetes uses it. Each client updates its own key, and a single
+/// watch receives all changes.
 pub(super) fn swaps(flags: &Flags, side: &mut Side) -> Result<Sample> {
     with_clients(flags, side, "", async |clients| {
         let mut events = Events::open(&clients.plan, &[prefix(PREFIX)]).await?;
@@ -31,15 +33,21 @@ pub(super) fn swaps(flags: &Flags, side: &mut Side) -> Result<Sample> {
         let swap = async |Turn { channel, client, .. }: Turn<'_>| {
             let seen = known.borrow().get(&client).copied().unwrap_or(0);
             let response = channel.call(&compare_and_swap(client, seen, &value)).await?;
-            let revision = response.header.ok_or("a response has no header")?.revision;
+            let revision = response.header.ok_or("response is missing its header")?.revision;
             known.borrow_mut().insert(client, revision);
             written.borrow_mut().push(revision);
-            check(response.succeeded, "a comparison has failed without another writer")
+            check(
+                response.succeeded,
+                "a compare-and-swap failed even though there are no competing writers",
+            )
         };
         let (timing, memory_mib) = measure_writes(side, clients, 2000, swap).await?;
         let mut written = written.take();
         written.sort_unstable();
-        check(events.revisions(written.len()).await? == written, "the events are not the swaps")?;
+        check(
+            events.revisions(written.len()).await? == written,
+            "the received events do not match the writes",
+        )?;
         Ok(Sample::throughput("compare-and-swap under a watch", timing).with_memory(memory_mib))
     })
 }
@@ -79,7 +87,8 @@ fn watch_of(number: u64, start_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest { key: key(number).into(), start_revision, ..Default::default() }
 }
 
-/// One client puts a key, and waits for the `receivers` events of that put.
+/// Measures a single client that writes a key and then waits for the `receivers` events caused by
+/// that write.
 fn put_and_receive(
     flags: &Flags,
     side: &Side,
@@ -94,7 +103,10 @@ fn put_and_receive(
             let request = PutRequest { key: key_of(number).into(), ..put(0, &value) };
             let revision = channel.put(&request).await?;
             let received = events.lock().await.revisions(receivers).await?;
-            check(received.iter().all(|it| *it == revision), "an event is not that of the put")
+            check(
+                received.iter().all(|it| *it == revision),
+                "received an event with the wrong revision",
+            )
         };
         clients.measure(operation).await
     })
@@ -124,7 +136,7 @@ pub(super) fn history_of_keys(flags: &Flags, side: &mut Side) -> Result<Sample> 
     ))
 }
 
-/// Returns the revision and the key's number of each put, in order.
+/// Writes a history of puts, and returns the revision and key number of each one in revision order.
 fn write_history(flags: &Flags, side: &Side) -> Result<Vec<(i64, u64)>> {
     with_clients(flags, side, "", async |clients: &Clients| {
         let value = value(clients.plan.val_size, false);
@@ -141,7 +153,8 @@ fn write_history(flags: &Flags, side: &Side) -> Result<Vec<(i64, u64)>> {
     })
 }
 
-/// One client connects, creates the watches and receives the events of the `expected` revisions, again and again.
+/// Measures a single client that repeatedly connects, creates the watches, and receives the events
+/// for the `expected` revisions.
 fn catch_up(
     flags: &Flags,
     side: &Side,
@@ -152,11 +165,11 @@ fn catch_up(
         let operation = async |_: Turn<'_>| {
             let mut events = Events::request(&clients.plan, watches).await?;
             let mut received = events.revisions(expected.len()).await?;
-            // Only the events of one watch have an order.
+            // Events are only ordered within a single watch.
             if watches.len() > 1 {
                 received.sort_unstable();
             }
-            check(received == expected, "the events are not the history")
+            check(received == expected, "the received events do not match the history")
         };
         clients.measure(operation).await
     })

@@ -1,54 +1,56 @@
-//! Defines the actions that can happen to one node.
+//! Defines the actions that the model checker can apply to a node.
 
 use consensus::entry::Place;
 
-/// One event at one node. Every action is followed by the end of the node's turn.
+/// An event on a single node. Each action is followed by the end of the node's turn (event loop
+/// iteration).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum NodeAction {
-    /// It receives this message, which stays in the network and may be delivered again.
+    /// The node receives a message. The message remains in the network and may be delivered again.
     ProtocolMessage {
-        /// Its number.
+        /// The interned ID of the message.
         message: u32,
-        /// Whether no leader has been heard for an election timeout. Only
-        /// requests for votes are judged by that.
+        /// True if the node has not heard from a leader for an election timeout. This only affects
+        /// vote requests.
         late: bool,
     },
-    /// Its disk has synced this many of the writes that wait, in order.
+    /// The node's disk syncs this many pending writes, in order.
     Sync(u8),
-    /// Its election timer fires; or, on a leader, a leadership transfer times out.
+    /// The node's election timer fires or, on a leader, a leadership transfer times out.
     Timer {
-        /// The highest round that the pre-vote responses report, if the protocol has one.
+        /// The highest round reported in the pre-vote responses, for protocols that report one.
         named: u64,
     },
-    /// It leads, and has heard no majority for an election timeout.
+    /// The node is the leader and has not heard from a quorum for an election timeout.
     QuorumLost,
-    /// A client proposes the n-th command.
+    /// A client proposes the command with this number.
     Propose(u8),
-    /// The heartbeat of the node.
+    /// The node's heartbeat timer fires.
     Tick,
-    /// A client starts the n-th read.
+    /// A client starts the read with this number.
     Read(u8),
-    /// It is asked to transfer leadership to this node.
+    /// The node receives a request to transfer leadership to the given node.
     Transfer(u64),
-    /// The election coordinator lets it campaign. This node rejects it for an incomplete log, rightly or not, and it
-    /// pulls the missing entries from that node.
+    /// The election coordinator prompts the node to campaign. The given peer rejects it for having
+    /// an incomplete log (whether or not that is true), and the node pulls the missing entries from
+    /// that peer.
     Pull(u64),
-    /// It checkpoints all applied entries and trims its in-memory log.
+    /// The node checkpoints all applied entries and trims its in-memory log.
     Checkpoint,
-    /// It installs the newest checkpoint of another node.
+    /// The node installs another node's latest checkpoint.
     Install {
         /// The source node.
         of: u64,
         /// The log position of the checkpoint.
         place: Place,
     },
-    /// It loses power and restarts.
+    /// The node loses power and restarts.
     Crash {
-        /// How many unsynced writes survive.
+        /// The number of unsynced writes that survive the crash.
         keep: u8,
     },
-    /// It comes back on an empty disk, and knows it.
+    /// The node restarts with a wiped disk, and detects that it has lost its data.
     LoseDisk,
-    /// It has been repaired after a disk loss and regains its vote.
+    /// The node finishes repairing its log after a disk loss and regains its vote.
     Repair,
 }

@@ -1,23 +1,25 @@
 //! Classifies messages independently of the protocol.
 
-/// The role of a message in the search.
+/// A protocol-independent message category, which determines how the search treats a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MessageClass {
-    /// Asks whether a campaign would be supported, and changes no state.
+    /// A pre-vote request, which checks whether a campaign could succeed without changing any
+    /// state.
     PreVote,
     /// The response to a pre-vote.
     PreVoteResponse,
-    /// Campaigns for a ballot, or pulls the entries that a candidate lacks. It is ignored while the receiver hears a
-    /// leader.
+    /// A request for a vote or promise, or a candidate's request for missing entries. The receiver
+    /// ignores it while it is in contact with a leader.
     Claim,
-    /// Gives a vote or a promise, or says that a log was accepted.
+    /// A granted vote or promise, or an acknowledgement of a new leader's log.
     Grant,
-    /// Synchronizes a follower's log with the leader's before any proposal.
+    /// A message that synchronizes a follower's log with a new leader before the leader makes any
+    /// proposals.
     History,
-    /// Requests a read index from the leader of this round.
+    /// A read index request, addressed to the leader of the given ballot round.
     Read(u64),
-    /// A leader's heartbeat: its ballot round and its heartbeat round.
+    /// A leader heartbeat, with the ballot round and the heartbeat round.
     Tick(u64, u64),
-    /// None of these.
+    /// Any other message.
     Other,
 }

@@ -1,4 +1,4 @@
-//! Models a node's stable storage: the state that survives a crash.
+//! Models a node's stable storage, that is, the state that survives a crash.
 
 use base::{Ballot, Index};
 use bytes::Bytes;
@@ -6,36 +6,38 @@ use consensus::contract::{Stable, Write};
 use consensus::entry::{Entry, Place};
 use consensus::protocol::ProtocolKind;
 
-/// What a node has on stable storage.
+/// The contents of a node's stable storage.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct DurableState {
-    /// The newest promise.
+    /// The latest promise and its encoded vote record, or `None` if the node has never voted.
     pub vote: Option<(Ballot, Bytes)>,
-    /// The newest checkpoint; the one before every entry if there is none.
+    /// The position of the latest checkpoint, or the position before the first entry if there is no
+    /// checkpoint.
     pub checkpoint: Place,
-    /// The entries of the log that are not void, below the checkpoint too, in order.
+    /// The valid log entries in index order, including those covered by the checkpoint.
     pub log: Vec<LogSlot>,
-    /// Everything up to here is known to be committed, with the entries that are here.
+    /// The index up to which the stored entries are known to be committed.
     pub committed: Index,
 }
 
-/// An entry and the ballot under which it was accepted last: its own, unless the
-/// protocol accepts an entry more than once.
+/// A log entry and the ballot under which it was last accepted. This is the entry's own ballot,
+/// unless the protocol can accept an entry more than once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogSlot {
-    /// Under which ballot.
+    /// The ballot under which the entry was last accepted.
     pub accepted: Ballot,
-    /// The entry.
+    /// The log entry.
     pub entry: Entry,
 }
 
 impl DurableState {
-    /// A write is synced.
+    /// Applies a synced write.
     pub fn put(&mut self, write: &Write) {
         match write {
             Write::Vote { ballot, body } => self.vote = Some((*ballot, body.clone())),
-            // The commit index of the write is ignored. That gives fewer states, and a replica that restarts with a
-            // lower commit index can do everything that one with a higher index can.
+            // Ignore the write's commit index to reduce the state space. This hides no behaviour,
+            // because a replica that restarts with a lower commit index can do anything that it
+            // could do with a higher one.
             Write::Entry { entry, .. } => {
                 self.cut(entry.index);
                 self.log.push(LogSlot { accepted: entry.ballot, entry: entry.clone() });
@@ -64,8 +66,8 @@ impl DurableState {
         self.log.retain(|slot| slot.entry.index < from);
     }
 
-    /// The state that recovery produces. For a protocol without gaps, the log is kept only if it contains the
-    /// checkpoint's position or begins directly after it.
+    /// Returns the state that crash recovery would produce. For protocols without log gaps, the log
+    /// is only kept if it contains the checkpoint position or starts immediately after it.
     #[must_use]
     pub fn stable(&self, kind: ProtocolKind) -> Stable {
         let vote = self.vote.as_ref().map(|(_, body)| body.clone());
@@ -87,7 +89,8 @@ impl DurableState {
         at || first.is_none_or(|first| first == index.next())
     }
 
-    /// The end of the recovered log, for a protocol without gaps.
+    /// Returns the last position of the recovered log. Only meaningful for protocols without log
+    /// gaps.
     #[must_use]
     pub fn last(&self) -> Place {
         let last = self.log.last().map(|slot| &slot.entry).filter(|_| self.goes_on());
@@ -95,14 +98,14 @@ impl DurableState {
         last.filter(|last| last.index > self.checkpoint.index).unwrap_or(self.checkpoint)
     }
 
-    /// The slot at `index`.
+    /// Returns the slot at `index`, if any.
     #[must_use]
     pub fn slot(&self, index: Index) -> Option<&LogSlot> {
         let at = self.log.partition_point(|slot| slot.entry.index < index);
         self.log.get(at).filter(|slot| slot.entry.index == index)
     }
 
-    /// Whether it holds this entry, in its log or in its checkpoint.
+    /// Returns true if the entry is in the log or is covered by the checkpoint.
     #[must_use]
     pub fn holds(&self, entry: &Entry) -> bool {
         let here = |slot: &LogSlot| slot.entry == *entry;

@@ -1,10 +1,10 @@
-//! Interns values: stores each once and identifies it by a number.
+//! Interns values, so that each distinct value is stored once and referred to by a numeric ID.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::rc::Rc;
 
-/// A fast hash for trusted keys: multiply and rotate, with a final mixing step.
+/// A fast multiply-and-rotate hasher with a final mixing step. Only suitable for trusted keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mix(u64);
 
@@ -12,7 +12,7 @@ const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Hasher for Mix {
     fn write(&mut self, bytes: &[u8]) {
-        // Hash only a prefix; the equality check separates the rest.
+        // Only hash the first 64 bytes. Collisions are resolved by the equality check.
         let head = bytes.get(..64).unwrap_or(bytes);
         for chunk in head.chunks(8) {
             let word = chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
@@ -42,12 +42,13 @@ impl Hasher for Mix {
     }
 }
 
-/// A map with that hash.
+/// A hash map that uses the [`Mix`] hasher.
 pub type Map<K, V> = HashMap<K, V, BuildHasherDefault<Mix>>;
-/// A set with that hash.
+/// A hash set that uses the [`Mix`] hasher.
 pub type Set<K> = HashSet<K, BuildHasherDefault<Mix>>;
 
-/// Interned values of one type. They are compared by equality, not only by hash.
+/// A table of interned values. Values are compared for equality, so hash collisions cannot merge
+/// distinct states.
 #[derive(Debug)]
 pub struct Interner<T> {
     all: Vec<Rc<T>>,
@@ -61,29 +62,29 @@ impl<T> Default for Interner<T> {
 }
 
 impl<T: Eq + Hash> Interner<T> {
-    /// The number of `thing`.
+    /// Returns the ID of `thing`, interning it first if it is new.
     pub fn number(&mut self, thing: T) -> u32 {
         if let Some(number) = self.numbers.get(&thing) {
             return *number;
         }
         let number = u32::try_from(self.all.len()).unwrap_or(u32::MAX);
-        assert!(number < u32::MAX, "more things than numbers");
+        assert!(number < u32::MAX, "interner ran out of IDs");
         let thing = Rc::new(thing);
         self.all.push(Rc::clone(&thing));
         self.numbers.insert(thing, number);
         number
     }
 
-    /// The thing with this number.
+    /// Returns the value with the given ID.
     ///
     /// # Panics
-    /// If the number was not given out here.
+    /// Panics if the ID was not issued by this interner.
     #[must_use]
     pub fn get(&self, number: u32) -> &Rc<T> {
-        self.all.get(number as usize).expect("numbers are given out here")
+        self.all.get(number as usize).expect("ID was not issued by this interner")
     }
 
-    /// How many there are.
+    /// Returns the number of interned values.
     #[must_use]
     pub fn count(&self) -> usize {
         self.all.len()

@@ -1,4 +1,5 @@
-//! The state that is explored: nodes, their disks, the network, and the bounds of a world. Uses no other folder.
+//! The model under exploration: the nodes, their disks, the network, and the bounds of a world.
+//! This module does not depend on its sibling modules.
 
 pub mod action;
 pub mod class;

@@ -1,7 +1,8 @@
-//! Models the network as a set of messages that only grows.
+//! Models the network as a grow-only set of messages.
 //!
-//! Any message may be delivered at any time, repeatedly or never, which covers loss, duplication and reordering. A
-//! state therefore subsumes every state that differs only by having a subset of its messages.
+//! Any message may be delivered at any time and any number of times, including never. This covers
+//! message loss, duplication and reordering. As a result, a state subsumes any otherwise identical
+//! state that has a subset of its messages.
 
 use base::NodeId;
 use consensus::message::ProtocolMessage;
@@ -15,7 +16,7 @@ pub struct SentMessage {
     pub message: ProtocolMessage,
 }
 
-/// A bit set of message numbers.
+/// A set of interned message IDs, stored as a bitset.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct MessageSet(Vec<u64>);
 
@@ -31,21 +32,21 @@ impl MessageSet {
         }
     }
 
-    /// Whether the message is on its way.
+    /// Returns true if the set contains the message.
     #[must_use]
     pub fn has(&self, message: u32) -> bool {
         let (word, bit) = place(message);
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Whether every message of this net is in `other`.
+    /// Returns true if this set is a subset of `other`.
     #[must_use]
     pub fn within(&self, other: &Self) -> bool {
         let there = other.0.iter().copied().chain(std::iter::repeat(0));
         self.0.iter().zip(there).all(|(mine, there)| mine & !there == 0)
     }
 
-    /// The messages in order.
+    /// Iterates over the message IDs in ascending order.
     pub fn messages(&self) -> impl Iterator<Item = u32> {
         self.0.iter().zip(0u32..).flat_map(|(word, at)| {
             let mut rest = *word;

@@ -1,4 +1,5 @@
-//! Models one node: a replica of `consensus`, its disk, and the writes and messages that wait for a sync.
+//! Models a single node, which consists of a `consensus` replica, its disk, and the writes and
+//! messages that are waiting for a sync.
 
 use crate::model::action::NodeAction;
 use crate::model::class::MessageClass;
@@ -21,55 +22,57 @@ use core::time::Duration;
 const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(100), election: Duration::from_millis(1000) };
 
-/// The fixed time of the model.
+/// The current time. The clock never advances in the model.
 pub const NOW: Time = Time(10_000_000_000);
 
-/// One node.
+/// The complete state of a node in the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ModelNode {
-    /// Its number.
+    /// The node ID.
     pub id: NodeId,
-    /// The production code.
+    /// The consensus replica, which runs the production code.
     pub replica: Protocol,
-    /// What a crash leaves.
+    /// The durable state, which survives a crash.
     pub disk: DurableState,
-    /// Written and not synced, in order.
+    /// The writes that have not been synced yet, in order.
     pub pending: Vec<Write>,
-    /// Messages by number that wait for the k-th of these.
+    /// Outgoing message IDs that are held back until a write is synced, each with that write's
+    /// 1-based position in `pending`.
     pub gated: Vec<(Lsn, u32)>,
-    /// The index up to which it has reported entries as committed.
+    /// The highest index that the node has reported as committed.
     pub applied: Index,
     /// The number of restarts.
     pub incarnation: u8,
-    /// What was on the disk that it lost.
+    /// The contents of the disk before it was wiped. `None` unless the node is waiting for repair.
     pub lost: Option<DurableState>,
 }
 
-/// The effects of one turn of a node.
+/// The effects of a single turn (event loop iteration) on a node.
 #[derive(Debug, Default)]
 pub struct TurnEffects {
-    /// Messages that leave, by number.
+    /// The IDs of the messages sent.
     pub messages: Vec<u32>,
-    /// The requested writes.
+    /// The writes requested by the replica.
     pub writes: Vec<Write>,
-    /// The entries that it reports as committed.
+    /// The entries reported as committed.
     pub committed: Vec<Entry>,
-    /// The position of the checkpoint that it installed.
+    /// The position of the installed checkpoint, if any.
     pub restored: Option<Place>,
-    /// What it answers.
+    /// The responses to proposals and reads.
     pub responses: Vec<InputResponse>,
-    /// Why it dropped something.
+    /// The reason why the replica dropped an input, if it did.
     pub dropped: Option<&'static str>,
-    /// Which rule was broken.
+    /// A description of the violated property, if any.
     pub fault: Option<String>,
-    /// Writes that were synced in this turn.
+    /// The number of writes synced during this turn.
     synced: u64,
-    /// A pre-vote request that is not sent, because the scope grants all of them.
+    /// A pre-vote request that was intercepted instead of sent, because this world grants all
+    /// pre-votes.
     question: Option<(NodeId, ProtocolMessage)>,
 }
 
 impl TurnEffects {
-    /// A turn that broke a rule before it ended.
+    /// Returns the effects of a turn that was aborted by a violation.
     #[must_use]
     pub fn broken(fault: String) -> Self {
         Self { fault: Some(fault), ..Self::default() }
@@ -77,13 +80,13 @@ impl TurnEffects {
 }
 
 impl ModelNode {
-    /// A node on an empty disk.
+    /// Creates a node with an empty disk.
     #[must_use]
     pub fn new(scope: &WorldSpec, id: u64) -> Self {
         let id = NodeId(id);
         let opened = open(scope, id, id.0, false, Stable::default());
-        let mut replica = opened.expect("an empty disk is a first start");
-        // The first step after a start sets the replica's clock.
+        let mut replica = opened.expect("failed to open a replica on an empty disk");
+        // The first step after startup initializes the replica's clock.
         replica.step(NOW, Input::Flush, &mut Outbox::default());
         replica.timeless(NOW, id.0);
         Self {
@@ -113,11 +116,14 @@ impl ModelNode {
             self.feed(NOW, Input::Flush, scope, messages, &mut turn);
         }
         let counted = self.replica.timeless(NOW, self.seed());
-        assert!(counted.0 == turn.synced, "the replica counts writes as its driver does");
+        assert!(
+            counted.0 == turn.synced,
+            "the replica and the model disagree on the number of synced writes"
+        );
         for (after, _) in &mut self.gated {
             *after = Lsn(after.0 - counted.0);
         }
-        // A sent message stays in the network, so duplicates make no difference.
+        // Sent messages stay in the network, so duplicates can be dropped.
         self.gated.sort_unstable_by_key(|(after, message)| (*message, *after));
         self.gated.dedup_by_key(|(_, message)| *message);
         turn.messages.sort_unstable();
@@ -205,7 +211,12 @@ impl ModelNode {
         for index in entries {
             match self.replica.entry(index) {
                 Some(entry) => turn.committed.push(entry.clone()),
-                None => turn.fault = Some(format!("{} commits {index} and lacks it", self.id)),
+                None => {
+                    turn.fault = Some(format!(
+                        "{} committed index {index}, which is missing from its log",
+                        self.id
+                    ))
+                }
             }
         }
         self.applied = commit;
@@ -248,7 +259,8 @@ impl ModelNode {
         turn.messages.push(messages.number(sent));
     }
 
-    /// Syncs the writes one by one and sends each message as soon as its write is durable. Then notifies the replica.
+    /// Syncs up to `count` writes one at a time, sending each gated message as soon as its write is
+    /// durable. Then notifies the replica.
     fn sync(
         &mut self,
         count: u8,
@@ -272,8 +284,8 @@ impl ModelNode {
         self.feed(NOW, Input::Durable(Lsn(turn.synced)), scope, messages, turn);
     }
 
-    /// If the scope does not send pre-votes, the first recipient grants the request and reports `named` as its
-    /// promised round.
+    /// Fires the election timer. If this world does not model pre-vote messages, the first
+    /// recipient immediately grants the pre-vote and reports `named` as its promised round.
     fn timer(
         &mut self,
         named: u64,
@@ -288,7 +300,8 @@ impl ModelNode {
         }
     }
 
-    /// Only Raft rejects a candidate for an incomplete log.
+    /// Makes the node campaign and be rejected by `from`, which triggers a log pull. This only
+    /// applies to Raft, since the other protocols do not reject candidates with incomplete logs.
     fn pull(
         &mut self,
         from: NodeId,
@@ -315,7 +328,8 @@ impl ModelNode {
 
     fn lose_disk(&mut self, scope: &WorldSpec, turn: &mut TurnEffects) {
         let disk = std::mem::take(&mut self.disk);
-        // What a non-voting replica wrote never counted.
+        // If the disk is lost again, keep the first copy. The writes of a non-voting replica never
+        // counted towards a quorum.
         self.lost.get_or_insert(disk);
         self.restart(scope, turn);
     }
@@ -328,28 +342,30 @@ impl ModelNode {
         self.applied = stable.base.index;
         match open(scope, self.id, self.seed(), self.lost.is_some(), stable) {
             Ok(replica) => self.replica = replica,
-            Err(why) => turn.fault = Some(format!("{} cannot start again: {why}", self.id)),
+            Err(why) => turn.fault = Some(format!("{} failed to restart: {why}", self.id)),
         }
     }
 
-    /// Each incarnation has its own random seed, which represents its start time.
+    /// Returns the random seed. It differs for each incarnation, and stands in for the start time.
     fn seed(&self) -> u64 {
         u64::from(self.incarnation) * 16 + self.id.0
     }
 
-    /// Whether its promises are lost.
+    /// Returns true if the node has lost its promises along with its disk, and therefore cannot
+    /// vote.
     #[must_use]
     pub const fn non_voting(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// Whether it is the leader of its ballot, though it may not serve yet.
+    /// Returns true if the node is the leader of its current ballot, even if it is not ready to
+    /// serve requests yet.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.replica.status().leader == Some(self.id)
     }
 
-    /// The log in memory.
+    /// Iterates over the in-memory log entries.
     pub fn log(&self) -> impl Iterator<Item = &Entry> {
         let first = self.replica.status().first.0;
         (first..).map_while(|index| self.replica.entry(Index(index)))
@@ -362,7 +378,7 @@ impl ModelNode {
     }
 }
 
-/// The name of the n-th read; commands have the numbers below.
+/// Returns the request ID for a read. Read IDs start at 100 to keep them distinct from command IDs.
 #[must_use]
 pub const fn read_id(number: u8) -> RequestId {
     RequestId(100 + number as u64)

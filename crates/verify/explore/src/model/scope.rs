@@ -1,109 +1,134 @@
-//! Defines the bounds of a world: which actions may happen, how often and to which nodes.
+//! Defines the bounds of a world: which actions may occur, how often, and on which nodes.
 
 use consensus::protocol::ProtocolKind;
 
-/// The maximum count of each action.
+/// The maximum number of times that each kind of action may occur.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ActionCounts {
-    /// Election timeouts; each begins at most one ballot.
+    /// Election timeouts. Each one starts at most one new ballot.
     pub elections: u8,
-    /// Commands of clients.
+    /// Client proposals.
     pub proposals: u8,
-    /// Losses of power; what was not synced may be lost.
+    /// Power failures, which may lose unsynced writes.
     pub crashes: u8,
-    /// Heartbeats of a node.
+    /// Heartbeat timer ticks.
     pub ticks: u8,
     /// Linearizable reads.
     pub reads: u8,
-    /// Transfers of leadership.
+    /// Leadership transfers.
     pub transfers: u8,
-    /// Pulls of missing entries before a campaign.
+    /// Pulls of missing log entries before a campaign.
     pub pulls: u8,
-    /// Checkpoints that are taken.
+    /// Local checkpoints.
     pub checkpoints: u8,
-    /// Checkpoints that are installed on another node.
+    /// Installations of another node's checkpoint.
     pub installs: u8,
-    /// Disks that are lost.
+    /// Disk losses.
     pub losses: u8,
-    /// Replicas that regain their vote after a disk loss.
+    /// Completed repairs, in which a replica regains its vote after a disk loss.
     pub repairs: u8,
 }
 
-/// The initial state.
+impl std::fmt::Display for ActionCounts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let counts = [
+            ("elections", self.elections),
+            ("proposals", self.proposals),
+            ("crashes", self.crashes),
+            ("ticks", self.ticks),
+            ("reads", self.reads),
+            ("transfers", self.transfers),
+            ("pulls", self.pulls),
+            ("checkpoints", self.checkpoints),
+            ("installs", self.installs),
+            ("losses", self.losses),
+            ("repairs", self.repairs),
+        ];
+        let allowed = counts.iter().filter(|(_, count)| *count > 0);
+        let parts: Vec<String> = allowed.map(|(name, count)| format!("{name}={count}")).collect();
+        f.write_str(&parts.join(", "))
+    }
+}
+
+/// The initial state of a world.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// Three empty disks.
+    /// All three nodes have empty disks.
     Cold,
-    /// n1 leads the first ballot, and all nodes know that its opening entry is committed.
+    /// n1 is the leader of the first ballot, and all nodes know that its initial entry is
+    /// committed.
     Led,
-    /// As `Led`, and n1 and n3 have two more commands on disk that no node knows to be committed.
+    /// Like `Led`, but n1 and n3 have two more commands on disk. No node knows yet that these
+    /// commands are committed.
     Silent,
-    /// Or n1 alone has two more commands on its disk, and n2, which leads the
-    /// second ballot, alone its opening entry; all know of that ballot.
+    /// Like `Led`, but the logs have diverged. Only n1 has two more commands on disk, and only n2,
+    /// the leader of the second ballot, has that ballot's first entry. All nodes know about the
+    /// second ballot.
     Parted,
 }
 
-/// How disks complete pending writes.
+/// The granularity at which disks sync their pending writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sync {
-    /// Everything that waits at once; a crash may keep any part of it.
+    /// A sync covers all pending writes. A crash may still preserve any prefix of them.
     Whole,
-    /// Any number of the writes that wait, in order.
+    /// A sync covers any prefix of the pending writes.
     Each,
 }
 
-/// How many states a world has under one protocol.
+/// The size of a world's state space under a given protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Size {
-    /// Exhausted by `cargo xtask test`.
+    /// Small enough to be explored exhaustively by `cargo xtask test`.
     Short,
-    /// Exhausted by `cargo xtask explore`.
+    /// Explored exhaustively by `cargo xtask explore`.
     Long,
-    /// Too large to exhaust, and used only to search for bugs.
+    /// Too large to explore exhaustively. Only used to search for bugs.
     Vast,
 }
 
-/// One world.
+/// The specification of a world, which is an initial state and a set of bounds on what may happen.
 #[derive(Clone, Copy, Debug)]
 pub struct WorldSpec {
-    /// What it is called.
+    /// The world's name, without the protocol prefix.
     pub name: &'static str,
-    /// What it is for.
+    /// A one-line description of the scenario.
     pub about: &'static str,
-    /// The protocols under which it is explored.
+    /// The protocols that this world is explored under, with the size of the state space for each.
     pub runs: &'static [(ProtocolKind, Size)],
-    /// The one of this exploration.
+    /// The protocol used in this exploration.
     pub protocol: ProtocolKind,
-    /// Where it begins.
+    /// The initial state.
     pub start: Start,
-    /// What may happen.
+    /// The maximum number of times that each action may occur.
     pub budget: ActionCounts,
     /// The nodes that may campaign after an election timeout.
     pub candidates: &'static [u64],
-    /// Where clients may read.
+    /// The nodes that clients may read from.
     pub reading: &'static [u64],
     /// The nodes that may crash or lose their disk.
     pub may_fail: &'static [u64],
-    /// Whether pre-votes are sent as messages. If not, the first request is always granted, which over-approximates a
-    /// real voter.
+    /// Whether pre-votes are exchanged as messages. If false, the first pre-vote request is always
+    /// granted, which over-approximates the behaviour of a real voter.
     pub pre_votes: bool,
-    /// The nodes whose disks sync in separate steps. The others sync at the end of each turn.
+    /// The nodes with slow disks, where a sync is a separate step. The other nodes sync at the end
+    /// of each turn.
     pub slow: &'static [u64],
-    /// How disks answer.
+    /// The granularity of disk syncs.
     pub sync: Sync,
-    /// How long a command is.
+    /// The size of each command in bytes.
     pub bytes: usize,
 }
 
 impl WorldSpec {
-    /// Its name among the worlds of all protocols.
+    /// Returns the world's unique name, in the form `protocol/name`.
     #[must_use]
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.protocol.name(), self.name)
     }
 }
 
-/// Nothing happens but what a scope adds.
+/// The default world, in which no actions are allowed. Other worlds override its fields.
 pub const QUIET: WorldSpec = WorldSpec {
     name: "",
     about: "",
@@ -120,7 +145,7 @@ pub const QUIET: WorldSpec = WorldSpec {
     bytes: 1,
 };
 
-/// Nothing may happen.
+/// An empty budget, which allows no actions.
 pub const NOTHING: ActionCounts = ActionCounts {
     elections: 0,
     proposals: 0,

@@ -1,4 +1,5 @@
-//! Checks the safety properties that all protocols share, and dispatches to those of each protocol.
+//! Checks the safety properties that are common to all protocols, and dispatches to the
+//! protocol-specific checks.
 //!
 //! May use `model`.
 
@@ -20,16 +21,17 @@ use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
 use std::rc::Rc;
 
-/// The rules of every protocol, as they are printed.
+/// Descriptions of the properties that are checked for every protocol.
 pub const RULES: &[&str] = &[
-    "what is reported as committed is on the disks of a quorum",
-    "a question whether a claim would be supported changes no promise",
-    "a read is answered with nothing older than what was acknowledged before it began",
-    "a node starts again from what its disk holds",
-    "no invariant of docs/internals/invariants.md breaks",
+    "committed entries are durable on a quorum",
+    "a pre-vote request never changes a promise",
+    "a read reflects all writes that were acknowledged before it started",
+    "a node can always restart from its durable state",
+    "all invariants in docs/internals/invariants.md hold",
 ];
 
-/// The rules of this protocol, as they are printed: first those of its paper.
+/// Returns descriptions of the protocol-specific properties, starting with those from the
+/// protocol's paper.
 #[must_use]
 pub const fn of(kind: ProtocolKind) -> &'static [&'static str] {
     match kind {
@@ -39,7 +41,8 @@ pub const fn of(kind: ProtocolKind) -> &'static [&'static str] {
     }
 }
 
-/// What must be true of one step of one node, whatever the others do.
+/// Checks the properties of a single step that do not depend on the state of other nodes. Returns a
+/// description of the violation, if any.
 #[must_use]
 pub fn of_step(
     before: &ModelNode,
@@ -59,20 +62,21 @@ fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
     if !before.leads() || old.ballot != new.ballot {
         let vote = after.disk.vote.as_ref().map(|(ballot, _)| *ballot);
         let counted = vote == Some(new.ballot);
-        let describe =
-            || format!("{} leads {}, its own vote not on its disk", after.id, new.ballot);
+        let describe = || {
+            format!("{} became leader of {} before persisting its own vote", after.id, new.ballot)
+        };
         return (!counted).then(describe);
     }
     let kept = before.log().filter(|entry| entry.index >= new.first);
     let kept = kept.eq(after.log().take_while(|entry| entry.index <= old.last));
-    (!kept).then(|| format!("the leader {} changed its log", after.id))
+    (!kept).then(|| format!("leader {} modified existing entries in its log", after.id))
 }
 
 fn questioned(id: NodeId, asked: Option<&SentMessage>, turn: &TurnEffects) -> Option<String> {
     let question = messages::class(&asked?.message) == MessageClass::PreVote;
     let promised = turn.writes.iter().any(|write| matches!(write, Write::Vote { .. }));
     let broken = question && promised;
-    broken.then(|| format!("{id} writes a promise because of a question"))
+    broken.then(|| format!("{id} wrote a promise in response to a pre-vote request"))
 }
 
 /// Checks that no other message in the network contradicts this one.
@@ -93,17 +97,18 @@ pub fn contradicted<'a>(
     let other = others.find(|other| contradict(sent, other))?;
     let from = sent.from;
     let to = sent.to;
-    Some(format!("{from} sends {to} a message that contradicts the one to {}", other.to))
+    Some(format!("{from} sent {to} a message that contradicts an earlier message to {}", other.to))
 }
 
-/// Whether two entries are proposed at one place under one ballot.
+/// Returns true if the two proposals have different entries for the same index and ballot.
 fn propose_two(one: Option<(Ballot, &Vec<Entry>)>, other: Option<(Ballot, &Vec<Entry>)>) -> bool {
     let (Some((under, left)), Some((other, right))) = (one, other) else { return false };
     let differ = |entry: &Entry| right.iter().any(|it| it.index == entry.index && it != entry);
     under == other && left.iter().any(differ)
 }
 
-/// Records a node's turn in the ghost state and reports any contradiction.
+/// Records a node's turn in the ghost state. Returns a violation if the turn contradicts the
+/// recorded history.
 pub fn note(
     kind: ProtocolKind,
     ghost: &mut Ghost,
@@ -139,7 +144,7 @@ fn commits(
                 let new = entry.ballot;
                 let old = committed.ballot;
                 return Some(format!(
-                    "{id} commits {index}={new}, but {index}={old} was committed"
+                    "{id} committed {index}={new}, but {index}={old} was already committed"
                 ));
             }
             None => {
@@ -149,10 +154,14 @@ fn commits(
                 let index = entry.index;
                 if !QUORUMS.iter().any(all) {
                     let copies = held.iter().filter(|held| **held).count();
-                    return Some(format!("{id} commits {index}, which is on {copies} disks"));
+                    return Some(format!(
+                        "{id} committed index {index}, which is only durable on {copies} of 3 \
+                         nodes"
+                    ));
                 }
                 ghost.committed.push(entry.clone());
-                // The leader is the first to report a commit.
+                // The leader is always the first to report a commit, so this is the term in which
+                // the entry was committed.
                 ghost.committed_in.push(node.replica.status().ballot.round);
             }
         }
@@ -160,7 +169,8 @@ fn commits(
     None
 }
 
-/// Whether a disk of the node holds it, or one that counted before it was lost.
+/// Returns true if the entry is on the node's disk. After a disk loss, this checks the lost disk
+/// instead, since that is the one that counted towards the quorum.
 fn has(node: &ModelNode, entry: &Entry) -> bool {
     node.lost.as_ref().unwrap_or(&node.disk).holds(entry)
 }
@@ -173,7 +183,8 @@ fn restores(ghost: &Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<Strin
         before = elections.ballot;
         elections == place
     });
-    (!committed).then(|| format!("{} installs a checkpoint of uncommitted entries", node.id))
+    (!committed)
+        .then(|| format!("{} installed a checkpoint that contains uncommitted entries", node.id))
 }
 
 fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
@@ -184,7 +195,9 @@ fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
     let term = status.ballot.round;
     match ghost.leaders.iter().find(|(led, _)| *led == term) {
         Some((_, leader)) if *leader == node.id => None,
-        Some((_, leader)) => Some(format!("{} and {leader} both lead term {term}", node.id)),
+        Some((_, leader)) => {
+            Some(format!("{} and {leader} are both leaders in term {term}", node.id))
+        }
         None => {
             ghost.leaders.push((term, node.id));
             ghost.leaders.sort_unstable();
@@ -205,7 +218,10 @@ fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<St
         if index.is_some_and(|index| index.0 < least) {
             let id = node.id;
             let index = index.unwrap_or(Index::ZERO);
-            return Some(format!("{id} reads at {index}, {least} were acknowledged before"));
+            return Some(format!(
+                "{id} served a stale read at index {index}, but index {least} was committed \
+                 before the read started"
+            ));
         }
     }
     None
@@ -220,12 +236,15 @@ pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<Stri
         let b = b.id;
         let index = parted.entry.index;
         let ballot = parted.accepted;
-        return Some(format!("{a} and {b} accepted two entries at {index} under {ballot}"));
+        return Some(format!(
+            "{a} and {b} accepted different entries for slot {index} in ballot {ballot}"
+        ));
     }
     agreeing(a, b)
 }
 
-/// Two logs that hold the same entry at an index agree in all before it.
+/// Checks the Log Matching property: if two logs have an entry with the same index and ballot, they
+/// are identical up to that index.
 fn agreeing(a: &ModelNode, b: &ModelNode) -> Option<String> {
     let mut agreed = true;
     let left: Vec<&Entry> = a.log().collect();
@@ -238,14 +257,18 @@ fn agreeing(a: &ModelNode, b: &ModelNode) -> Option<String> {
             let a = a.id;
             let b = b.id;
             let index = entry.index;
-            return Some(format!("the logs of {a} and {b} agree at {index} and not before it"));
+            return Some(format!(
+                "the logs of {a} and {b} have the same ballot at index {index}, but differ at \
+                 or before that index"
+            ));
         }
     }
     None
 }
 
-/// The leader has every entry committed before its term. If its votes arrive late, a later term may already have
-/// committed more.
+/// Checks that a leader has every entry that was committed in an earlier term. Later terms are
+/// excluded, because a leader whose votes were delayed can be elected after a later term has
+/// committed more entries.
 fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     let status = node.replica.status();
     if !node.leads() {
@@ -259,11 +282,17 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     let id = node.id;
     let index = lacks.index;
     let ballot = lacks.ballot;
-    Some(format!("{id} leads {} and lacks {index}={ballot}, which is committed", status.ballot))
+    Some(format!(
+        "{id} is the leader of {}, but is missing committed entry {index}={ballot}",
+        status.ballot
+    ))
 }
 
-/// A new leader has every entry that a quorum's disks had already decided, even if no node knows that it is
-/// committed. In Raft the leader's count decides a commit, so the disks alone do not show it.
+/// Checks that a new leader has every entry that is already decided by the disks of a quorum, even
+/// if no node knows yet that the entry is committed.
+///
+/// This check does not apply to Raft, where commitment depends on the leader counting
+/// acknowledgements and cannot be inferred from the disks alone.
 #[must_use]
 pub fn inherits(
     kind: ProtocolKind,
@@ -285,14 +314,19 @@ pub fn inherits(
     let id = leader.id;
     let index = lacks.index;
     let ballot = lacks.ballot;
-    Some(format!("{id} leads {} and lacks {index}={ballot}, which a quorum has", status.ballot))
+    Some(format!(
+        "{id} is the leader of {}, but is missing entry {index}={ballot}, which a quorum has \
+         accepted",
+        status.ballot
+    ))
 }
 
 fn select<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
     set.iter().filter_map(|at| all.get(*at).copied()).collect()
 }
 
-/// Checks that a leader elected from the disks of any quorum has every committed entry.
+/// Checks that every committed entry would survive an election by any quorum, based only on the
+/// quorum's durable state.
 #[must_use]
 pub fn survives(kind: ProtocolKind, nodes: [&ModelNode; 3], ghost: &Ghost) -> Option<String> {
     let survives = match kind {
@@ -311,7 +345,8 @@ pub fn survives(kind: ProtocolKind, nodes: [&ModelNode; 3], ghost: &Ghost) -> Op
             let index = entry.index;
             let ballot = entry.ballot;
             return Some(format!(
-                "{index}={ballot} is committed, but by the contents of their disks {who} could go on without it"
+                "{index}={ballot} is committed, but {who} could elect a leader without it based \
+                 on their durable state"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! Checks the safety properties of Multi-Paxos (Lamport, "Paxos made simple", 2.2).
+//! Checks the safety properties of Multi-Paxos (Lamport, "Paxos Made Simple", section 2.2).
 
 use crate::model::disk::{DurableState, LogSlot};
 use crate::model::ghost::Ghost;
@@ -8,21 +8,22 @@ use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::message::paxos::{Content, Message};
 
-/// The rules, as they are printed.
+/// Descriptions of the Multi-Paxos properties.
 pub const RULES: &[&str] = &[
-    "Consistency: one entry is chosen at a place, and nothing that is chosen is ever changed",
-    "P1a: nothing is accepted or confirmed below the ballot that is promised",
-    "P2b: who leads has everything that was chosen under lower ballots",
-    "P2c: of what any quorum has accepted at a place, the highest ballot's is what is chosen",
-    "a ballot has one leader at most, and it proposes one entry at a place, once",
-    "under one ballot two acceptors accept the same at a place",
-    "a ballot is asked for, promised and counted when that is on disk",
-    "a promise tells everything that was accepted under lower ballots",
-    "what a leader proposed is not chosen behind what a later one did",
-    "what an acceptor confirms is on its disk, accepted under that ballot or known to be chosen",
+    "Consistency: at most one entry is chosen for each slot, and a chosen entry never changes",
+    "P1a: an acceptor never accepts or acknowledges a proposal below its promised ballot",
+    "P2b: a leader has every entry that was chosen in a lower ballot",
+    "P2c: once an entry is chosen, it is the highest-ballot entry for its slot in every quorum",
+    "a ballot has at most one leader, which proposes at most one entry for each slot",
+    "acceptors that accept a slot in the same ballot accept the same entry",
+    "a ballot is durable before it is prepared, promised or counted",
+    "a promise reports every entry that was accepted in a lower ballot",
+    "a leader's proposal is never chosen in a higher slot than a later leader's proposal",
+    "an acceptor only acknowledges durable entries that it accepted in that ballot or knows to \
+     be chosen",
 ];
 
-/// Whether a prepare that these answer finds the entry.
+/// Returns true if a prepare phase with these acceptors would recover the entry.
 #[must_use]
 pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let applied = disks.iter().any(|disk| disk.checkpoint.index >= entry.index);
@@ -30,7 +31,8 @@ pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     applied || found.max_by_key(|slot| slot.accepted).is_some_and(|slot| slot.entry == *entry)
 }
 
-/// What all of these have accepted under one ballot, below that of a new leader.
+/// Returns the entries that all of these acceptors have accepted in the same ballot, if that ballot
+/// is lower than `below`.
 #[must_use]
 pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> {
     let Some((first, others)) = disks.split_first() else { return Vec::new() };
@@ -39,7 +41,8 @@ pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> 
     settled.map(|slot| &slot.entry).collect()
 }
 
-/// Reports the first entry that is chosen after one of a later leader. No-ops belong to no leader.
+/// Returns a violation for the first entry that was chosen in a higher slot than a later leader's
+/// entry. No-op entries do not belong to any leader.
 #[must_use]
 pub fn late(ghost: &Ghost) -> Option<String> {
     let mut before = Ballot::ZERO;
@@ -47,10 +50,13 @@ pub fn late(ghost: &Ghost) -> Option<String> {
         let led = entry.place(before).ballot;
         core::mem::replace(&mut before, led) > led
     })?;
-    Some(format!("{}={} is chosen behind what a later leader proposed", late.index, late.ballot))
+    Some(format!(
+        "{}={} was chosen in a higher slot than a later leader's proposal",
+        late.index, late.ballot
+    ))
 }
 
-/// The entries that a message proposes, and under what.
+/// Returns the ballot and entries of an accept request, or `None` for other messages.
 #[must_use]
 pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
     match &sent.message {
@@ -63,7 +69,8 @@ pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
     }
 }
 
-/// The first place at which the two have accepted two entries under one ballot.
+/// Returns the first slot for which the two acceptors have accepted different entries in the same
+/// ballot.
 #[must_use]
 pub fn parted<'a>(a: &'a DurableState, b: &DurableState) -> Option<&'a LogSlot> {
     a.log.iter().find(|slot| {

@@ -6,28 +6,29 @@ use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::{Content, Message};
 
-/// The rules, as they are printed.
+/// Descriptions of the Raft properties.
 pub const RULES: &[&str] = &[
-    "Election Safety: a term has one leader at most",
+    "Election Safety: at most one leader is elected in a given term",
     "Leader Append-Only: a leader only appends to its log",
-    "Log Matching: two logs that hold one entry agree in all before it",
-    "Leader Completeness: a leader's log holds everything that was committed in an earlier term",
-    "State Machine Safety: everyone commits the same entry at an index",
-    "if the power failed everywhere now, only a node with all committed entries could be elected",
-    "a vote, asked for, given or counted, is on the voter's disk",
-    "a node gives one vote per term, across restarts",
-    "what a follower confirms is on its disk, and of the term that it has promised",
-    "who pulls has its term on its disk before it asks",
+    "Log Matching: if two logs contain the same entry, they are identical up to that entry",
+    "Leader Completeness: a leader's log contains every entry that was committed in an earlier term",
+    "State Machine Safety: all nodes commit the same entry at a given index",
+    "after a cluster-wide power failure, only a node with all committed entries can be elected",
+    "a node's vote is durable before it requests votes, grants the vote or counts it",
+    "a node votes at most once per term, even across restarts",
+    "a follower only acknowledges durable entries, and only in its current term",
+    "a node persists its term before pulling entries",
 ];
 
-/// Whether every node that this quorum could elect has the entry.
+/// Returns true if every node that this quorum could elect has the entry.
 #[must_use]
 pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let best = disks.iter().map(|disk| disk.last()).max();
     disks.iter().all(|disk| Some(disk.last()) < best || disk.holds(entry))
 }
 
-/// Whether the two messages give one voter's vote of one term to two candidates.
+/// Returns true if the two messages grant the same node's vote to different candidates in the same
+/// term.
 #[must_use]
 pub fn contradict(a: &SentMessage, b: &SentMessage) -> bool {
     a.from == b.from && a.to != b.to && granted(a).is_some() && granted(a) == granted(b)

@@ -1,4 +1,4 @@
-//! Checks the safety properties of Zab (Junqueira, Reed and Serafini, DSN 2011, III).
+//! Checks the safety properties of Zab (Junqueira, Reed and Serafini, DSN 2011, section III).
 
 use crate::model::disk::{DurableState, LogSlot};
 use crate::model::ghost::Ghost;
@@ -10,28 +10,32 @@ use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::message::zab::{Content, Message};
 
-/// The rules, as they are printed.
+/// Descriptions of the Zab properties.
 pub const RULES: &[&str] = &[
-    "Total Order, Agreement: everyone delivers the same at an index",
-    "Local Primary Order: a primary only appends to its log; an epoch and an index name one entry",
-    "Global Primary Order: nothing of an earlier epoch is delivered behind a later one",
-    "Primary Integrity: who proposes has delivered everything that was delivered before its epoch",
-    "an epoch has one leader at most, and its history holds everything that was delivered before",
-    "two logs that hold one entry agree in all before it",
-    "the best history of any majority holds everything that is delivered",
-    "an epoch is claimed, promised and counted when that is on disk",
-    "the history that is sent with a promise is the one on disk",
-    "NEWLEADER is acknowledged, and a follower in sync, when the log and f.a are on disk",
+    "Total Order, Agreement: all nodes deliver the same entry at a given index",
+    "Local Primary Order: a primary only appends to its log, and an epoch and index identify a \
+     unique entry",
+    "Global Primary Order: an entry is never delivered after an entry from a later epoch",
+    "Primary Integrity: a primary delivers all entries delivered in earlier epochs before it \
+     proposes",
+    "an epoch has at most one leader, whose history contains every previously delivered entry",
+    "if two logs contain the same entry, they are identical up to that entry",
+    "the most recent history in any quorum contains every delivered entry",
+    "an epoch is durable before it is proposed, promised or counted",
+    "the history sent with a promise matches the durable history",
+    "a follower persists its log and current epoch (f.a) before it acknowledges NEWLEADER or \
+     reports being in sync",
 ];
 
-/// Whether the best history of these has the entry.
+/// Returns true if the most recent history on these disks contains the entry.
 #[must_use]
 pub fn survives(entry: &Entry, disks: &[&DurableState]) -> bool {
     let best = disks.iter().map(|disk| history(disk)).max();
     disks.iter().all(|disk| Some(history(disk)) < best || disk.holds(entry))
 }
 
-/// What all of these have of one epoch's log, if it is earlier than that of a new leader.
+/// Returns the entries that are on all of these disks, if their logs were all accepted in the same
+/// epoch and that epoch is earlier than `below`.
 #[must_use]
 pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> {
     let Some((first, others)) = disks.split_first() else { return Vec::new() };
@@ -41,7 +45,7 @@ pub fn settled<'a>(disks: &[&'a DurableState], below: Ballot) -> Vec<&'a Entry> 
     first.log.iter().filter(|slot| one && has(slot)).map(|slot| &slot.entry).collect()
 }
 
-/// The entries that a message proposes, and under what.
+/// Returns the ballot and entries of a proposal, or `None` for other messages.
 #[must_use]
 pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
     match &sent.message {
@@ -54,7 +58,8 @@ pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
     }
 }
 
-/// Checks primary order and primary integrity after a turn of the node with this status.
+/// Checks primary order and primary integrity. `status` is the status of the node that just took a
+/// turn.
 #[must_use]
 pub fn disorder(ghost: &Ghost, status: &Status) -> Option<String> {
     let epochs = ghost.committed.windows(2);
@@ -65,11 +70,13 @@ pub fn disorder(ghost: &Ghost, status: &Status) -> Option<String> {
     if let Some(entry) = { back }.next() {
         let index = entry.index;
         let ballot = entry.ballot;
-        return Some(format!("{index}={ballot} is delivered behind a later epoch"));
+        return Some(format!("{index}={ballot} was delivered after an entry from a later epoch"));
     }
     let epoch = status.ballot.round;
     let earlier = ghost.committed.iter().filter(|entry| entry.ballot.round < epoch);
     let missed = earlier.map(|entry| entry.index).max().filter(|index| *index > status.commit)?;
     let serves = status.leads;
-    serves.then(|| format!("the primary of {epoch} has not delivered {missed}"))
+    serves.then(|| {
+        format!("the primary of epoch {epoch} is serving, but has not delivered index {missed}")
+    })
 }

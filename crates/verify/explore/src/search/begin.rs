@@ -1,4 +1,5 @@
-//! Builds the initial state of a scope from empty disks, with the same steps that the search uses.
+//! Builds the initial state of a world by starting from empty disks and applying the same kinds of
+//! steps as the search.
 
 use super::moves::pending;
 use super::{GlobalState, Move, Search};
@@ -21,7 +22,7 @@ impl Search<'_> {
         GlobalState { nodes, net, ghost: self.ghosts.number(ghost) }
     }
 
-    /// The start is made by the same steps as everything else.
+    /// Builds the initial state from the `cold` state, appending the steps taken to `steps`.
     pub(super) fn start(
         &mut self,
         cold: GlobalState,
@@ -48,7 +49,7 @@ impl Search<'_> {
         }
     }
 
-    /// n1 and n3 have two more commands on their disks, and n1 has not heard so.
+    /// Replicates two more commands from n1 to n3, without delivering the acknowledgements to n1.
     fn silence(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         for number in [1, 2] {
             self.take(state, Move { at: 0, action: NodeAction::Propose(number) }, steps)?;
@@ -56,8 +57,9 @@ impl Search<'_> {
         self.hear(state, steps, |at, class| at == 2 && class == MessageClass::Other)
     }
 
-    /// n1 alone has two commands of the first ballot, n2 alone an entry of the second,
-    /// which n1 knows of: the one that opens it, or a command where none does.
+    /// Makes the logs diverge. Only n1 has two commands from the first ballot, and only n2 has an
+    /// entry from the second ballot. That entry is the ballot's initial entry, or a command if the
+    /// protocol does not have one. n1 knows about the second ballot.
     fn diverge(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         let script = [
             (0, NodeAction::Propose(1)),
@@ -80,7 +82,7 @@ impl Search<'_> {
             self.take(state, Move { at: 1, action: NodeAction::Sync(1) }, steps)?;
         }
         self.take(state, Move { at: 0, action: NodeAction::QuorumLost }, steps)?;
-        // It hears of the ballot and does not follow.
+        // n1 learns about the second ballot, but does not receive its entries.
         self.hear(state, steps, |at, class| match class {
             MessageClass::Claim => at == 0,
             MessageClass::Grant => at == 1,
@@ -88,7 +90,7 @@ impl Search<'_> {
         })
     }
 
-    /// Delivers once each message that `gets` selects, and syncs all disks.
+    /// Delivers each message selected by `gets` once, and syncs all disks.
     fn hear(
         &mut self,
         state: &mut GlobalState,
@@ -124,7 +126,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// The first node does something, and all that follows happens at once.
+    /// Applies an action to n1, then syncs disks and delivers messages until the cluster is idle.
     fn settle(
         &mut self,
         state: &mut GlobalState,

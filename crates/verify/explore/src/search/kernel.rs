@@ -12,15 +12,15 @@ use std::rc::Rc;
 /// The result of applying an action to a node.
 #[derive(Debug)]
 pub struct Transition {
-    /// The number of the resulting node state.
+    /// The interned ID of the resulting node state.
     pub node: u32,
     /// The effects of the turn.
     pub turn: TurnEffects,
-    /// Whether what a recovery would find changed.
+    /// True if the node's durable state changed.
     pub disk: bool,
-    /// Whether the ghost state must be updated.
+    /// True if the ghost state must be updated.
     pub news: bool,
-    /// Whether the node came to lead.
+    /// True if the node became leader.
     pub leads: bool,
 }
 
@@ -34,7 +34,7 @@ pub struct Kernel {
 }
 
 impl Kernel {
-    /// The transition of `node` under `action`.
+    /// Returns the result of applying `action` to `node`, computing it if it is not cached.
     pub fn outcome(&mut self, node: u32, action: NodeAction, scope: &WorldSpec) -> Rc<Transition> {
         if let Some(outcome) = self.outcomes.get(&(node, action)) {
             return Rc::clone(outcome);
@@ -44,7 +44,7 @@ impl Kernel {
         outcome
     }
 
-    /// How often the production code was run.
+    /// Returns the number of transitions that were computed by running the production code.
     #[must_use]
     pub fn runs(&self) -> usize {
         self.outcomes.len()
@@ -85,9 +85,10 @@ impl Kernel {
     }
 }
 
-/// The message of a panic: usually an invariant's name and text.
+/// Extracts the message from a panic payload. This is usually the name and description of an
+/// invariant.
 fn text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("a panic without words").to_owned()
+    text.unwrap_or("panic without a message").to_owned()
 }

@@ -1,4 +1,5 @@
-//! Searches the state space breadth first, so that the first counterexample is a shortest one.
+//! Searches the state space breadth-first, so that the first counterexample found is as short as
+//! possible.
 //!
 //! May use `model` and `rules`.
 
@@ -18,7 +19,8 @@ use consensus::protocol::ProtocolKind;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// A state of the world, by the numbers of its parts. Equal states have equal numbers.
+/// The state of the whole system, represented by the interned IDs of its components. Equal states
+/// have equal IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct GlobalState {
     nodes: [u32; 3],
@@ -26,50 +28,52 @@ pub struct GlobalState {
     ghost: u32,
 }
 
-/// One step: a node and an action.
+/// A single step, which applies an action to a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Move {
     /// The index of the node.
     pub at: usize,
-    /// What happens to it.
+    /// The action to apply.
     pub action: NodeAction,
 }
 
 /// A path from the initial state to a violation.
 #[derive(Debug)]
 pub struct Counterexample {
-    /// The description of the violation.
+    /// A description of the violation.
     pub what: String,
-    /// The steps, the last of which breaks it.
+    /// The steps from the initial state. The last step causes the violation.
     pub steps: Vec<Move>,
 }
 
 /// The result of a search.
 #[derive(Debug)]
 pub struct SearchReport {
-    /// Distinct states.
+    /// The number of distinct states explored.
     pub states: usize,
-    /// Steps that were looked at.
+    /// The number of transitions examined.
     pub transitions: u64,
-    /// How many steps lead to the state that is farthest from the start.
+    /// The maximum number of steps from the initial state to any discovered state.
     pub depth: u32,
-    /// How long it took.
+    /// The duration of the search.
     pub took: Duration,
-    /// Distinct nodes, messages, and steps of the production code.
+    /// The number of distinct node states, distinct messages, and transitions computed by the
+    /// production code.
     pub parts: (usize, usize, usize),
-    /// Whether every reachable state was explored.
+    /// True if every reachable state was explored.
     pub exhausted: bool,
-    /// The first broken rule.
+    /// The first violation found, if any.
     pub violation: Option<Counterexample>,
 }
 
 impl SearchReport {
-    /// The figures in one line.
+    /// Formats the statistics as a single line.
     #[must_use]
     pub fn line(&self, scope: &WorldSpec) -> String {
         let (nodes, messages, runs) = self.parts;
         format!(
-            "{:<24} {:>9} states {:>10} transitions, depth {:>2}, {:>6.1} s ({nodes} nodes, {messages} messages, {runs} runs of a replica)",
+            "{:<24} {:>9} states {:>10} transitions, depth {:>2}, {:>6.1} s ({nodes} node \
+             states, {messages} messages, {runs} replica steps)",
             scope.full_name(),
             self.states,
             self.transitions,
@@ -79,7 +83,7 @@ impl SearchReport {
     }
 }
 
-/// An exploration of one scope.
+/// A breadth-first search of a single world.
 #[derive(Debug)]
 pub struct Search<'a> {
     scope: &'a WorldSpec,
@@ -87,7 +91,7 @@ pub struct Search<'a> {
     nets: Interner<MessageSet>,
     ghosts: Interner<Ghost>,
     states: Vec<GlobalState>,
-    /// How each state was reached first.
+    /// For each state, the parent state and step through which it was first reached, and its depth.
     parents: Vec<(u32, Move, u32)>,
     /// The maximal message sets seen for each combination of nodes and ghost state.
     seen: Map<([u32; 3], u32), Vec<u32>>,
@@ -95,12 +99,12 @@ pub struct Search<'a> {
     joined: Map<(u32, Box<[u32]>), u32>,
     transitions: u64,
     expanded: usize,
-    /// What broke before the start was reached.
+    /// A violation that occurred while building the initial state, if any.
     broken: Option<Counterexample>,
 }
 
 impl<'a> Search<'a> {
-    /// Creates a search that holds only the initial state.
+    /// Creates a search that contains only the initial state.
     #[must_use]
     pub fn new(scope: &'a WorldSpec) -> Self {
         let mut search = Self {
@@ -129,7 +133,8 @@ impl<'a> Search<'a> {
         search
     }
 
-    /// Looks at everything, up to `states_max` states.
+    /// Explores all reachable states. Stops early at the first violation, or after finding more
+    /// than `states_max` states.
     pub fn run(&mut self, states_max: usize) -> SearchReport {
         let begun = Instant::now();
         let mut violation = self.broken.take();
@@ -152,20 +157,21 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The consensus protocol.
+    /// Returns the consensus protocol being checked.
     #[must_use]
     pub const fn protocol(&self) -> ProtocolKind {
         self.scope.protocol
     }
 
-    /// The message with this number.
+    /// Returns the message with the given interned ID.
     #[must_use]
     pub fn message(&self, number: u32) -> SentMessage {
         self.kernel.messages.get(number).as_ref().clone()
     }
 
-    /// Takes the steps again from the start, and says what each node did; with
-    /// answers to messages that changed nothing, where a later step needs them.
+    /// Replays the steps from the initial state and returns the effects of each. The result also
+    /// includes the implicit deliveries that only produced a response, if a later step depends on
+    /// that response.
     pub fn replay(&mut self, steps: &[Move]) -> Vec<(Move, Rc<Transition>)> {
         let mut outcomes = Vec::new();
         let Some(mut state) = self.states.first().copied() else { return Vec::new() };
@@ -228,13 +234,13 @@ impl<'a> Search<'a> {
         self.insert_if_new(state);
     }
 
-    /// Whether no visited state subsumes this one.
+    /// Returns true if no other visited state subsumes this one.
     fn is_greatest(&self, state: GlobalState) -> bool {
         let nets = self.seen.get(&(state.nodes, state.ghost));
         nets.is_some_and(|nets| nets.contains(&state.net))
     }
 
-    /// Records the state, unless a visited one subsumes it.
+    /// Records the state and returns true, unless it is subsumed by a visited state.
     fn insert_if_new(&mut self, state: GlobalState) -> bool {
         let nets = self.seen.entry((state.nodes, state.ghost)).or_default();
         let net = self.nets.get(state.net);
@@ -246,8 +252,9 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Delivers every message that causes a response but no state change: those responses may as well be in the
-    /// network already.
+    /// Delivers every message that produces a response without changing any node's state. Adding
+    /// these responses to the network up front loses no behaviour, since they can be delivered at
+    /// any time or not at all.
     fn saturate(
         &mut self,
         mut state: GlobalState,
@@ -271,7 +278,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Where a step leads, if it breaks no rule.
+    /// Applies a step and returns the next state, or a description of the violated property.
     fn step(&mut self, state: GlobalState, step: Move) -> Result<GlobalState, String> {
         let Move { at, action } = step;
         let before = state.nodes.get(at).copied().unwrap_or_default();
@@ -297,7 +304,7 @@ impl<'a> Search<'a> {
         Ok(next)
     }
 
-    /// Adds the messages of a turn to the network.
+    /// Adds the messages sent during a turn to the network.
     fn join(&mut self, net: u32, messages: &[u32]) -> Result<u32, String> {
         if messages.is_empty() {
             return Ok(net);
@@ -320,7 +327,7 @@ impl<'a> Search<'a> {
         Ok(joined)
     }
 
-    /// Updates the ghost state after a step and checks the global rules.
+    /// Updates the ghost state after a step and checks the global properties.
     fn observe(
         &mut self,
         next: &GlobalState,
@@ -372,7 +379,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Keeps a saturation step only if one of its messages is delivered later.
+/// Removes the saturation steps whose messages are never delivered later.
 fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transition>)> {
     let mut came: Set<u32> = Set::default();
     let mut kept = Vec::new();

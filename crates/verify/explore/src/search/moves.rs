@@ -13,7 +13,7 @@ use consensus::protocol::ProtocolKind;
 use consensus::repair::{LogRepair, LogReport};
 
 impl Search<'_> {
-    /// Everything that can happen next.
+    /// Returns all steps that are enabled in the given state.
     pub(super) fn moves(&self, state: GlobalState) -> Vec<Move> {
         let mut moves = Vec::new();
         let net = self.nets.get(state.net);
@@ -35,8 +35,9 @@ impl Search<'_> {
         moves
     }
 
-    /// Every redelivered read request starts another heartbeat round. To keep the search finite, a leader that has
-    /// started enough rounds receives no more.
+    /// Returns true if `sent` is a read request that should no longer be delivered. Each redelivery
+    /// starts another heartbeat round, so to keep the search finite, deliveries stop once the
+    /// leader has started enough rounds.
     fn asked_often(&self, net: &MessageSet, sent: &SentMessage) -> bool {
         let MessageClass::Read(term) = messages::class(&sent.message) else { return false };
         let round = |number| {
@@ -102,7 +103,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether the node would count as repaired if all others responded now.
+    /// Returns true if the node's repair would be complete if all other nodes responded now.
     fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
         let mut repair = LogRepair::new(0, node.id, Members::new(voters()));
         for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
@@ -113,8 +114,8 @@ impl Search<'_> {
         repair.is_complete(&node.replica.status())
     }
 
-    /// The rounds that pre-vote responses may report. Only Zab's carry one: the sender's promised epoch, now or when
-    /// it responded.
+    /// Returns the rounds that a pre-vote response could report. Only Zab responses include a
+    /// round, namely the responder's promised epoch, either now or at the time it responded.
     fn named(&self, state: &GlobalState, node: &ModelNode) -> Vec<u64> {
         if self.scope.protocol != ProtocolKind::Zab || self.scope.pre_votes {
             return vec![0];
@@ -134,15 +135,18 @@ impl Search<'_> {
     }
 }
 
-/// Three commands may have been given before the start.
+/// The number of the first command proposed during the search. Building the initial state uses up
+/// to three commands.
 const NEXT_COMMAND: u8 = 4;
 
 pub(super) fn pending(node: &ModelNode) -> u8 {
     u8::try_from(node.pending.len()).unwrap_or(u8::MAX)
 }
 
-/// A campaign is ignored while a leader is heard, so only its late delivery matters. A rejected pre-vote gets a
-/// response.
+/// Returns the values of `late` that are worth exploring for a message.
+///
+/// A node ignores vote requests while it is in contact with a leader, so only late delivery matters
+/// for them. Pre-votes need both values, because a rejected pre-vote still produces a response.
 const fn lateness(message: &ProtocolMessage) -> &'static [bool] {
     match messages::class(message) {
         MessageClass::Claim => &[true],

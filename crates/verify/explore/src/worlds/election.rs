@@ -1,4 +1,4 @@
-//! Worlds in which leaders are elected, and nothing new is proposed.
+//! Worlds that exercise leader elections, without any new proposals.
 
 use crate::model::scope::Size::{Long, Short, Vast};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Start, Sync, WorldSpec};
@@ -8,7 +8,8 @@ use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "election-and-crash",
-        about: "three empty disks, pre-votes by messages, two candidates, a loss of power",
+        about: "two candidates start from empty disks and exchange pre-votes, with one power \
+             failure",
         runs: &[(Raft, Long)],
         start: Start::Cold,
         budget: ActionCounts { crashes: 1, elections: 2, ..NOTHING },
@@ -20,7 +21,8 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "figure-8",
-        about: "n1 leads again with what it alone has from an earlier term (Raft, figure 8)",
+        about: "n1 is re-elected with entries from an earlier term that no other node has (Raft \
+             paper, figure 8)",
         runs: &[(Raft, Long)],
         start: Start::Parted,
         budget: ActionCounts { elections: 1, ticks: 1, ..NOTHING },
@@ -31,7 +33,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "figure-8",
-        about: "what an epoch inherits is committed, and somebody has a later proposal",
+        about: "an epoch commits its inherited entries while another node holds a later proposal",
         runs: &[(Zab, Vast)],
         start: Start::Parted,
         budget: ActionCounts { elections: 2, ..NOTHING },
@@ -41,7 +43,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "first-election",
-        about: "three empty disks, pre-votes by messages, one candidate beside every other",
+        about: "two candidates start from empty disks and exchange pre-votes",
         runs: &[(Raft, Short)],
         start: Start::Cold,
         budget: ActionCounts { elections: 2, ..NOTHING },
@@ -51,7 +53,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "first-election",
-        about: "three empty disks, questions by messages, one candidate beside every other",
+        about: "two candidates start from empty disks and exchange pre-votes, with fast disks",
         runs: &[(Paxos, Short), (Zab, Short)],
         start: Start::Cold,
         budget: ActionCounts { elections: 2, ..NOTHING },
@@ -62,7 +64,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-crash",
-        about: "a second ballot and a loss of power",
+        about: "a second election and one power failure",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
         sync: Sync::Each,
@@ -70,7 +72,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "parted",
-        about: "slots that differ in entry and ballot, and any node campaigns",
+        about: "any node campaigns while the logs have conflicting entries and ballots",
         runs: &[(Paxos, Short)],
         start: Start::Parted,
         budget: ActionCounts { elections: 1, ..NOTHING },
@@ -80,7 +82,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "parted",
-        about: "logs that differ in history and epoch, and n1 or n3 claims",
+        about: "n1 or n3 campaigns while the logs have conflicting histories and epochs",
         runs: &[(Zab, Short)],
         start: Start::Parted,
         budget: ActionCounts { elections: 1, ..NOTHING },
@@ -90,7 +92,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "parted-and-crash",
-        about: "slots that differ in entry and ballot, a third ballot, a loss of power",
+        about: "a third election with conflicting entries and ballots, and one power failure",
         runs: &[(Paxos, Long)],
         start: Start::Parted,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
@@ -101,7 +103,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "parted-and-crash",
-        about: "logs that differ in history and epoch, a third epoch, a loss of power",
+        about: "a third election with conflicting histories and epochs, and one power failure",
         runs: &[(Zab, Long)],
         start: Start::Parted,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
@@ -112,7 +114,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "parts",
-        about: "two commands are chosen and nobody knows it; promises come in parts",
+        about: "two commands are chosen but not yet learned, and promises span multiple messages",
         runs: &[(Paxos, Long)],
         start: Start::Silent,
         budget: ActionCounts { elections: 1, ..NOTHING },
@@ -123,7 +125,8 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "silent",
-        about: "two commands are chosen and nobody knows it; a second ballot and a loss of power",
+        about: "two commands are chosen but not yet learned, followed by an election and a power \
+             failure",
         runs: &[(Paxos, Short)],
         start: Start::Silent,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
@@ -134,7 +137,8 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "silent",
-        about: "two commands are committed and nobody knows it; a second epoch and a loss of power",
+        about: "two commands are on a quorum but not yet delivered, followed by an election and a \
+             power failure",
         runs: &[(Zab, Short)],
         start: Start::Silent,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
@@ -143,7 +147,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "silent-and-ballots",
-        about: "two commands are chosen and nobody knows it; two more ballots",
+        about: "two commands are chosen but not yet learned, followed by two elections",
         runs: &[(Paxos, Long), (Zab, Long)],
         start: Start::Silent,
         budget: ActionCounts { elections: 2, ..NOTHING },
@@ -152,7 +156,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "three-candidates",
-        about: "two more ballots of any two nodes",
+        about: "two more elections, in which any node may campaign",
         runs: &[(Raft, Long), (Paxos, Long), (Zab, Long)],
         budget: ActionCounts { elections: 2, ..NOTHING },
         candidates: &[1, 2, 3],
@@ -160,7 +164,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "two-candidates",
-        about: "two more ballots of two nodes, disks that are fast",
+        about: "two more elections with two candidates and fast disks",
         runs: &[(Paxos, Short), (Zab, Short)],
         budget: ActionCounts { elections: 2, ..NOTHING },
         slow: &[],

@@ -9,7 +9,7 @@ mod recovery;
 use crate::model::scope::{Size, WorldSpec};
 use std::sync::LazyLock;
 
-/// Each world once for each protocol that runs it, the short ones first.
+/// One entry for each combination of world and protocol, sorted with the smallest worlds first.
 static WORLDS: LazyLock<Vec<(Size, WorldSpec)>> = LazyLock::new(|| {
     let mut all = Vec::new();
     for scope in [election::WORLDS, operation::WORLDS, recovery::WORLDS].concat() {
@@ -25,23 +25,23 @@ fn up_to(largest: Size) -> impl Iterator<Item = &'static WorldSpec> {
     WORLDS.iter().filter(move |(size, _)| *size <= largest).map(|(_, scope)| scope)
 }
 
-/// The worlds of `cargo xtask test`: some seconds together.
+/// Returns the worlds that `cargo xtask test` explores. Together, they take a few seconds.
 pub fn short() -> impl Iterator<Item = &'static WorldSpec> {
     up_to(Size::Short)
 }
 
-/// The worlds that are explored exhaustively, the short ones first.
+/// Returns the worlds that can be explored exhaustively, smallest first.
 pub fn whole() -> impl Iterator<Item = &'static WorldSpec> {
     up_to(Size::Long)
 }
 
-/// All worlds, including those too large to exhaust.
+/// Returns all worlds, including those that are too large to explore exhaustively.
 pub fn all() -> impl Iterator<Item = &'static WorldSpec> {
     up_to(Size::Vast)
 }
 
-/// Whether the word names this world: `paxos` and `one-crash` name several, and
-/// `paxos/one-crash` is one.
+/// Returns true if `word` selects this world. A protocol (`paxos`) or a world name (`one-crash`)
+/// may select several worlds, while a full name (`paxos/one-crash`) selects exactly one.
 #[must_use]
 pub fn is(scope: &WorldSpec, word: &str) -> bool {
     let protocol = scope.protocol.name();

@@ -1,4 +1,4 @@
-//! Worlds with commands, reads and leadership transfers beside elections.
+//! Worlds in which commands, reads and leadership transfers run concurrently with elections.
 
 use crate::model::scope::Size::{Long, Short, Vast};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Sync, WorldSpec};
@@ -7,7 +7,7 @@ use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "command-and-crash",
-        about: "a command, a second ballot and a loss of power anywhere",
+        about: "one command, a second election, and a power failure on any node",
         runs: &[(Raft, Long), (Zab, Long)],
         budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
         sync: Sync::Each,
@@ -15,7 +15,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "command-and-crash",
-        about: "a command, a second ballot, and the second leader loses its power",
+        about: "one command, a second election, and a power failure on the new leader",
         runs: &[(Paxos, Long)],
         budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -25,14 +25,14 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "gap",
-        about: "two commands that overtake each other, disks that sync all that waits",
+        about: "two commands that may be reordered, with disks that sync all pending writes at once",
         runs: &[(Paxos, Short)],
         budget: ActionCounts { proposals: 2, ..NOTHING },
         ..QUIET
     },
     WorldSpec {
         name: "gap-and-ballot",
-        about: "two commands that overtake each other and a second ballot, disks that are fast",
+        about: "two commands that may be reordered and a second election, with fast disks",
         runs: &[(Paxos, Long)],
         budget: ActionCounts { proposals: 2, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -41,7 +41,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "heartbeat-and-ballot",
-        about: "a command, a second ballot and a heartbeat: what may be lost is sent again",
+        about: "one command, a second election, and a heartbeat that triggers retransmissions",
         runs: &[(Paxos, Long), (Zab, Long)],
         budget: ActionCounts { proposals: 1, elections: 1, ticks: 1, ..NOTHING },
         candidates: &[2],
@@ -50,7 +50,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-command",
-        about: "a command, a second ballot, disks that sync write by write",
+        about: "one command and a second election, with disks that sync one write at a time",
         runs: &[(Raft, Short), (Paxos, Long), (Zab, Short)],
         budget: ActionCounts { proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -59,7 +59,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-read",
-        about: "a linearizable read beside a second ballot",
+        about: "a linearizable read concurrent with a second election",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
         budget: ActionCounts { reads: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -69,14 +69,14 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-transfer",
-        about: "leadership handed over beside a command",
+        about: "a leadership transfer concurrent with a command",
         runs: &[(Raft, Short), (Zab, Short)],
         budget: ActionCounts { proposals: 1, transfers: 1, ..NOTHING },
         ..QUIET
     },
     WorldSpec {
         name: "one-transfer",
-        about: "leadership handed over beside a command",
+        about: "a leadership transfer concurrent with a command",
         runs: &[(Paxos, Short)],
         budget: ActionCounts { proposals: 1, transfers: 1, ..NOTHING },
         slow: &[2],
@@ -84,7 +84,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "read-at-follower",
-        about: "a linearizable read at a follower, a command and a second ballot",
+        about: "a linearizable follower read, one command and a second election",
         runs: &[(Raft, Long), (Paxos, Long), (Zab, Long)],
         budget: ActionCounts { proposals: 1, reads: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -92,10 +92,11 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         slow: &[2],
         ..QUIET
     },
-    // A new epoch has no entry of its own: without a command, no read can be stale.
+    // Zab does not append an entry when an epoch starts, so a stale read is only possible if there
+    // is also a command.
     WorldSpec {
         name: "reads-and-command",
-        about: "two linearizable reads at the leaders, a command and a second epoch",
+        about: "two linearizable leader reads, one command and a second election",
         runs: &[(Zab, Long)],
         budget: ActionCounts { proposals: 1, reads: 2, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -105,14 +106,15 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "transfer-and-crash",
-        about: "leadership handed over beside a command and a loss of power",
+        about: "a leadership transfer concurrent with a command and a power failure",
         runs: &[(Raft, Long)],
         budget: ActionCounts { crashes: 1, proposals: 1, transfers: 1, ..NOTHING },
         ..QUIET
     },
     WorldSpec {
         name: "two-ballots",
-        about: "two more ballots and a command, the second leader's disk syncs write by write",
+        about: "two more elections and one command, while the second leader's disk syncs one write \
+             at a time",
         runs: &[(Raft, Vast)],
         budget: ActionCounts { proposals: 1, elections: 2, ..NOTHING },
         candidates: &[1, 2],
@@ -122,7 +124,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "two-commands",
-        about: "two commands and a second ballot, disks that are fast",
+        about: "two commands and a second election, with fast disks",
         runs: &[(Raft, Long), (Zab, Long)],
         budget: ActionCounts { proposals: 2, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -131,7 +133,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "two-reads",
-        about: "two linearizable reads at the leaders beside a second ballot",
+        about: "two linearizable leader reads concurrent with a second election",
         runs: &[(Raft, Long), (Paxos, Long), (Zab, Long)],
         budget: ActionCounts { reads: 2, elections: 1, ..NOTHING },
         candidates: &[2],

@@ -1,4 +1,4 @@
-//! Worlds in which a replica pulls a log, installs a checkpoint or loses its disk.
+//! Worlds in which a replica pulls missing log entries, installs a checkpoint or loses its disk.
 
 use crate::model::scope::Size::{Long, Short, Vast};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Start, Sync, WorldSpec};
@@ -7,7 +7,7 @@ use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "non-voting-and-command",
-        about: "a disk is lost, a command and a second ballot",
+        about: "a disk loss, one command and a second election",
         runs: &[(Raft, Long)],
         budget: ActionCounts { losses: 1, proposals: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
@@ -17,7 +17,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "non-voting-and-command",
-        about: "a disk is lost, a command and a second ballot",
+        about: "a disk loss, one command and a second election",
         runs: &[(Paxos, Long), (Zab, Long)],
         budget: ActionCounts { losses: 1, proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -27,7 +27,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-non-voting",
-        about: "a disk is lost, and a second ballot",
+        about: "a disk loss and a second election",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
         budget: ActionCounts { losses: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
@@ -36,7 +36,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-pull",
-        about: "logs that differ, any is completed from any other, and n3 campaigns",
+        about: "the logs have diverged, any node pulls entries from any other, and n3 campaigns",
         runs: &[(Raft, Short)],
         start: Start::Parted,
         budget: ActionCounts { pulls: 1, elections: 1, ..NOTHING },
@@ -46,7 +46,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-repair",
-        about: "a disk is lost, its log is repaired, and a second ballot",
+        about: "a disk loss, a log repair and a second election",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
         budget: ActionCounts { repairs: 1, losses: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
@@ -55,7 +55,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "one-restore",
-        about: "a checkpoint installed by a node whose log differs, which loses its power",
+        about: "a node with a divergent log installs a checkpoint and loses power",
         runs: &[(Raft, Short), (Paxos, Long), (Zab, Vast)],
         start: Start::Parted,
         budget: ActionCounts { checkpoints: 1, crashes: 1, installs: 1, proposals: 1, ..NOTHING },
@@ -65,7 +65,8 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "pull-and-ballot",
-        about: "logs that differ, any is completed from any other, and any node campaigns",
+        about: "the logs have diverged, any node pulls entries from any other, and any node \
+             campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
         budget: ActionCounts { pulls: 1, elections: 1, ..NOTHING },
@@ -75,7 +76,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "pull-and-command",
-        about: "a command, a second ballot, and a log completed from any other",
+        about: "one command, a second election, and a pull of missing entries from any node",
         runs: &[(Raft, Long)],
         budget: ActionCounts { proposals: 1, pulls: 1, elections: 1, ..NOTHING },
         candidates: &[2],
@@ -84,7 +85,8 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "pull-and-crash",
-        about: "logs that differ, any is completed from any other, a loss of power",
+        about: "the logs have diverged, any node pulls entries from any other, and one node loses \
+             power",
         runs: &[(Raft, Long)],
         start: Start::Parted,
         budget: ActionCounts { crashes: 1, pulls: 1, elections: 1, ..NOTHING },
@@ -96,7 +98,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "repair-and-ballots",
-        about: "a disk is lost beside a command, its log is repaired, and two more ballots",
+        about: "a disk loss concurrent with a command, a log repair and two more elections",
         runs: &[(Raft, Vast)],
         budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
@@ -106,7 +108,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "repair-and-ballots",
-        about: "a disk is lost beside a command, its log is repaired, and two more ballots",
+        about: "a disk loss concurrent with a command, a log repair and two more elections",
         runs: &[(Paxos, Vast), (Zab, Vast)],
         budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
@@ -116,7 +118,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "restore-and-ballot",
-        about: "a checkpoint for a node whose log differs, and which campaigns",
+        about: "a node with a divergent log installs a checkpoint and campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
         budget: ActionCounts { checkpoints: 1, installs: 1, elections: 1, ..NOTHING },
@@ -126,7 +128,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "restore-behind",
-        about: "a checkpoint for a node that lags behind two commands, its loss of power",
+        about: "a node that is two commands behind installs a checkpoint and loses power",
         runs: &[(Raft, Long)],
         budget: ActionCounts { checkpoints: 1, crashes: 1, installs: 1, proposals: 2, ..NOTHING },
         may_fail: &[3],
@@ -135,7 +137,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     },
     WorldSpec {
         name: "two-pulls",
-        about: "logs that differ, two are completed, and one node campaigns",
+        about: "the logs have diverged, missing entries are pulled twice, and one node campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
         budget: ActionCounts { pulls: 2, elections: 1, ..NOTHING },

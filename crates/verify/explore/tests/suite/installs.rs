@@ -1,29 +1,32 @@
-//! A model of one replica's disk while it installs checkpoints (docs/decisions/0092-installed-checkpoints.md).
+//! Model-checks a single replica's disk while it installs checkpoints
+//! (docs/decisions/0092-installed-checkpoints.md).
 //!
-//! It follows every order of two installs, local checkpoints, appends, syncs, releases and crashes, with any corrupt
-//! manifests. Unlike the worlds, it runs no product code: [`State::start`] restates `node/src/lane/boot/log.rs`.
+//! The model explores every interleaving of two installs, local checkpoints, appends, syncs, log
+//! releases and crashes, with any combination of damaged manifests. Unlike the worlds, it does not
+//! run production code. Instead, [`State::start`] mirrors the logic in `node/src/lane/boot/log.rs`.
 
 #![allow(clippy::indexing_slicing, reason = "a panic fails the test")]
 
 use std::collections::{HashSet, VecDeque};
 
-/// The highest index. Index 0 is the empty state.
+/// The highest log index in the model. Index 0 represents the empty state.
 const LAST: usize = 3;
 
-/// A deliberate mistake in the design.
+/// A deliberate design flaw that the model must detect.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Flaw {
-    /// A start does not look at the number.
+    /// Startup ignores the `installed` index in the manifest.
     NumberIgnored,
-    /// A local checkpoint does not repeat the number of the one before it.
+    /// A local checkpoint does not inherit the `installed` index from the previous manifest.
     NumberNotInherited,
-    /// An install without its record discards all entries.
+    /// Startup discards all log entries if an install has no restore record.
     UnloggedInstallVoidsLog,
-    /// A start does not write the missing record.
+    /// Startup does not write the missing restore record.
     RecordNotWritten,
-    /// The log is released without waiting for the record (I150).
+    /// The log is released before the restore record is durable (I150).
     ReleaseBeforeRecord,
-    /// The log is released when it has caught up with a fetched checkpoint only in memory (I150).
+    /// The log is released once it catches up with a fetched checkpoint in memory, before the
+    /// entries are durable (I150).
     ReleaseBeforeCatchUp,
 }
 
@@ -36,7 +39,7 @@ enum Violation {
 
 #[derive(Clone, Copy)]
 struct Design {
-    /// Multi-Paxos, and not Raft or Zab.
+    /// True for Multi-Paxos, whose log may have gaps. False for Raft and Zab.
     has_gaps: bool,
     flaw: Option<Flaw>,
 }
@@ -51,7 +54,7 @@ impl Design {
 enum Entry {
     #[default]
     Absent,
-    /// The replica has accepted it, and the group chooses another one.
+    /// An entry that the replica accepted, but that the group did not choose.
     Stale,
     Chosen,
 }
@@ -86,7 +89,7 @@ impl Log {
     }
 }
 
-/// The default stands for an empty or corrupt slot.
+/// A checkpoint manifest. The default value represents an empty or damaged manifest slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
 struct Manifest {
     index: usize,
@@ -98,13 +101,14 @@ struct State {
     log: Log,
     newest: Manifest,
     older: Manifest,
-    // A crash loses these four.
+    // The next four fields are volatile, and are lost in a crash.
     queue: VecDeque<Record>,
     applied: usize,
     releasable: usize,
-    /// The newest manifest is a fetched one, and the replica has not heard that it is written.
+    /// True if the newest manifest was fetched from a peer, and the replica has not yet been
+    /// notified that it is written.
     is_installing: bool,
-    // Only the checker knows the rest.
+    // The remaining fields are ghost state, which only the checker uses.
     first_stale: usize,
     acknowledged: usize,
     installs: usize,
@@ -137,12 +141,13 @@ impl State {
         }
     }
 
-    /// The replica acknowledges as early as it may, and a later start may apply all that it has acknowledged.
+    /// Acknowledges entries at the earliest allowed moment. After a restart, the replica may apply
+    /// every entry that it has acknowledged.
     fn acknowledge(mut self) -> Self {
         if self.queue.is_empty() {
             self.acknowledged = self.acknowledged.max(self.applied);
         }
-        // This merges states that behave alike.
+        // Normalize the state to merge equivalent states.
         self.releasable = self.releasable.max(self.log.base);
         self
     }
@@ -175,7 +180,7 @@ impl State {
     }
 
     fn checkpoint(&mut self, design: Design) {
-        // After an install, the protocol counts the log as durable up to it.
+        // After an install, the protocol treats the log as durable up to the installed index.
         if !self.is_installing
             && (self.applied == self.newest.index || self.is_durable(self.applied))
         {
@@ -193,7 +198,7 @@ impl State {
         self.releasable = self.releasable.max(index);
     }
 
-    /// Deletes the first entry, as if each had a segment of its own.
+    /// Deletes the first log entry, as if each entry were stored in its own segment.
     fn release(&mut self, design: Design) {
         let mut limit = self.releasable;
         for record in &self.queue {
@@ -208,7 +213,7 @@ impl State {
         }
     }
 
-    /// Crashes, starts again, and checks what the replica then believes.
+    /// Simulates a crash and restart, and checks the recovered state.
     fn start(mut self, design: Design) -> Result<Self, Violation> {
         let Manifest { index, installed } = self.newest;
         self.queue.clear();
@@ -222,7 +227,8 @@ impl State {
             if !self.was_corrupted {
                 return Err(Violation::IntactDiskCalledDamaged);
             }
-            // The log is set aside, and the repair makes up for its promises.
+            // The log is quarantined. Repair then covers for the acknowledgements that were lost
+            // with it.
             self.log = Log::default();
             self.acknowledged = 0;
         }
@@ -281,7 +287,8 @@ impl State {
     }
 }
 
-/// A replica without a checkpoint, for each log that the protocol can have.
+/// Returns the initial states: a replica without a checkpoint, for every log that is valid under
+/// the protocol.
 fn first_states(design: Design) -> VecDeque<State> {
     let mut all = VecDeque::new();
     for number in 0..3_usize.pow(LAST as u32) {
@@ -302,7 +309,7 @@ fn first_states(design: Design) -> VecDeque<State> {
     all
 }
 
-/// Returns the number of states.
+/// Explores all reachable states and returns their count, or the first violation.
 fn explore(design: Design) -> Result<usize, Violation> {
     let mut open = first_states(design);
     let mut seen: HashSet<State> = open.iter().cloned().collect();
@@ -315,7 +322,7 @@ fn explore(design: Design) -> Result<usize, Violation> {
 }
 
 #[test]
-fn no_crash_in_two_installs_revives_or_loses_an_entry_even_if_a_manifest_is_lost() {
+fn crashes_during_installs_never_revive_or_lose_entries_even_if_a_manifest_is_lost() {
     for has_gaps in [false, true] {
         let states = explore(Design { has_gaps, flaw: None }).unwrap();
         println!("{states} states");
@@ -333,7 +340,7 @@ fn raft_and_zab_need_the_entry_at_the_checkpoint() {
 }
 
 #[test]
-fn multi_paxos_needs_the_inherited_number_and_its_accepted_slots() {
+fn multi_paxos_needs_the_installed_index_and_its_accepted_slots() {
     let with = |flaw| explore(Design { has_gaps: true, flaw: Some(flaw) });
     for flaw in [
         Flaw::NumberIgnored,

@@ -1,4 +1,5 @@
-//! The integration tests of `explore`, in one program so that they are compiled and linked once.
+//! Integration tests for `explore`. They share one binary so that they are only compiled and linked
+//! once.
 
 mod installs;
 mod mutants;

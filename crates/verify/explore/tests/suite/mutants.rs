@@ -1,6 +1,7 @@
-//! Checks that the model checker finds each deliberate bug of a protocol in a small world.
+//! Checks that the model checker detects each deliberate protocol bug (mutant) in a small world.
 //!
-//! Only the build of `cargo xtask mutants` contains the bugs. `TRIMARAN_MUTANT=Name,Name` selects some of them.
+//! The mutants are only compiled in by `cargo xtask mutants`. Set `TRIMARAN_MUTANT=Name,Name` to
+//! test a subset.
 
 use base::mutant::Mutant;
 use explore::model::scope::WorldSpec;
@@ -8,7 +9,7 @@ use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write;
 
-/// Each bug and the world in which it is hunted.
+/// Each mutant and the world that is expected to detect it.
 const HUNTS: &[(Mutant, &str)] = &[
     (Mutant::VoteBeforeSync, "raft/first-election"),
     (Mutant::VoteNotWritten, "raft/first-election"),
@@ -70,7 +71,7 @@ const HUNTS: &[(Mutant, &str)] = &[
     (Mutant::ZabAckBeforeSync, "zab/one-command"),
 ];
 
-/// States that a bug may survive.
+/// The maximum number of states to explore before a mutant counts as having survived.
 const STATES_MAX: usize = 300_000;
 
 fn explore(scope: &WorldSpec) -> (SearchReport, String) {
@@ -81,14 +82,14 @@ fn explore(scope: &WorldSpec) -> (SearchReport, String) {
 }
 
 fn named(world: &str) -> &'static WorldSpec {
-    worlds::all().find(|scope| scope.full_name() == world).expect("it exists")
+    worlds::all().find(|scope| scope.full_name() == world).expect("unknown world")
 }
 
-/// Writes down who is dead, for `cargo xtask mutants`, which prints the sum.
+/// Appends a killed mutant to the kill log, which `cargo xtask mutants` summarizes.
 fn killed(mutant: Mutant, by: &str) {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/mutants/killed.txt");
     if let Ok(mut file) = std::fs::OpenOptions::new().append(true).open(file) {
-        writeln!(file, "{mutant:?}\t{by}").expect("room for a line");
+        writeln!(file, "{mutant:?}\t{by}").expect("failed to write to the kill log");
     }
 }
 
@@ -103,7 +104,7 @@ fn exploration_catches_every_protocol_mutant() {
             continue;
         }
         mutant.choose();
-        assert!(mutant.on(), "this build has no mutants: run `cargo xtask mutants`");
+        assert!(mutant.on(), "this build does not include mutants; run `cargo xtask mutants`");
         let scope = named(world);
         std::panic::set_hook(Box::new(|_| ()));
         let (report, trace) = explore(scope);
@@ -113,9 +114,12 @@ fn exploration_catches_every_protocol_mutant() {
             survived.push((mutant, report.line(scope), trace));
         } else {
             let broken = trace.lines().last().unwrap_or_default();
-            println!("{mutant:?}: caught by the exploration of {world}, {} steps", report.depth);
+            println!(
+                "{mutant:?}: caught by the model checker in {world} after {} steps",
+                report.depth
+            );
             println!("  {broken}");
-            killed(*mutant, &format!("the world {world}"));
+            killed(*mutant, &format!("world {world}"));
         }
     }
     assert!(survived.is_empty(), "{survived:#?}");

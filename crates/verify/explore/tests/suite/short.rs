@@ -1,13 +1,13 @@
-//! The small worlds, whole: no rule breaks anywhere in them.
+//! Explores the small worlds exhaustively and checks that no property is violated.
 
 use consensus::protocol::ProtocolKind;
 use explore::search::Search;
 use explore::{trace, worlds};
 
-/// Far more than any of them has.
+/// A state limit that is far above the size of any small world.
 const STATES_MAX: usize = 500_000;
 
-fn no_rule_breaks(protocol: ProtocolKind) {
+fn assert_no_violations(protocol: ProtocolKind) {
     for scope in worlds::short().filter(|scope| scope.protocol == protocol) {
         let mut search = Search::new(scope);
         let report = search.run(STATES_MAX);
@@ -17,24 +17,24 @@ fn no_rule_breaks(protocol: ProtocolKind) {
             let trace = trace::render(&mut search, &violation.steps, &violation.what);
             panic!("{name}\n{trace}");
         }
-        assert!(report.exhausted, "{name}: more than {STATES_MAX} states");
+        assert!(report.exhausted, "{name}: exceeded the limit of {STATES_MAX} states");
     }
 }
 
 #[test]
 #[ignore = "long"]
 fn raft_invariants_hold_in_every_state_of_the_small_models() {
-    no_rule_breaks(ProtocolKind::Raft);
+    assert_no_violations(ProtocolKind::Raft);
 }
 
 #[test]
 #[ignore = "long"]
 fn paxos_invariants_hold_in_every_state_of_the_small_models() {
-    no_rule_breaks(ProtocolKind::Paxos);
+    assert_no_violations(ProtocolKind::Paxos);
 }
 
 #[test]
 #[ignore = "long"]
 fn zab_invariants_hold_in_every_state_of_the_small_models() {
-    no_rule_breaks(ProtocolKind::Zab);
+    assert_no_violations(ProtocolKind::Zab);
 }

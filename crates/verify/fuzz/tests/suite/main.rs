@@ -14,26 +14,27 @@ fn names_in(folder: &Path) -> BTreeSet<String> {
     entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
-/// `cargo xtask fuzz` takes the names of the targets from the folders.
+/// `cargo xtask fuzz` derives the target names from the corpus directories, so the two must match.
 #[test]
 fn the_corpus_has_one_folder_for_each_target() {
     let targets: BTreeSet<String> = TARGETS.iter().map(|target| target.name.into()).collect();
     assert_eq!(names_in(&corpus()), targets);
 }
 
-/// A seed that is refused no longer leads the fuzzer into its parser, because a format has changed.
+/// Seed inputs must be accepted. If a format change causes a seed to be rejected, that seed no
+/// longer helps the fuzzer reach the parser.
 #[test]
-fn no_input_shows_a_defect_and_every_seed_is_accepted() {
+fn no_input_panics_and_every_seed_is_accepted() {
     let mut failures = Vec::new();
     for target in TARGETS {
         let folder = corpus().join(target.name);
         for name in names_in(&folder) {
             let input = std::fs::read(folder.join(&name)).unwrap();
             let failure = match std::panic::catch_unwind(|| target.run(&input)) {
-                Ok(false) if name.starts_with("seed-") => "is refused",
-                Ok(true) if name.starts_with("refused-") => "is accepted",
+                Ok(false) if name.starts_with("seed-") => "was unexpectedly rejected",
+                Ok(true) if name.starts_with("refused-") => "was unexpectedly accepted",
                 Ok(_) => continue,
-                Err(_) => "panics",
+                Err(_) => "caused a panic",
             };
             failures.push(format!("{}/{name} {failure}", target.name));
         }

@@ -1,4 +1,4 @@
-//! Dispatches operations on messages to the module of their protocol.
+//! Dispatches message operations to the protocol-specific modules.
 
 pub mod paxos;
 pub mod raft;
@@ -10,7 +10,7 @@ use crate::model::net::SentMessage;
 use base::Index;
 use consensus::message::ProtocolMessage;
 
-/// The class of a message.
+/// Classifies a message.
 #[must_use]
 pub const fn class(message: &ProtocolMessage) -> MessageClass {
     match message {
@@ -20,7 +20,8 @@ pub const fn class(message: &ProtocolMessage) -> MessageClass {
     }
 }
 
-/// A response that grants the pre-vote. `named` is the sender's promised round, if the protocol reports it.
+/// Builds a response that grants a pre-vote request. `named` is the responder's promised round, for
+/// protocols that report it.
 #[must_use]
 pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage {
     match question {
@@ -30,8 +31,8 @@ pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage
     }
 }
 
-/// Reports a violation if a message asserts state that is not on its sender's disk. `committed` is the sender's commit
-/// index.
+/// Returns a violation if a message depends on state that is not yet durable on the sender's disk.
+/// `committed` is the sender's commit index.
 #[must_use]
 pub fn check_durability(
     sent: &SentMessage,

@@ -6,7 +6,7 @@ use base::{Ballot, Index, NodeId};
 use consensus::message::paxos::{Accepted, Content, Message};
 use core::ops::RangeInclusive;
 
-/// The class of a message.
+/// Classifies a Multi-Paxos message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -20,7 +20,7 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// A response that grants the pre-vote.
+/// Builds a response that grants a pre-vote request.
 #[must_use]
 pub const fn grant_pre_vote(question: &Message) -> Message {
     Message {
@@ -30,7 +30,8 @@ pub const fn grant_pre_vote(question: &Message) -> Message {
     }
 }
 
-/// Reports a violation if the message asserts state that is not durable. `chosen` is the sender's commit index.
+/// Returns a violation if the message depends on state that is not yet durable. `chosen` is the
+/// sender's commit index.
 #[must_use]
 pub fn check_durability(
     id: NodeId,
@@ -47,18 +48,24 @@ pub fn check_durability(
         | Content::Learn { .. }
             if promised < *ballot =>
         {
-            Some(format!("{id} speaks as the owner of {ballot}, and its disk has {promised}"))
+            Some(format!(
+                "{id} sent a message as the owner of ballot {ballot}, but its durable promise \
+                 is {promised}"
+            ))
         }
         Content::Promise { .. } if promised < *ballot => {
-            Some(format!("{id} promises {ballot}, and its disk has {promised}"))
+            Some(format!("{id} promised ballot {ballot}, but its durable promise is {promised}"))
         }
         Content::Promise { from, upto, slots, .. } => {
             incomplete(id, disk, *ballot, *from..=*upto, slots)
         }
-        // Only a sign of liveness; it acknowledges nothing.
+        // This response only signals liveness and does not acknowledge any entries.
         Content::LearnResponse { matched: Index::ZERO, .. } => None,
         Content::Accepted { .. } | Content::LearnResponse { .. } if promised != *ballot => {
-            Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
+            Some(format!(
+                "{id} sent an acknowledgement in ballot {ballot}, but its durable promise is \
+                 {promised}"
+            ))
         }
         Content::Accepted { matched, after_gap, .. } => {
             let all = [(Index(1), *matched)].into_iter().chain(after_gap.iter().copied());
@@ -71,7 +78,8 @@ pub fn check_durability(
     }
 }
 
-/// A promise must report everything that was accepted under lower ballots.
+/// Checks that a promise reports every entry in the `reported` range that was accepted under a
+/// lower ballot.
 fn incomplete(
     id: NodeId,
     disk: &DurableState,
@@ -85,10 +93,13 @@ fn incomplete(
     })?;
     let index = silent.entry.index;
     let accepted = silent.accepted;
-    Some(format!("{id} promises {ballot} and does not tell {index}, accepted under {accepted}"))
+    Some(format!(
+        "{id} promised ballot {ballot} without reporting slot {index}, which it accepted in \
+         ballot {accepted}"
+    ))
 }
 
-/// A place that is confirmed was accepted under the ballot, or is known to be chosen.
+/// Checks that every acknowledged slot was either accepted under `ballot` or is known to be chosen.
 fn missing(
     id: NodeId,
     disk: &DurableState,
@@ -103,5 +114,8 @@ fn missing(
     };
     let index = stretches
         .find_map(|(first, last)| (first.0..=last.0).map(Index).find(|index| lacks(*index)))?;
-    Some(format!("{id} confirms {index} under {ballot}, and its disk does not have it so"))
+    Some(format!(
+        "{id} acknowledged slot {index} in ballot {ballot}, but has not durably accepted it in \
+         that ballot"
+    ))
 }

@@ -6,7 +6,7 @@ use base::{Ballot, Index, NodeId};
 use consensus::entry::Place;
 use consensus::message::raft::{Content, Message};
 
-/// The class of a message.
+/// Classifies a Raft message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -20,21 +20,21 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// A response that grants the pre-vote.
+/// Builds a response that grants a pre-vote request.
 #[must_use]
 pub fn grant_pre_vote(question: &Message) -> Message {
     let content = Content::PreVoteResponse { granted: true, last: Place::default() };
     Message { term: question.term, non_voting: false, content }
 }
 
-/// A pre-vote rejection in this term from a node whose log is ahead of all others.
+/// Builds a pre-vote rejection in `term`, from a node whose log is ahead of all others.
 #[must_use]
 pub const fn refusal(from: NodeId, term: u64) -> Message {
     let last = Place { ballot: Ballot::new(u64::MAX, from), index: Index(u64::MAX) };
     Message { term, non_voting: false, content: Content::PreVoteResponse { granted: false, last } }
 }
 
-/// Reports a violation if the message asserts state that is not durable.
+/// Returns a violation if the message depends on state that is not yet durable.
 #[must_use]
 pub fn check_durability(
     id: NodeId,
@@ -47,25 +47,30 @@ pub fn check_durability(
     let promised = |whom| vote.round > *term || vote == Ballot::new(*term, whom);
     match content {
         Content::Vote { .. } | Content::VoteForced { .. } if !promised(id) => {
-            Some(format!("{id} asks for votes in term {term}, and its own is not on its disk"))
+            Some(format!("{id} requested votes in term {term} before persisting its own vote"))
         }
         Content::VoteResponse { granted: true, .. } if !promised(to) => {
-            Some(format!("{id} gives {to} its vote in term {term}, not on its disk"))
+            Some(format!("{id} granted its vote to {to} in term {term} before persisting the vote"))
         }
         Content::AppendResponse { matched } | Content::HeartbeatResponse { matched, .. }
             if *matched > disk.last().index =>
         {
-            Some(format!("{id} confirms {matched}, and its disk ends at {}", disk.last().index))
+            Some(format!(
+                "{id} acknowledged index {matched}, but its durable log ends at {}",
+                disk.last().index
+            ))
         }
         Content::AppendResponse { .. }
         | Content::HeartbeatResponse { .. }
         | Content::ReadRequest { .. }
             if vote.round > *term =>
         {
-            Some(format!("{id} confirms something in term {term}, and has promised a later one"))
+            Some(format!(
+                "{id} sent an acknowledgement in term {term} after persisting a later term"
+            ))
         }
         Content::Pull { .. } if vote.round < *term => {
-            Some(format!("{id} pulls in term {term}, which is not on its disk"))
+            Some(format!("{id} pulled entries in term {term} before persisting that term"))
         }
         _ => None,
     }

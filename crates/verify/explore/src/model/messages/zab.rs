@@ -6,7 +6,7 @@ use base::{Ballot, Index, NodeId};
 use consensus::message::zab::{Content, History, Message};
 use consensus::zab::recover::read_vote;
 
-/// The class of a message.
+/// Classifies a Zab message.
 #[must_use]
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
@@ -21,7 +21,8 @@ pub const fn class(message: &Message) -> MessageClass {
     }
 }
 
-/// CEPOCH from a node that has promised the epoch `named`.
+/// Builds a CEPOCH message, the Zab equivalent of a granted pre-vote, from a node that has promised
+/// epoch `named`.
 #[must_use]
 pub const fn grant_pre_vote(named: u64) -> Message {
     Message {
@@ -31,7 +32,7 @@ pub const fn grant_pre_vote(named: u64) -> Message {
     }
 }
 
-/// Reports a violation if the message asserts state that is not durable.
+/// Returns a violation if the message depends on state that is not yet durable.
 #[must_use]
 pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> Option<String> {
     let Message { ballot, content, .. } = message;
@@ -47,9 +48,12 @@ pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> O
         | Content::UpToDate { .. }
             if promised < *ballot =>
         {
-            Some(format!("{id} speaks as the owner of {ballot}, and its disk has {promised}"))
+            Some(format!(
+                "{id} sent a message as the owner of epoch {ballot}, but its durable promise is \
+                 {promised}"
+            ))
         }
-        // Only a sign of liveness; it acknowledges nothing.
+        // This response only signals liveness and does not acknowledge any entries.
         Content::Ack { matched: Index::ZERO } => None,
         Content::AckEpoch { .. }
         | Content::Ack { .. }
@@ -57,27 +61,37 @@ pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> O
         | Content::Pong { .. }
             if promised != *ballot =>
         {
-            Some(format!("{id} confirms something in {ballot}, and its disk has {promised}"))
+            Some(format!(
+                "{id} sent an acknowledgement in epoch {ballot}, but its durable promise is \
+                 {promised}"
+            ))
         }
-        Content::AckEpoch { history } if *history != here => {
-            Some(format!("{id} says that its log is {history:?}, and its disk has {here:?}"))
-        }
+        Content::AckEpoch { history } if *history != here => Some(format!(
+            "{id} reported the history {history:?}, but its durable history is {here:?}"
+        )),
         Content::AckNewLeader { .. } | Content::Pong { .. } if here.accepted != *ballot => {
             let accepted = here.accepted;
-            Some(format!("{id} is in sync with {ballot}, and its disk was with {accepted}"))
+            Some(format!(
+                "{id} claimed to be in sync with epoch {ballot}, but its durable log was \
+                 accepted in epoch {accepted}"
+            ))
         }
         Content::AckNewLeader { matched }
         | Content::Ack { matched }
         | Content::Pong { matched, .. }
             if *matched > here.last.index =>
         {
-            Some(format!("{id} confirms {matched}, and its disk ends at {}", here.last.index))
+            Some(format!(
+                "{id} acknowledged index {matched}, but its durable log ends at {}",
+                here.last.index
+            ))
         }
         _ => None,
     }
 }
 
-/// The log that a disk gives back, and the epoch that it was accepted in.
+/// Returns the durable history, which is the last log position and the epoch in which the log was
+/// accepted.
 #[must_use]
 pub fn history(disk: &DurableState) -> History {
     let vote = disk.vote.as_ref().and_then(|(_, body)| read_vote(body.clone()).ok());

@@ -8,8 +8,8 @@ import argparse
 from pathlib import Path
 
 import harness
-from cs import acl, balancers, command, compare, discovery, failover, go_client, hosts, locks, machines, tofu
-from cs.servers import Servers
+from consul_checks import acl, balancers, command, compare, discovery, failover, go_client, hosts, locks, machines, tofu
+from consul_checks.servers import Servers
 
 # These share one cluster, and one agent on this host.
 PARTS = {

@@ -44,7 +44,7 @@ def test(lab: Lab) -> None:
     options = parser.parse_args()
     install(lab)
     # These modules import Playwright.
-    from ui import browser, measure, pictures
+    from dashboard_checks import browser, measure, pictures
 
     if options.screenshots:
         pictures.install()
@@ -55,7 +55,7 @@ def test(lab: Lab) -> None:
             measure.measure(lab, chromium, options)
         else:
             for part in options.only or PARTS:
-                importlib.import_module(f"ui.{part}").test(lab, chromium)
+                importlib.import_module(f"dashboard_checks.{part}").test(lab, chromium)
 
 
 if __name__ == "__main__":

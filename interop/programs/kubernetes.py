@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import harness
-from k8s import checks, keyspaces, measure, node
+from kubernetes_checks import checks, keyspaces, measure, node
 
 PARTS = {"operate": checks.operate, "move": checks.move, "keyspaces": keyspaces.keyspaces}
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import harness
 from harness import Lab, run
-from k8s import node
-from pkg import compose, files, statefulset
+from kubernetes_checks import node
+from package_checks import compose, files, statefulset
 
 PACKAGES = harness.INSTALLED / "packages" / "out"
 TOOLS = harness.INSTALLED / "packages" / "env" / "bin"

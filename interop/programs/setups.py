@@ -12,8 +12,8 @@ import sys
 from pathlib import Path
 
 import harness
-from cs import machines
-from cs.tools import program
+from consul_checks import machines
+from consul_checks.tools import program
 from public import consul, consul_acl, consul_helm, ensemble, hosts, zookeeper, zookeeper_operators
 
 SETUPS = {

@@ -12,11 +12,11 @@ import sys
 from pathlib import Path
 
 import harness
-from cs import machines
-from up import clients, history, scenario
-from up.cluster import Release
-from up.dialects import ConsulLink, ZooCfg
-from up.native import Native
+from consul_checks import machines
+from upgrade_checks import clients, history, scenario
+from upgrade_checks.cluster import Release
+from upgrade_checks.dialects import ConsulLink, ZooCfg
+from upgrade_checks.native import Native
 
 PARTS = {"native": Native, "zookeeper": ZooCfg, "consul": ConsulLink}
 PACKAGES = {"iproute2": "/usr/sbin/ip", "bind9-dnsutils": "dig", "curl": "curl", "etcd-client": "etcdctl"}

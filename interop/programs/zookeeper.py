@@ -8,8 +8,8 @@ import argparse
 from pathlib import Path
 
 import harness
-from zk import compare, curator, go_client, hdfs, kafka, kazoo_client, members, move, zkcli
-from zk.servers import Ensemble
+from zookeeper_checks import compare, curator, go_client, hdfs, kafka, kazoo_client, members, move, zkcli
+from zookeeper_checks.servers import Ensemble
 
 PARTS = {
     "compare": compare.test,

@@ -59,7 +59,7 @@ impl Setup {
         if let Some(jars) = &self.zookeeper {
             return Ok(path::absolute(jars)?);
         }
-        let script = "import harness, zk.tools; print(zk.tools.jars(harness.INSTALLED / 'zookeeper', 'zookeeper'))";
+        let script = "import harness, zookeeper_checks.tools; print(zookeeper_checks.tools.jars(harness.INSTALLED / 'zookeeper', 'zookeeper'))";
         let mut python = shell::command("python3 -B -c");
         python.arg(script).current_dir(shell::root().join("interop/programs"));
         Ok(shell::capture(&mut python)?.lines().last().ok_or("failed to install ZooKeeper")?.into())

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import sys
 
-from cs import machines
-from cs.acl import DENIED, field
-from cs.tools import Consul
+from consul_checks import machines
+from consul_checks.acl import DENIED, field
+from consul_checks.tools import Consul
 from harness import check, step
 
 from .datacenter import call, install, resolve, roll

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from cs.tools import program
+from consul_checks.tools import program
 from harness import check, run, step
 
 from .consul import ENTRY_POINT

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from harness import Lab, check, run, step
-from zk import kazoo_client
+from zookeeper_checks import kazoo_client
 
 from .hosts import WAIT_SECONDS, Host, soon
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from cs import machines
+from consul_checks import machines
 from harness import ROOT, Lab, Process, check, run, step, wait_for
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ import socket
 import struct
 
 from harness import check, fetch, step
-from zk.kazoo_client import raises
+from zookeeper_checks.kazoo_client import raises
 
 from .ensemble import (
     MAIN,

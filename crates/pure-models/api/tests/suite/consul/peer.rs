@@ -1,4 +1,4 @@
-//! Regression tests for responses that `interop/programs/cs/compare.py` found to differ from Consul
+//! Regression tests for responses that `interop/programs/consul_checks/compare.py` found to differ from Consul
 //! 1.7.3.
 
 use super::{Site, text_of};

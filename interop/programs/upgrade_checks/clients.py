@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Protocol
 
 from harness import Failure, Lab, check, run, wait_for
-from zk import kazoo_client
+from zookeeper_checks import kazoo_client
 
 # No session may end during the test, also while all members restart on a slow machine.
 SESSION_SECONDS = 40

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from cs import machines
+from consul_checks import machines
 from harness import Lab, Process, check, run, wait_for
 
 from .workload import Workload

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from cs import machines
+from consul_checks import machines
 from harness import run, wait_for
 
 from .clients import Consul, insist

@@ -7,7 +7,7 @@ import re
 
 from harness import Lab, check, free_port, step
 from playwright.sync_api import Browser
-from zk import kazoo_client
+from zookeeper_checks import kazoo_client
 
 from . import clusters
 from .browser import NARROW, Tab

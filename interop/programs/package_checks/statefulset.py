@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from harness import ROOT, Failure, Lab, Member, check, fetch, free_port, run, step, wait_for
-from k8s.node import PROGRAMS
+from kubernetes_checks.node import PROGRAMS
 
 from .containers import HOST, Container, Runtime
 

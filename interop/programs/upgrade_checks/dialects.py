@@ -6,7 +6,7 @@ import importlib
 import json
 
 from harness import check
-from zk.kazoo_client import connected
+from zookeeper_checks.kazoo_client import connected
 
 from .agents import Agents
 from .clients import ZooKeeper

@@ -1,6 +1,8 @@
-"""Measures puts on three nodes while two callers send the largest permitted chains: chains.py TRIMARAN [SECONDS].
+"""Measures put throughput on three nodes while two attackers send the largest allowed certificate chains.
 
-Fails if a put fails or a leader changes. The chain is an ordinary valid one, with P-521 keys and padding. Needs openssl.
+Usage: chains.py TRIMARAN [SECONDS]
+
+Fails if any put fails or the leader changes. The chain is valid, and uses P-521 keys and padding. Requires openssl.
 """
 
 import contextlib
@@ -19,9 +21,9 @@ from urllib.request import urlopen
 
 TRIMARAN = os.path.abspath(sys.argv[1])
 SECONDS = sys.argv[2] if len(sys.argv) > 2 else "20"
-NODES = [21210, 21220, 21230]  # The client ports. Those for peers and metrics follow each.
+NODES = [21210, 21220, 21230]  # Client ports. Each node uses the next two ports for peers and metrics.
 CALLERS = ["127.0.0.2", "127.0.0.3"]
-CONNECTIONS = 4  # Of each caller to each port at a time.
+CONNECTIONS = 4  # Concurrent connections from each caller to each port.
 
 
 def issue(name, issuer, curve, extensions):
@@ -33,7 +35,7 @@ def issue(name, issuer, curve, extensions):
 
 
 def largest_chain():
-    """Issues all certificates, and returns the callers' TLS context."""
+    """Issues all certificates and returns the TLS context for the callers."""
     leaf = "-addext basicConstraints=CA:FALSE"
     issue("ca0", None, "P-256", "")
     issue("node", "ca0", "P-256", f"{leaf} -addext subjectAltName=IP:127.0.0.1")
@@ -45,7 +47,7 @@ def largest_chain():
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations("ca0.crt")
     context.load_cert_chain("caller.crt", "caller.key")
-    # In this version a handshake ends only after the server has accepted the chain.
+    # In TLS 1.2, the handshake only completes after the server has accepted the chain.
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     return context
 
@@ -93,7 +95,7 @@ def measure(context, callers):
     chains = sum(it.result() for it in senders)
     changes = leader_changes() - before
     print(f"{len(callers)} callers, {chains} chains: {puts['per_second']} puts/s, {puts['latency_us']} us,", end=" ")
-    print(f"{puts['errors']} errors, {changes} changes of leader")
+    print(f"{puts['errors']} errors, {changes} leader changes")
     assert not puts["errors"] and not changes and (chains or not callers)
 
 

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Shows whether memory grows while things are created and removed again, by the allocator's count of live bytes.
+"""Checks for memory leaks by repeatedly creating and deleting objects while tracking the allocator's live bytes.
 
 Usage: bench/growth.py PROGRAM [MINUTES [ROUNDS_PER_SECOND [API]...]]
 
-PROGRAM must be built with the feature jemalloc. Each API gets a cluster of three nodes. etcd's clients go through a proxy,
-and Consul's through an agent. No name is used twice, and half of the sessions are left to expire.
+PROGRAM must be built with the jemalloc feature. Each API gets its own three-node cluster. etcd clients connect through
+a proxy, and Consul clients through an agent. Names are never reused, and half of the sessions are left to expire.
 """
 
 import base64
@@ -67,7 +67,7 @@ def use_zookeeper(port, number):
         def send(packet):
             connection.sendall(sized(packet))
             while (reply := replies.read(struct.unpack(">i", replies.read(4))[0]))[:4] == b"\xff" * 4:
-                pass  # An event of a watch.
+                pass  # Skip watch events.
             return reply
 
         def request(kind, body=b""):
@@ -108,7 +108,7 @@ def free_port():
 
 
 def start_all(program, directory, stack):
-    """Returns the work of each API, and the ports at which the processes show their metrics."""
+    """Starts all processes. Returns the workload function for each API, and the metrics port of each process."""
 
     def start(line):
         process = subprocess.Popen([program, *line.split()], cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -126,7 +126,7 @@ def start_all(program, directory, stack):
                 ("ZooKeeper", "n1"): f"--listen-zookeeper-urls=tcp://127.0.0.1:{zookeeper}",
                 ("Consul", "n1"): f"--listen-consul-urls=http://127.0.0.1:{free_port()}",
             }
-            # Small checkpoints and a small cache reach their steady state early.
+            # Use small checkpoints and a small cache, so that memory usage reaches a steady state quickly.
             start(
                 f"server --name={name} --data-dir={api}-{name} --listen-client-urls=http://127.0.0.1:{port} "
                 f"--listen-peer-urls={url} --initial-cluster={members} --checkpoint-bytes=1048576 --cache-bytes=1048576 "
@@ -178,7 +178,7 @@ def main(program, minutes="20", rate="20", *apis):
         periods = (values[len(values) * it // PERIODS : len(values) * (it + 1) // PERIODS] for it in range(PERIODS))
         print(f"{name:16}", *(f"{statistics.median(it) / 1e6:7.2f}" for it in periods))
     if any(rounds[api] <= rounds[f"{api}, failed"] for api in apis or work):
-        return "Most rounds of an API have failed, so these figures show nothing."
+        return "Most rounds failed for at least one API, so these results are not meaningful."
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compares a reshard from 4 to 16 shards with a backup and an offline restore of the same keyspace, on three nodes.
-# A client of `default` starts 200 puts a second, before the reshard and during its first seconds.
+# Compares resharding a keyspace from 4 to 16 shards with backing it up and restoring it offline, on three nodes. A
+# client writes to `default` at 200 puts per second, both before the reshard and during its first few seconds.
 #
 # Usage: bench/reshard.sh PROGRAM [KEYS [SECONDS]]
 set -euo pipefail

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Measures the server's CPU time per put and get, with and without TLS, for Trimaran and etcd: medians of five
-# alternating rounds, in microseconds. Then it measures the p99 of puts by 16 clients while another client opens 5,000
-# connections, which needs python3.
-#   bench/tls.sh target/dist/trimaran [ETCD]
+# Measures the server CPU time per put and get in microseconds, with and without TLS, for Trimaran and etcd. Reports the
+# median of five alternating rounds. Then measures the p99 put latency of 16 clients while another client opens 5,000
+# connections, which requires python3.
+#
+# Usage: bench/tls.sh target/dist/trimaran [ETCD]
 set -euo pipefail
-ulimit -n "$(ulimit -Hn)" # a connection is a file, and not every server asks for more itself
+ulimit -n "$(ulimit -Hn)" # Raise the open file limit, since not every server does so itself.
 trimaran=$(realpath "$1")
 etcd=${2:-}
 dir=$(mktemp -d)
@@ -21,7 +22,7 @@ certs init
 certs node n1 127.0.0.1
 certs client app
 
-# start NAME COMMAND…: the pid is in $dir/NAME.pid
+# start NAME COMMAND…: starts a server and writes its process ID to $dir/NAME.pid.
 start() {
   local name=$1
   shift
@@ -65,23 +66,23 @@ done
 
 ticks() { awk '{print $14 + $15}' "/proc/$(cat "$dir/$name.pid")/stat"; }
 
-# Long enough that the connections of the beginning do not count much.
+# Run long enough that the cost of establishing connections is negligible.
 seconds=3
 
 for verb in put get; do
   for round in 1 2 3 4 5; do
     for name in "${names[@]}"; do
       before=$(ticks)
-      client bench "$verb" --clients 256 --keys 100 --seconds $seconds -w json >"$dir/answers" 2>/dev/null
+      client bench "$verb" --clients 256 --keys 100 --seconds $seconds -w json >"$dir/result.json" 2>/dev/null
       after=$(ticks)
-      count=$(grep -o '"operations":[0-9]*' "$dir/answers" | awk -F: '{sum += $2} END {print sum}')
+      count=$(grep -o '"operations":[0-9]*' "$dir/result.json" | awk -F: '{sum += $2} END {print sum}')
       awk -v verb="$verb" -v name="$name" -v ticks=$((after - before)) -v count="$count" -v hz="$(getconf CLK_TCK)" -v seconds=$seconds \
         'BEGIN {printf "%s %s %.1f %d\n", verb, name, ticks / hz * 1e6 / count, count / seconds}' >>"$dir/table"
     done
   done
 done
 
-echo "operation server            us of processor    a second"
+echo "operation server              CPU us per op       ops/s"
 for verb in put get; do
   for name in "${names[@]}"; do
     grep "^$verb $name " "$dir/table" | sort -n -k3 | sed -n 3p |
@@ -101,7 +102,7 @@ for round in 1 2 3 4 5; do
     wait "$opens"
   done
 done
-echo "p99 of others in us while 5,000 connections are opened"
+echo "p99 put latency in us while another client opens 5,000 connections"
 for name in "${names[@]}"; do
   [[ $name = *-https ]] || continue
   printf '%-17s %s   (%s)\n' "$name" "$(sort -n "$dir/$name.slow" | sed -n 3p)" "$(tail -n 1 "$dir/$name.bursts")"

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Stand-ins for machines: runs a command in a world with the machines n1 to n4, whose addresses are 10.0.0.1 to
-# 10.0.0.4. Each has a network, a /var/lib and a /var/log of its own. Everything ends with the command, and nothing
-# of this machine changes. In the command,
+# Runs a command in an isolated network with simulated machines n1 to n4, at the addresses 10.0.0.1 to 10.0.0.4. Each
+# machine has its own network namespace, /var/lib and /var/log. Everything is torn down when the command exits, and the
+# host is not modified. The command can use these functions:
 #
-#   on n1 COMMAND            runs a command on a machine
-#   terminal n1 'COMMANDS'   types into the terminal of a machine, which keeps its variables and jobs
+#   on n1 COMMAND            run a command on a machine
+#   terminal n1 'COMMANDS'   run commands in a machine's persistent shell, which keeps its variables and jobs
 #
-# With MACHINE_COUNT=0 there are no machines, and the command has only a loopback interface of its own.
+# With MACHINE_COUNT=0, no machines are created, and the command only gets its own loopback interface.
 #
-# It needs root or user namespaces, and `ip`.
+# Requires `ip`, and either root or user namespaces.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 count=${MACHINE_COUNT:-4}
@@ -21,7 +21,7 @@ if [ "${1:-}" != --inside ]; then
   probe=(ip link add wire type bridge)
   ((count > 0)) || probe=(ip link set lo up)
   "${world[@]}" "${probe[@]}" ||
-    { echo "$0: no network can be made here: it needs user namespaces, or root with the right to make namespaces" >&2; exit 1; }
+    { echo "$0: failed to create a network namespace; this requires user namespaces, or root with permission to create namespaces" >&2; exit 1; }
   files=$(mktemp -d -p /var/tmp machines.XXXXXX)
   trap 'rm -rf "$files"' EXIT
   "${world[@]}" "$0" --inside "$files" "$@"
@@ -60,7 +60,7 @@ terminal() {
   if [ ! -p "/run/$1" ]; then
     mkfifo "/run/$1" "/run/$1.ended"
     on "$1" bash <> "/run/$1" &
-    # Jobs, as in every terminal: `kill %1` ends a whole one.
+    # Enable job control as in a real terminal, so that `kill %1` kills a whole job.
     echo 'set -m' > "/run/$1"
   fi
   printf '{ %s\n} < /dev/null; echo $? > /run/%s.ended\n' "$2" "$1" > "/run/$1"

@@ -1,29 +1,30 @@
 #!/usr/bin/env bash
-# Runs real processes of two releases together, under a writer whose acknowledged writes must all survive.
+# Runs mixed-version clusters of real processes under write load, and checks that no acknowledged write is lost.
 #
 #   tests/upgrade.sh OLD NEW [SCENE]...
 #
-# OLD is release 0.2.0, which has cluster version 2, and NEW supports version 3. `cargo xtask upgrade` builds both and
-# runs this. The scenes are the functions at the end; each has a cluster of its own. A failure keeps the logs and data.
+# OLD is release 0.2.0, which uses cluster version 2, and NEW supports version 3. `cargo xtask upgrade` builds both and
+# runs this script. The scenes are the `scene_*` functions at the end, and each uses its own cluster. Logs and data are
+# kept on failure.
 set -euo pipefail
 old=$1 new=$2
 shift 2
 home=$(mktemp -d)
-host=127.0.64 # Node N listens on $host.N, so it needs no free ports.
+host=127.0.64 # Node N listens on $host.N, so there is no need to find free ports.
 pids=() writer=
-peer_ports=() # Of the nodes that have moved.
-more_flags=() # Of single nodes.
+peer_ports=() # The peer ports of nodes that have moved.
+more_flags=() # Additional flags for individual nodes.
 checkpoint_bytes=4096
 trap 'kill -9 "${pids[@]}" $writer 2> /dev/null || true; wait' EXIT
 export TRIMARAN_ENDPOINTS=$host.1:2379,$host.2:2379,$host.3:2379
 
 fail() {
   tail -n 5 "$dir"/*.log >&2
-  echo "upgrade: FAILED in $dir, at the lines ${BASH_LINENO[*]}: $*" >&2
+  echo "upgrade: FAILED in $dir, at lines ${BASH_LINENO[*]}: $*" >&2
   exit 1
 }
 
-# expect ok|fails TEXT COMMAND...: runs a command, which must print the text.
+# expect ok|fails TEXT COMMAND...: runs a command, and checks its exit status and that its output contains TEXT.
 expect() {
   local wanted=$1 text=$2 outcome=ok output
   shift 2
@@ -31,7 +32,7 @@ expect() {
   [[ $outcome = "$wanted" && $output = *"$text"* ]] || fail "$*: expected $wanted with '$text', got $outcome: $output"
 }
 
-# eventually TEXT COMMAND...: repeats a command until it prints the text.
+# eventually TEXT COMMAND...: retries a command until its output contains TEXT.
 eventually() {
   local text=$1 deadline=$((SECONDS + 60)) output
   shift
@@ -41,7 +42,7 @@ eventually() {
   done
 }
 
-# flags N: the arguments of the server N.
+# flags N: prints the arguments for server N.
 flags() {
   echo server --name "n$1" --data-dir "$dir/n$1" --segment-bytes 1048576 --checkpoint-bytes "$checkpoint_bytes" \
     --listen-client-urls "http://$host.$1:2379" --listen-peer-urls "$(peer_url "$1")" ${more_flags[$1]:-}
@@ -55,7 +56,7 @@ destroy() { { kill -9 "${pids[$1]}"; wait "${pids[$1]}"; } 2> /dev/null || true;
 restart() { stop "$1"; start "$1" "$2"; healthy; }
 member_id() { "$old" member list | grep -F "$(peer_url "$1")" | cut -d , -f 1; }
 
-# Waits until all running nodes are ready, and the commands of both releases call the cluster healthy.
+# Waits until all running nodes are ready, and the CLIs of both releases report the cluster as healthy.
 healthy() {
   local n
   for n in "${!pids[@]}"; do eventually "is healthy" "$old" --endpoints "$host.$n:2379" endpoint health; done
@@ -63,8 +64,8 @@ healthy() {
   expect ok healthy "$new" status --wait
 }
 
-# lead N: makes the node the leader of `default` and of the metadata. The latter moves only from a node that leads both,
-# so the leadership visits every founder.
+# lead N: makes node N the leader of both `default` and the metadata group. Metadata leadership only moves from a node
+# that leads both, so leadership is first passed through every initial member.
 lead() {
   local n
   for n in 1 2 3 "$1"; do eventually "" "$old" move-leader "$(member_id "$n")"; done
@@ -72,7 +73,7 @@ lead() {
 }
 metadata_leader() { grep "leader changed.*\"g0\"" "$dir/n$1.log" | tail -n 1; }
 
-# Writes one key after the other, each in one attempt of the command, until the file `stop` exists.
+# Writes keys sequentially, running the command once per key, until the file `stop` exists.
 write() {
   local count=0
   until [ -e "$dir/stop" ]; do
@@ -81,14 +82,14 @@ write() {
   done
 }
 
-# Starts a cluster of the old release, under the writer.
-found() {
+# Starts a cluster on the old release, and starts the writer.
+bootstrap() {
   local n
   for n in 1 2 3; do start $n "$old"; done
   begin_writes
 }
 
-# Creates a keyspace with shards, which move when the members change, and starts the writer.
+# Creates a sharded keyspace, whose shards move on membership changes, and starts the writer.
 begin_writes() {
   healthy
   expect ok "" "$old" keyspace create orders --shards 2
@@ -97,7 +98,7 @@ begin_writes() {
   eventually key/ cat "$dir/acknowledged"
 }
 
-# Stops the writer, and looks for its writes at every running node.
+# Stops the writer, and checks that every running node has all acknowledged writes.
 check_writes() {
   local n
   touch "$dir/stop"
@@ -105,43 +106,44 @@ check_writes() {
   writer=
   for n in "${!pids[@]}"; do
     "$new" --endpoints "$host.$n:2379" get key/ --prefix --keys-only | sort > "$dir/found"
-    [ -z "$(sort "$dir/acknowledged" | comm -23 - "$dir/found")" ] || fail "n$n lacks acknowledged writes"
+    [ -z "$(sort "$dir/acknowledged" | comm -23 - "$dir/found")" ] || fail "n$n is missing acknowledged writes"
     expect ok kept "$new" --endpoints "$host.$n:2379" --keyspace orders get order
   done
-  [ ! -s "$dir/writes.log" ] || fail "some writes have failed"
+  [ ! -s "$dir/writes.log" ] || fail "some writes failed"
 }
 
-# Writes so much metadata that every node makes a checkpoint of it.
+# Writes enough metadata to make every node checkpoint it.
 checkpoint_metadata() {
   for _ in $(seq 60); do expect ok created "$new" role add "$RANDOM-$RANDOM-$(printf '%0100d' 0)"; done
 }
 
-# change_members PROGRAM AT: makes every kind of change, with new nodes of the program and requests to the node AT.
+# change_members PROGRAM AT: performs every kind of membership change. New nodes run PROGRAM, and requests are sent to
+# node AT.
 change_members() {
-  local program=$1 ask=("$1" --endpoints "$host.$2:2379") n
+  local program=$1 cli=("$1" --endpoints "$host.$2:2379") n
   join 4 "$program"
   healthy
-  expect ok added "${ask[@]}" member add n5 --learner --peer-urls "http://$host.5:2380"
+  expect ok added "${cli[@]}" member add n5 --learner --peer-urls "http://$host.5:2380"
   join 5 "$program"
-  eventually promoted "${ask[@]}" member promote "$(member_id 5)"
+  eventually promoted "${cli[@]}" member promote "$(member_id 5)"
   healthy
   for n in 4 5; do
-    expect ok removed "${ask[@]}" member remove "n$n"
+    expect ok removed "${cli[@]}" member remove "n$n"
     destroy $n
     healthy
   done
-  expect ok added "${ask[@]}" member add n6 --peer-urls "http://$host.6:2380"
+  expect ok added "${cli[@]}" member add n6 --peer-urls "http://$host.6:2380"
   join 6 "$program"
   healthy
-  expect ok drained "${ask[@]}" node drain n6
-  expect ok removed "${ask[@]}" member remove n6
+  expect ok drained "${cli[@]}" node drain n6
+  expect ok removed "${cli[@]}" member remove n6
   destroy 6
   healthy
-  empty 3 "$program"
+  wipe 3 "$program"
 }
 
-# empty N PROGRAM: the node returns on an empty disk, and must get a new id.
-empty() {
+# wipe N PROGRAM: restarts node N with a wiped disk, and checks that it gets a new member ID.
+wipe() {
   local before
   before=$(member_id "$1")
   stop "$1"
@@ -151,7 +153,7 @@ empty() {
   [ "$(member_id "$1")" != "$before" ] || fail "n$1 was not replaced"
 }
 
-# move N PROGRAM: the node returns with its disk at another peer URL, after `member update`.
+# move N PROGRAM: runs `member update`, and restarts node N with its existing data at a new peer URL.
 move() {
   local id
   id=$(member_id "$1")
@@ -163,27 +165,28 @@ move() {
   [ "$(member_id "$1")" = "$id" ] || fail "n$1 is not listed at its new peer URL"
 }
 
-# go_back N...: the old release must read all that the new one has written on these nodes.
-go_back() {
+# roll_back N...: restarts the nodes on the old release, which must be able to read everything the new one wrote.
+roll_back() {
   local n
   for n in "$@"; do restart "$n" "$old"; done
   expect ok "cluster version 2; no member supports a newer one" "$old" upgrade status
 }
 
-# mixed LEADER FOLLOWER: n1 is old and n2 is new. The follower forwards each change to a leader of the other release.
+# mixed LEADER FOLLOWER: runs n1 on the old release and n2 on the new one. The follower forwards each membership change
+# to a leader that runs the other release.
 mixed() {
   local program
-  found
+  bootstrap
   restart 2 "$new"
   for program in "$old" "$new"; do
     lead "$1"
     change_members "$program" "$2"
   done
   checkpoint_metadata
-  go_back 2 3
+  roll_back 2 3
 }
 
-# restore PROGRAM: replaces the cluster by directories that the program makes from the backup.
+# restore PROGRAM: replaces the cluster's data directories with ones that PROGRAM restores from the backup.
 restore() {
   local n
   for n in "${!pids[@]}"; do destroy "$n"; done
@@ -193,9 +196,9 @@ restore() {
   done
 }
 
-# Forward, back, forward again and beyond the point of return.
+# Upgrades, rolls back, upgrades again, and finally finishes the upgrade, after which rollback is impossible.
 scene_rolling() {
-  found
+  bootstrap
   restart 1 "$new"
   expect ok "upgrade: cluster version 2; 3 is not yet supported by n2, n3" "$old" status
   expect fails "try: upgrade or remove n2, n3" "$new" upgrade finish
@@ -203,17 +206,17 @@ scene_rolling() {
   expect ok "trimaran upgrade finish" "$new" doctor
   change_members "$new" 1
   checkpoint_metadata
-  go_back 1 2 3
+  roll_back 1 2 3
 
   for n in 1 2; do restart $n "$new"; done
-  # Until its next start n3 writes no checkpoint, so that only its log has the new version.
+  # Prevent n3 from checkpointing until its next restart, so that the new version only appears in its log.
   checkpoint_bytes=67108864 restart 3 "$new"
   expect ok "cluster version 3" "$new" upgrade finish
   healthy
   expect fails "the cluster version is 3" "$old" $(flags 7) --join "$host.1:2379"
 
-  # The old program meets the new version in the log, and then in a checkpoint. It can decode both, so it opens the
-  # directory for writing before it stops. The new program must be able to continue from there.
+  # The old binary encounters the new version first in the log and then in a checkpoint. It can decode both, so it opens
+  # the directory for writing before it stops. The new binary must still be able to start afterwards.
   for _ in log checkpoint; do
     stop 3
     expect fails "the cluster version is 3" "$old" $(flags 3)
@@ -227,43 +230,44 @@ scene_rolling() {
 scene_old_leads() { mixed 1 2; }
 scene_new_leads() { mixed 2 1; }
 
-# An emptied node finds only peers of the other release. `mixed` empties one among peers of both.
-scene_emptied() {
-  found
-  empty 3 "$new"
-  go_back 3
+# A wiped node rejoins when all of its peers run the other release. `mixed` covers peers of both releases.
+scene_wiped() {
+  bootstrap
+  wipe 3 "$new"
+  roll_back 3
   for n in 1 2; do restart $n "$new"; done
-  empty 3 "$old"
-  empty 2 "$new"
-  go_back 1 2
+  wipe 3 "$old"
+  wipe 2 "$new"
+  roll_back 1 2
 }
 
-# A node of each release moves among peers of the other one, and among peers of both.
+# A node of each release changes its peer URL, both when all peers run the other release and when they are mixed.
 scene_moved() {
-  found
+  bootstrap
   restart 3 "$new"
   move 3 "$new"
   move 1 "$old"
   restart 2 "$new"
   move 2 "$new"
   move 1 "$old"
-  go_back 2 3
-  # What the new release has recorded on n2 and n3 is out of date when it returns.
+  roll_back 2 3
+  # The addresses that the new release recorded on n2 and n3 are out of date by the time it runs again.
   move 3 "$old"
   for n in 2 3; do restart $n "$new"; done
 }
 
-# The first founder that reports decides the version. Either all run at version 2, or the old ones stop and say why.
-scene_mixed_founders() {
+# The first initial member to report determines the cluster version. Either all members run at version 2, or the old
+# ones exit with an explanation.
+scene_mixed_bootstrap() {
   start 1 "$new"
   for n in 2 3; do start $n "$old"; done
-  eventually "cluster version" founding_outcome
-  if [[ $(founding_outcome) = *"cluster version 2"* ]]; then
-    echo "upgrade: an old founder has reported first"
+  eventually "cluster version" bootstrap_outcome
+  if [[ $(bootstrap_outcome) = *"cluster version 2"* ]]; then
+    echo "upgrade: an old-release member reported first"
     begin_writes
-    go_back 1
+    roll_back 1
   else
-    echo "upgrade: the new founder has reported first"
+    echo "upgrade: the new-release member reported first"
     for n in 2 3; do
       kill "${pids[n]}" 2> /dev/null || true
       wait "${pids[n]}" || true
@@ -273,13 +277,13 @@ scene_mixed_founders() {
     expect ok "cluster version 3" "$new" upgrade status
   fi
 }
-founding_outcome() {
+bootstrap_outcome() {
   grep -h "the cluster version is 3, and" "$dir"/n[23].log || "$new" upgrade status | grep "3 is not yet supported"
 }
 
-# Each release restores what the other has saved at version 2. That is the only way back from version 3.
+# Each release restores a backup that the other saved at version 2. This is the only way to go back from version 3.
 scene_restore() {
-  found
+  bootstrap
   for n in 1 2 3; do restart $n "$new"; done
   check_writes
   expect ok "" "$new" --endpoints "$host.1:2379" snapshot save "$dir/backup"
@@ -295,7 +299,7 @@ scene_restore() {
   expect ok "cluster version 3" "$new" upgrade status
 }
 
-# put_values FIRST LAST: writes values that stay on disk, and records them.
+# put_values FIRST LAST: writes values that are large enough to be kept on disk, and records them.
 put_values() {
   local key
   mkdir -p "$dir/values"
@@ -305,23 +309,23 @@ put_values() {
   done
 }
 
-# Every running node must have those values in its own replica.
+# Checks that every running node has the recorded values in its local replica.
 check_values() {
   local n
   for n in "${!pids[@]}"; do eventually "$(cat "$dir"/values/* | cksum)" values_at "$n"; done
 }
 values_at() { "$old" --endpoints "$host.$1:2379" get value/ --prefix --print-value-only --consistency s | tr -d '\n' | cksum; }
 
-# Each release reads the large values that the other has written, and repairs them from the other.
+# Each release reads large values written by the other, and repairs its own copies from the other.
 scene_values() {
-  found
+  bootstrap
   put_values 1 30
   for n in 1 2; do restart $n "$new"; done
   put_values 21 40
   eventually .reserve ls -A "$dir/n1/member/snap/db"
   expect ok "" "$new" --endpoints "$host.1:2379" --command-timeout 50s defrag
 
-  # A node of each release catches up from a leader of the other one.
+  # A node of each release catches up from a leader that runs the other release.
   lead 1
   stop 3
   put_values 11 90
@@ -334,7 +338,7 @@ scene_values() {
   healthy
   check_values
 
-  # Each release rebuilds a keyspace at the other's command.
+  # Each release rebuilds a keyspace on a command from the other release's CLI.
   expect ok "" "$new" keyspace set orders --shards 3 --yes
   lead 1
   expect ok "" "$old" keyspace set orders --shards 2 --yes
@@ -344,12 +348,13 @@ scene_values() {
   rm "$dir"/n1/member/snap/db/state-1-values-*
   start 1 "$new"
   healthy
-  go_back 1
+  roll_back 1
   put_values 1 5
   check_values
 }
 
-# No member serves keys or administration to a caller without credentials. In both releases, the JSON gateway's callers have none.
+# Checks that no member allows key access or administration without credentials. In both releases, requests through the
+# JSON gateway have no credentials.
 check_closed() {
   local n
   for n in 1 2 3; do
@@ -361,12 +366,12 @@ check_closed() {
   done
 }
 
-# A cluster that is closed to anonymous administration stays closed at every stage.
+# A cluster that denies anonymous administration must keep doing so at every stage of the upgrade.
 scene_closed() {
   local token
   for n in 1 2 3; do more_flags[n]="--listen-consul-urls http://$host.$n:8500"; done
   more_flags[3]+=" --listen-zookeeper-urls tcp://$host.3:2181"
-  # The writer has no user, so a closed cluster would reject it.
+  # Do not start the writer. It has no user, so the cluster would reject its writes.
   touch "$dir/acknowledged"
   for n in 1 2 3; do start $n "$old"; done
   healthy
@@ -375,7 +380,7 @@ scene_closed() {
   check_closed
   for n in 1 2 3; do restart $n "$new"; check_closed; done
   checkpoint_metadata
-  go_back 1 2 3
+  roll_back 1 2 3
   check_closed
 
   for n in 1 2 3; do restart $n "$new"; done
@@ -388,18 +393,18 @@ scene_closed() {
   for n in 1 2 3; do stop $n; done
 }
 
-# The number of shards of a keyspace that have keys.
+# Prints the number of non-empty shards in a keyspace.
 used_shards() { "$new" shard list "$1" -w json | grep -o '"keys":"[1-9]' | wc -l; }
 
 # fill KEYSPACE: writes keys that start with the delimiter, using the old release's client.
 fill() { for n in $(seq 24); do expect ok OK "$old" --keyspace "$1" put "/$n/total" kept; done; }
 
-# A keyspace keeps the hashing that it was created with, and the old client works with both rules.
+# A keyspace keeps the hashing scheme it was created with, and the old client works with both schemes.
 scene_hashing() {
-  found
+  bootstrap
   for n in 1 2 3; do restart $n "$new"; done
   expect ok "" "$new" keyspace create before --shards 2 --partition /
-  go_back 1
+  roll_back 1
   fill before
   restart 1 "$new"
   expect ok "cluster version 3" "$new" upgrade finish
@@ -414,7 +419,7 @@ scene_hashing() {
   expect fails "" "$old" snapshot save "$dir/unreadable"
 }
 
-(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore values closed hashing
+(($#)) || set -- rolling old_leads new_leads wiped moved mixed_bootstrap restore values closed hashing
 for scene in "$@"; do
   dir=$home/$scene
   peer_ports=() more_flags=()

@@ -1,4 +1,4 @@
-// etcd's own programs, which the tests compare with and move data to and from.
+// The real etcd binaries, which the tests compare against and migrate data to and from.
 module etcd
 
 go 1.26.0

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/encoding/gzip"
 )
 
-// Version 3.5.0 of the client calls every server "#initially=[…]".
-func TestAClientMayCallTheServerWhatItLikes(t *testing.T) {
+// The server must accept any :authority header. For example, client version 3.5.0 sends "#initially=[…]".
+func TestAnyAuthorityHeaderIsAccepted(t *testing.T) {
 	c, ctx := up(t, "1"), soon(t)
 	endpoint := c.endpoints[0]
 	for name, client := range map[string]*clientv3.Client{
@@ -29,17 +29,17 @@ func TestAClientMayCallTheServerWhatItLikes(t *testing.T) {
 	}
 	_, err := c.client(c.endpoints).AuthEnable(ctx)
 	if err == nil || !strings.Contains(err.Error(), "root user does not exist") {
-		t.Errorf("a call that is refused: %v", err)
+		t.Errorf("expected AuthEnable to be rejected, got: %v", err)
 	}
 }
 
-// The client takes "no leader" as the end of a watch.
-func TestAWatchThatWantsALeaderOutlivesIt(t *testing.T) {
+// The client closes a watch if it receives a "no leader" error, so a failover must not produce one.
+func TestRequireLeaderWatchSurvivesFailover(t *testing.T) {
 	c, ctx := up(t, "3"), soon(t)
 	client := c.client(c.endpoints)
 	var watches []clientv3.WatchChan
 	for n := 0; n < 20; n++ {
-		// Each has a stream of its own.
+		// Use a separate stream for each watch.
 		own := clientv3.WithRequireLeader(metadataOf(ctx, n))
 		watches = append(watches, client.Watch(own, "k"))
 	}
@@ -54,13 +54,13 @@ func TestAWatchThatWantsALeaderOutlivesIt(t *testing.T) {
 			must(t, ctx.Err())
 		}
 		for n, watch := range watches {
-			for told := ""; told != value; {
+			for seen := ""; seen != value; {
 				events, open := <-watch
 				if !open || events.Err() != nil {
 					t.Fatalf("round %d: watch %d ended: %v", round, n, events.Err())
 				}
 				for _, event := range events.Events {
-					told = string(event.Kv.Value)
+					seen = string(event.Kv.Value)
 				}
 			}
 		}

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// patience is longer than any machine needs: it ends a test that hangs, and decides nothing else.
-const patience = 2 * time.Minute
+// testTimeout is generous enough for any machine. It only serves to stop a test that hangs.
+const testTimeout = 2 * time.Minute
 
 // cluster is a `trimaran dev` cluster of real processes.
 type cluster struct {
@@ -26,8 +26,8 @@ type cluster struct {
 	endpoints []string
 }
 
-// up starts a cluster on free ports; `cargo xtask interop` names the program by TRIMARAN. If INTEROP_PROXY is
-// set, the clients get one proxy in place of the nodes.
+// up starts a cluster on free ports, using the binary that `cargo xtask interop` passes in TRIMARAN. If INTEROP_PROXY
+// is set, clients connect through a single proxy instead of directly to the nodes.
 func up(t *testing.T, nodes string) *cluster {
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "dev")}
 	c.dev("-d", "--ports", "auto", "-n", nodes)
@@ -39,7 +39,7 @@ func up(t *testing.T, nodes string) *cluster {
 	return c
 }
 
-// members are the endpoints of all nodes.
+// members returns the endpoints of all nodes.
 func (c *cluster) members() (endpoints []string) {
 	for _, line := range strings.Split(strings.TrimSpace(c.dev("list")), "\n")[1:] {
 		endpoints = append(endpoints, strings.Fields(line)[3])
@@ -47,7 +47,7 @@ func (c *cluster) members() (endpoints []string) {
 	return endpoints
 }
 
-// proxy starts a proxy for the nodes, and returns its address.
+// proxy starts a proxy in front of the nodes and returns its address.
 func (c *cluster) proxy() string {
 	nodes := strings.Join(c.endpoints, ",")
 	proxy := exec.Command(os.Getenv("TRIMARAN"), "proxy", "--listen=127.0.0.1:0", "--endpoints", nodes)
@@ -80,7 +80,7 @@ func (c *cluster) run(words ...string) string {
 
 func (c *cluster) client(endpoints []string, options ...grpc.DialOption) *clientv3.Client {
 	c.t.Helper()
-	config := clientv3.Config{Endpoints: endpoints, DialTimeout: patience, DialOptions: options}
+	config := clientv3.Config{Endpoints: endpoints, DialTimeout: testTimeout, DialOptions: options}
 	client, err := clientv3.New(config)
 	if err != nil {
 		c.t.Fatal(err)
@@ -90,7 +90,7 @@ func (c *cluster) client(endpoints []string, options ...grpc.DialOption) *client
 }
 
 func soon(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -102,7 +102,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// leader is the name of the node that leads.
+// leader waits for a leader and returns its name.
 func (c *cluster) leader() string {
 	for {
 		for _, line := range strings.Split(strings.TrimSpace(c.dev("list")), "\n")[1:] {
@@ -113,7 +113,7 @@ func (c *cluster) leader() string {
 	}
 }
 
-// metadataOf is a context with which the client opens a stream of its own.
+// metadataOf returns a context with unique metadata, which makes the client open a separate stream.
 func metadataOf(ctx context.Context, n int) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "stream", strconv.Itoa(n))
 }

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// inKeyspace names a keyspace in every call of a client, also in those that the client makes by itself.
+// inKeyspace returns dial options that send every call to the given keyspace, including the client's background calls.
 func inKeyspace(name string) []grpc.DialOption {
 	named := func(ctx context.Context) context.Context {
 		return metadata.AppendToOutgoingContext(ctx, "trimaran-keyspace", name)

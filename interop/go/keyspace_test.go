@@ -8,8 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// The guide shows what is tried here.
-func TestTheGuideShowsThisCode(t *testing.T) {
+// The shards guide must contain the same code that is tested here.
+func TestGuideMatchesKeyspaceExample(t *testing.T) {
 	code, err := os.ReadFile("keyspace.go")
 	must(t, err)
 	guide, err := os.ReadFile("../../docs/guides/shards.md")
@@ -20,8 +20,8 @@ func TestTheGuideShowsThisCode(t *testing.T) {
 	}
 }
 
-// The client opens the stream that keeps leases alive by itself, without the metadata of its caller.
-func TestALeaseIsKeptAliveInItsKeyspace(t *testing.T) {
+// The client opens its lease keep-alive stream in the background, without the metadata from the caller's context.
+func TestLeaseIsKeptAliveInItsKeyspace(t *testing.T) {
 	c, ctx := up(t, "3"), soon(t)
 	c.run("--endpoints", c.endpoints[0], "keyspace", "create", "orders", "--shards", "4")
 	client := c.client(c.endpoints, inKeyspace("orders")...)
@@ -31,19 +31,19 @@ func TestALeaseIsKeptAliveInItsKeyspace(t *testing.T) {
 	must(t, err)
 	renewals, err := client.KeepAlive(ctx, lease.ID)
 	must(t, err)
-	// The client renews three times in the life of a lease.
+	// The client renews a lease three times per TTL.
 	for renewed := 0; renewed < 9; renewed++ {
-		if _, lives := <-renewals; !lives {
-			t.Fatal("the lease is over")
+		if _, alive := <-renewals; !alive {
+			t.Fatal("the lease expired")
 		}
 	}
 	found, err := client.Get(ctx, "k")
 	must(t, err)
 	if len(found.Kvs) != 1 {
-		t.Fatal("the key of a lease that was kept alive is gone")
+		t.Fatal("the key was deleted even though its lease was kept alive")
 	}
 	_, err = c.client(c.endpoints).KeepAliveOnce(ctx, lease.ID)
 	if err == nil || !strings.Contains(err.Error(), "orders") {
-		t.Fatalf("a lease of another keyspace: %v", err)
+		t.Fatalf("expected an error for a lease in another keyspace, got: %v", err)
 	}
 }

@@ -13,11 +13,11 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// tenants are enough prefixes that every member lacks the shards of some.
+// tenants is the number of key prefixes. It is large enough that no member hosts the shards for all of them.
 const tenants = 6
 
-// Each shard is on three members of nine, and two members have no vote and do not hold `default`.
-func TestEachSingleMemberOfNineServesEveryCall(t *testing.T) {
+// Each shard is hosted on three of the nine members. Two members are standbys, which neither vote nor host `default`.
+func TestEveryMemberServesEveryCall(t *testing.T) {
 	c := up(t, "3")
 	for joined := 0; joined < 6; joined++ {
 		c.dev("join")
@@ -50,7 +50,7 @@ func TestEachSingleMemberOfNineServesEveryCall(t *testing.T) {
 	}
 }
 
-// All watches share one stream. One lease has a key in each shard.
+// watchesAndLease checks watches that share one stream, and a lease that has a key in every shard.
 func watchesAndLease(t *testing.T, client *clientv3.Client, prefixes []string) {
 	ctx := soon(t)
 	lease, err := client.Grant(ctx, 60)
@@ -61,15 +61,15 @@ func watchesAndLease(t *testing.T, client *clientv3.Client, prefixes []string) {
 		_, err = client.Put(ctx, prefix+"k", "v", clientv3.WithLease(lease.ID))
 		must(t, err)
 	}
-	if refused := <-client.Watch(ctx, "b", clientv3.WithRange("a")); refused.Err() == nil {
-		t.Fatal("a watch of no keys is not refused")
+	if rejected := <-client.Watch(ctx, "b", clientv3.WithRange("a")); rejected.Err() == nil {
+		t.Fatal("a watch on an empty range was not rejected")
 	}
 	_, err = client.KeepAliveOnce(ctx, lease.ID)
 	must(t, err)
 	left, err := client.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
 	must(t, err)
 	if len(left.Keys) != len(prefixes) {
-		t.Fatalf("the lease has the keys %q", left.Keys)
+		t.Fatalf("unexpected lease keys: %q", left.Keys)
 	}
 	_, err = client.Revoke(ctx, lease.ID)
 	must(t, err)
@@ -83,7 +83,7 @@ func watchesAndLease(t *testing.T, client *clientv3.Client, prefixes []string) {
 			events = append(events, response.Events...)
 		}
 		if !events[0].IsCreate() || events[1].Type != clientv3.EventTypeDelete || events[1].PrevKv == nil {
-			t.Fatalf("the events are %v", events)
+			t.Fatalf("unexpected events: %v", events)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func session(t *testing.T, client *clientv3.Client) *concurrency.Session {
 	return session
 }
 
-// queued returns when so many keys are in the queue of a lock or election.
+// queued waits until the queue of a lock or election contains count keys.
 func queued(t *testing.T, ctx context.Context, client *clientv3.Client, name string, count int64) {
 	for {
 		found, err := client.Get(ctx, name+"/", clientv3.WithPrefix(), clientv3.WithCountOnly())
@@ -114,7 +114,7 @@ func lock(t *testing.T, client *clientv3.Client, name string) {
 	go func() { locked <- second.Lock(ctx) }()
 	queued(t, ctx, client, name, 2)
 	if len(locked) > 0 {
-		t.Fatalf("the second did not wait: %v", <-locked)
+		t.Fatalf("the second client did not block: %v", <-locked)
 	}
 	must(t, first.Unlock(ctx))
 	must(t, <-locked)
@@ -128,7 +128,7 @@ func election(t *testing.T, client *clientv3.Client, name string) {
 	leaders := first.Observe(ctx)
 	leads := func(wanted string) {
 		if leader := <-leaders; len(leader.Kvs) != 1 || string(leader.Kvs[0].Value) != wanted {
-			t.Fatalf("%v leads, not %s", leader.Kvs, wanted)
+			t.Fatalf("the leader is %v, expected %s", leader.Kvs, wanted)
 		}
 	}
 	leads("first")
@@ -139,7 +139,8 @@ func election(t *testing.T, client *clientv3.Client, name string) {
 	leads("second")
 }
 
-// Clients match the responses to creations by their order, though local watches open sooner than relayed ones.
+// Clients match create responses to their requests by order. The order must therefore be preserved, even though local
+// watches open faster than relayed ones.
 func creationsInOrder(t *testing.T, client *clientv3.Client) {
 	stream, err := etcdserverpb.NewWatchClient(client.ActiveConnection()).Watch(soon(t))
 	must(t, err)
@@ -153,12 +154,12 @@ func creationsInOrder(t *testing.T, client *clientv3.Client) {
 		created, err := stream.Recv()
 		must(t, err)
 		if !created.Created || created.WatchId != n {
-			t.Fatalf("the response to creation %d is %v", n, created)
+			t.Fatalf("unexpected response to create request %d: %v", n, created)
 		}
 	}
 }
 
-// The hash and the snapshot are those of the current `default`, whether or not the member holds it.
+// The hash and snapshot must reflect the current state of `default`, even if the member does not host it.
 func maintenance(t *testing.T, client *clientv3.Client, endpoint string) {
 	ctx := soon(t)
 	put, err := client.Put(ctx, "saved", "through "+endpoint)
@@ -166,14 +167,14 @@ func maintenance(t *testing.T, client *clientv3.Client, endpoint string) {
 	hash, err := client.HashKV(ctx, endpoint, put.Header.Revision)
 	must(t, err)
 	if hash.Header.Revision < put.Header.Revision {
-		t.Fatalf("%s has hashed revision %d", endpoint, hash.Header.Revision)
+		t.Fatalf("%s hashed outdated revision %d", endpoint, hash.Header.Revision)
 	}
 	snapshot, err := client.Snapshot(ctx)
 	must(t, err)
 	saved, err := io.ReadAll(snapshot)
 	must(t, err)
 	if !strings.Contains(string(saved), "through "+endpoint) {
-		t.Fatalf("the snapshot of %s lacks the last put", endpoint)
+		t.Fatalf("the snapshot from %s is missing the last put", endpoint)
 	}
 	_, err = client.Status(ctx, endpoint)
 	must(t, err)

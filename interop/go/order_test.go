@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// What is sent on one connection begins in the order in which it was sent.
-func TestAWatchHearsOfThePutBehindIt(t *testing.T) {
+// Requests on the same connection must start in the order in which they were sent.
+func TestWatchSeesPutSentAfterIt(t *testing.T) {
 	c, ctx := up(t, "1"), soon(t)
 	conn, err := grpc.Dial(c.endpoints[0], grpc.WithInsecure(), grpc.WithBlock())
 	must(t, err)
@@ -32,6 +32,6 @@ func TestAWatchHearsOfThePutBehindIt(t *testing.T) {
 		}
 	}
 	if missed > 0 {
-		t.Fatalf("%d of 300 watches missed the put that was sent right behind them", missed)
+		t.Fatalf("%d of 300 watches missed a put that was sent right after they were created", missed)
 	}
 }

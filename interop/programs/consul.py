@@ -1,5 +1,6 @@
-"""Consul's clients run against their host's agent and three members while the leader is killed, hosts are cut off and
-frozen, and random requests are compared with a real Consul.
+"""Tests Consul clients against a local agent and a three-member cluster.
+
+The tests kill the leader, partition and pause hosts, and compare the responses to random requests with a real Consul.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import harness
 from consul_checks import acl, balancers, command, compare, discovery, failover, go_client, hosts, locks, machines, tofu
 from consul_checks.servers import Servers
 
-# These share one cluster, and one agent on this host.
+# These parts share one cluster and one agent on this host.
 PARTS = {
     "compare": compare.test,
     "command": command.test,
@@ -21,14 +22,14 @@ PARTS = {
     "haproxy": balancers.test_haproxy,
     "tofu": tofu.test,
 }
-# Each of these has a new cluster, and hosts with a network and an agent of their own.
+# Each of these parts gets a new cluster, and hosts that have their own network namespace and agent.
 PARTS_WITH_HOSTS = {"hosts": hosts.test, "acl": acl.test, "locks": locks.test, "patroni": failover.test}
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
-    parser.add_argument("--only", choices=[*PARTS, *PARTS_WITH_HOSTS], help="run one part of the checks")
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
+    parser.add_argument("--only", choices=[*PARTS, *PARTS_WITH_HOSTS], help="run only this part of the checks")
     return parser.parse_args()
 
 
@@ -45,7 +46,7 @@ def test(lab: harness.Lab, only: str | None) -> None:
             lab.kill_all()
     for name in PARTS_WITH_HOSTS:
         if only in (None, name):
-            # The machines cannot reach a registry.
+            # Install dependencies first, since the virtual machines have no internet access.
             if name == "patroni":
                 failover.install(lab)
             machines.run_part(lab, name)

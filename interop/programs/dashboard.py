@@ -1,11 +1,11 @@
-"""Headless Chromium drives every view of the dashboard, also with bad input and failing nodes.
+"""Tests every dashboard view in headless Chromium, including with invalid input and failing nodes.
 
-    dashboard.py TRIMARAN [--only PART]...     the checks
-    dashboard.py TRIMARAN --screenshots DIR    every view, light and dark, wide and narrow, and the README's picture
-    dashboard.py TRIMARAN --measure            the figures; use a release build
+    dashboard.py TRIMARAN [--only PART]...     run the checks
+    dashboard.py TRIMARAN --screenshots DIR    capture every view in each theme and width, and the README image
+    dashboard.py TRIMARAN --measure            measure performance (use a release build)
 
-The program has the page's files as they were when it was built. With `DASHBOARD_FILES=crates/io-host/dashboard/web` the
-browser gets them from that directory instead, so a change to the page needs no build.
+The dashboard files are embedded in the binary at build time. Set `DASHBOARD_FILES=crates/io-host/dashboard/web` to
+serve them from that directory instead, so that changes can be tested without rebuilding.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def test(lab: Lab) -> None:
     parser.add_argument("--seconds", type=int, default=20, help="length of each sample, for --measure")
     options = parser.parse_args()
     install(lab)
-    # These modules import Playwright.
+    # These modules import Playwright, so they can only be imported after it is installed.
     from dashboard_checks import browser, measure, pictures
 
     if options.screenshots:

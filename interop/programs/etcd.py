@@ -1,6 +1,6 @@
-"""Compares Trimaran with the newest etcd: flags, its two tools, the JSON gateway, RangeStream, and snapshot files in both directions.
+"""Compares Trimaran with the latest etcd: flags, etcdctl, etcdutl, the JSON gateway, RangeStream and snapshots.
 
-With `--measure` it prints the cost of a JSON call and of an import instead.
+With `--measure`, it instead prints the cost of a JSON call and of an import.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from harness import Cluster, Lab, Member, check, encoded, run, step, wait_for
 
 A, B, ALL = encoded("a"), encoded("b"), encoded("\0")
 
-# They run in this order, on an empty store.
+# The JSON gateway calls to compare. They run in order, starting from an empty store.
 CALLS: list[tuple[str, Any]] = [
     ("kv/range", {"key": A}),
     ("kv/put", {"key": A, "value": B}),
@@ -62,7 +62,7 @@ CALLS: list[tuple[str, Any]] = [
 
 
 class Single(Member):
-    """A cluster of one member, of etcd or of Trimaran."""
+    """A single-member cluster, running either etcd or Trimaran."""
 
     def __init__(self, lab: Lab, name: str, programs: Path) -> None:
         super().__init__(lab, name)
@@ -74,12 +74,12 @@ class Single(Member):
 
     def serve(self) -> Single:
         self.start()
-        while not self._answers():
-            check(self.is_running(), f"{self.name} has ended")
+        while not self._is_ready():
+            check(self.is_running(), f"{self.name} ended")
             time.sleep(0.01)
         return self
 
-    def _answers(self) -> bool:
+    def _is_ready(self) -> bool:
         try:
             return self.is_healthy()
         except (harness.Failure, OSError):
@@ -106,11 +106,11 @@ def post(connection: http.client.HTTPConnection, path: str, request: object) -> 
 
 
 def masked(text: str | bytes) -> Any:
-    """The JSON without what differs between any two clusters, and without the decoder's own words."""
+    """Parses JSON, removing cluster-specific fields and the JSON decoder's error messages."""
 
     def mask(fields: dict[str, Any]) -> dict[str, Any]:
         if "code" in fields:
-            fields.pop("error", None)  # Clients of etcd 3.5 read the message there.
+            fields.pop("error", None)  # Only there because etcd 3.5 clients read the message from this field.
         if re.match("invalid JSON|proto:", str(fields.get("message"))):
             fields["message"] = "malformed"
         return {name: value for name, value in fields.items() if name not in ("cluster_id", "member_id", "raft_term")}
@@ -124,7 +124,7 @@ def compare_flags(real: Path) -> None:
     page = (harness.ROOT / "docs/reference/etcd-flags.md").read_text()
     first_cells = re.findall(r"^\| ([^|]*)", page, re.MULTILINE)
     known = set(re.findall(r"`--([a-z0-9-]+)`", " ".join(first_cells)))
-    check(len(flags) > 80 and flags - known <= {"version"}, f"the table lacks {flags - known}")
+    check(len(flags) > 80 and flags - known <= {"version"}, f"the table is missing {flags - known}")
 
 
 def compare_gateways(ours: Single, theirs: Single) -> None:
@@ -138,13 +138,13 @@ def compare_gateways(ours: Single, theirs: Single) -> None:
 
 
 def fill(member: Single, keys: int, value_bytes: int) -> None:
-    """Writes in transactions of 100 keys."""
+    """Writes keys in transactions of 100."""
 
     def write(first: int) -> None:
         connection, value = member.connect(), encoded("v" * value_bytes)
         for batch in range(first, keys // 100, 4):
             puts = [{"request_put": {"key": encoded(f"key/{n:02}/{batch:06}"), "value": value}} for n in range(100)]
-            check(post(connection, "kv/txn", {"success": puts})[0] == 200, "a write has failed")
+            check(post(connection, "kv/txn", {"success": puts})[0] == 200, "a write failed")
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(write, range(4)))
@@ -174,17 +174,17 @@ def move_both_ways(lab: Lab, real: Path, source: Single) -> None:
             done = [etcd_tools.call(it, ["etcdutl", "-w", output, "snapshot", "status", str(file)]) for it in (lab.bin, real)]
             check(len({(it.returncode, it.stdout) for it in done}) == 1, f"the statuses differ: {done}")
         check(contents(Single(lab, "back", real).restore(second).serve()) == expected, "the contents differ")
-    with step("etcd's data directory is refused while etcd runs, and imported once it has stopped"):
+    with step("etcd's data directory is rejected while etcd runs, and imported once it has stopped"):
         stopped = Single(lab, "stopped", lab.bin)
-        refused = subprocess.run([lab.trimaran, "import", source.data, f"--data-dir={stopped.data}"], capture_output=True)
-        check(refused.returncode == 1, f"it was not refused: {refused}")
+        rejected = subprocess.run([lab.trimaran, "import", source.data, f"--data-dir={stopped.data}"], capture_output=True)
+        check(rejected.returncode == 1, f"it was not rejected: {rejected}")
         assert source.process
         source.process.stop()
         check(contents(stopped.restore(source.data).serve()) == expected, "the contents differ")
 
 
 def run_scripts(lab: Lab, real: Path) -> None:
-    """Does to a member what restore scripts and the rollback of an image do."""
+    """Simulates what restore scripts and an image rollback do to a member."""
     member, snapshot = Single(lab, "scripted", lab.bin), lab.directory / "scripted.db"
 
     def value() -> str:
@@ -195,7 +195,7 @@ def run_scripts(lab: Lab, real: Path) -> None:
         run(programs / "etcdutl", "snapshot", "restore", snapshot, f"--data-dir={restored}")
         run("sh", "-ec", f"rm -rf {member.data}/member; mv {restored}/member {member.data}/; rmdir {restored}")
 
-    def is_refused_by(programs: Path) -> bool:
+    def is_rejected_by(programs: Path) -> bool:
         def files() -> dict[Path, object]:
             return {it: it.is_file() and it.read_bytes() for it in member.data.rglob("*")}
 
@@ -212,10 +212,10 @@ def run_scripts(lab: Lab, real: Path) -> None:
         member.serve()
         check(value() == "saved", f"it serves {value()!r}")
         member.kill()
-    with step("etcd refuses our directory, and we refuse that of its etcdutl; neither changes a file"):
-        check(is_refused_by(real), "etcd has started, or has changed the directory")
+    with step("etcd rejects our directory and we reject one restored by its etcdutl, without modifying any files"):
+        check(is_rejected_by(real), "etcd started, or changed the directory")
         restore_with(real)
-        check(is_refused_by(lab.bin), "the node has started, or has changed the directory")
+        check(is_rejected_by(lab.bin), "the node started, or changed the directory")
     with step("after that restore, the rollback to etcd serves the saved data"):
         member.programs = real
         member.serve()
@@ -233,8 +233,8 @@ def import_of_three(lab: Lab, real: Path) -> None:
         assert member.process
         member.process.stop()
     alone = [lab.trimaran, "import", members[0].data, f"--data-dir={lab.directory / 'alone'}"]
-    refused = subprocess.run(alone, capture_output=True, text=True)
-    check("from a cluster of 3 members" in refused.stderr and refused.returncode == 1, f"it was not refused: {refused}")
+    rejected = subprocess.run(alone, capture_output=True, text=True)
+    check("from a cluster of 3 members" in rejected.stderr and rejected.returncode == 1, f"it was not rejected: {rejected}")
 
 
 def watch_through_a_failover(lab: Lab) -> None:
@@ -256,7 +256,7 @@ def cost_of_a_call(member: Single, path: str) -> float:
     def call(client: int) -> None:
         connection, value = member.connect(), {"value": encoded("v" * 256)} if path == "kv/put" else {}
         for number in range(1500):
-            check(post(connection, path, {"key": encoded(f"{client}/{number}"), **value})[0] == 200, "a call has failed")
+            check(post(connection, path, {"key": encoded(f"{client}/{number}"), **value})[0] == 200, "a call failed")
 
     before = member.cpu_seconds()
     with ThreadPoolExecutor(16) as pool:
@@ -297,7 +297,7 @@ def test(lab: Lab) -> None:
         compare_flags(real)
     with step("every command, flag and variable of etcdctl and etcdutl is ours too, or is documented"):
         etcd_tools.compare_help(lab.bin, real)
-    with step("both etcdctl print the same, of both servers, in every format"):
+    with step("both etcdctl implementations print the same output, against both servers, in every format"):
         variables = {"TRIMARAN_ETCD": str(real / "etcd"), "TRIMARAN_PROGRAM": str(lab.trimaran)}
         tests = ["--include-ignored", "compare::", "--skip=the_client_library"]
         run("cargo", "test", "-p", "cli", "--test=suite", "--", *tests, env=variables, cwd=harness.ROOT)
@@ -306,9 +306,9 @@ def test(lab: Lab) -> None:
         compare_gateways(Single(lab, "ours", lab.bin).serve(), theirs)
     move_both_ways(lab, real, theirs)
     run_scripts(lab, real)
-    with step("one of three members is not imported as a cluster of one"):
+    with step("a member of a three-member cluster is not imported as a single-member cluster"):
         import_of_three(lab, real)
-    with step("a JSON watch goes on when the leader is killed"):
+    with step("a JSON watch keeps working when the leader is killed"):
         watch_through_a_failover(lab)
 
 

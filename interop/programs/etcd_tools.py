@@ -1,6 +1,7 @@
-"""Walks the help of etcd's `etcdctl` and `etcdutl`, and holds ours and docs/etcd/differences.md to what it lists.
+"""Walks the help of the real `etcdctl` and `etcdutl`, and checks our tools and docs/etcd/differences.md against it.
 
-The outputs are compared by `crates/cli/tests/suite/compare`. This checks that its scripts have every command, flag and format.
+The command output is compared by `crates/cli/tests/suite/compare`. This module checks that those scripts cover every
+command, flag and output format.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ FORMATS = ("simple", "json", "fields", "table", "protobuf")
 FLAG = re.compile(r"^ +(?:-(\w), )?--([a-z-]+)(?: (\w+))?  +.*?(?:\(default ([^)]*)\))?$", re.MULTILINE)
 SAMPLES = {"": "true", "int": "7", "uint": "7", "duration": "7s", "string": "x", "strings": "x:1"}
 
-# The commands that are not compared in every format.
+# The commands that are not compared in every output format, with the reason.
 NOT_IN_ALL_FORMATS = {
     "check datascale": "it prints the same in each",
     "check perf": "it prints the same in each",
@@ -29,7 +30,7 @@ NOT_IN_ALL_FORMATS = {
     "options": "it prints the same in each",
     "version": "it prints the same in each",
 }
-# The defaults that our help says in words.
+# The flags whose defaults our help describes in words instead of as a value.
 DEFAULTS_IN_WORDS = {"lease", "initial-cluster"}
 
 
@@ -41,7 +42,7 @@ class Flag:
     default: str
 
     def forms(self) -> list[list[str]]:
-        """Each way to write it."""
+        """Returns every way of writing the flag on a command line."""
         value = SAMPLES[self.kind]
         names = [f"--{self.name}", *([f"-{self.short}"] if self.short else [])]
         return [[f"--{self.name}={value}"], *([name, value] if self.kind else [name] for name in names)]
@@ -57,7 +58,7 @@ def flags_in(text: str) -> list[Flag]:
 
 
 def walk(real: Path, path: list[str]) -> Iterator[tuple[list[str], list[Flag]]]:
-    """Every command that has no subcommands, with its flags."""
+    """Yields every leaf command along with its flags."""
     text = call(real, [*path, "--help"]).stdout
     lists = re.findall(r"^[A-Z][\w -]* (?:commands|Commands:)\n((?:  \S.*\n)+)", text, re.MULTILINE)
     names = [line.split()[0] for line in "".join(lists).splitlines()]
@@ -68,13 +69,13 @@ def walk(real: Path, path: list[str]) -> Iterator[tuple[list[str], list[Flag]]]:
 
 
 def documented(heading: str) -> list[str]:
-    """What is in backticks in the first column of the table with this heading."""
+    """Returns the backticked terms in the first column of the table with the given heading."""
     table = (ROOT / "docs/etcd/differences.md").read_text().split(f"\n| {heading} |")[1].split("\n\n")[0]
     return [it for row in table.splitlines()[2:] for it in re.findall("`([^`]+)`", row.split(" | ")[0])]
 
 
 def examples() -> list[list[str]]:
-    """The arguments of each example of the comparison."""
+    """Returns the arguments of each command in the comparison scripts."""
     scripts = "".join(it.read_text() for it in (ROOT / "crates/cli/tests/suite/compare").glob("*.txt"))
     lines = re.findall(r"^\$ (?:\[\S+\] )*(.*)", scripts, re.MULTILINE)
     return [line.replace("FORMAT", it).replace("=", " ").split() for line in lines for it in FORMATS]
@@ -89,11 +90,11 @@ def gaps_in_examples(name: str, flags: list[Flag], all_examples: list[list[str]]
 
 def faults_of_flag(ours: Path, path: list[str], flag: Flag, help_text: str) -> Iterator[str]:
     for form in flag.forms():
-        # etcd's tools take a switch before its command only with a value.
+        # The etcd tools only accept a boolean flag before the subcommand if it has an explicit value.
         first = 1 if flag.kind or "=" in form[0] else len(path)
         for words in ([*path[:at], *form, *path[at:]] for at in range(first, len(path) + 1)):
             if call(ours, [*words, "--help"]).returncode != 0:
-                yield f"`{' '.join(words)}` is refused"
+                yield f"`{' '.join(words)}` is rejected"
     entry = re.search(rf"^ +(?:-\w, )?--{flag.name}(?![\w-])(.*?)(?=^ +(?:-\w, )?--|\Z)", help_text, re.MULTILINE | re.DOTALL)
     default = flag.default.strip('"[]')
     if entry and default and flag.name not in DEFAULTS_IN_WORDS and f"[default: {default}]" not in " ".join(entry[1].split()):
@@ -101,10 +102,11 @@ def faults_of_flag(ours: Path, path: list[str], flag: Flag, help_text: str) -> I
 
 
 def faults_of_variables(ours: Path, real: Path, flags: list[Flag]) -> Iterator[str]:
-    """`--debug` prints the value of each client option, which shows its default and whether its variable is read."""
+    """Compares the client option values printed by `--debug`, which reveal defaults and environment variable handling.
+    """
 
     def listed(programs: Path, **variables: str) -> set[str]:
-        # Both print the list and then refuse the format.
+        # Both tools print the list and then reject the invalid format.
         text = call(programs, ["etcdctl", "get", "k"], **{"ETCDCTL_DEBUG": "1", "ETCDCTL_WRITE_OUT": "x", **variables}).stderr
         return set(re.findall(r"^ETCDCTL_.*", text.replace("DEBUG=1", "DEBUG=true").replace("***", "x"), re.MULTILINE))
 
@@ -112,34 +114,34 @@ def faults_of_variables(ours: Path, real: Path, flags: list[Flag]) -> Iterator[s
     for flag in flags:
         value = "false" if flag.default == "true" else "x:x" if flag.name == "user" else SAMPLES[flag.kind]
         variables = {f"ETCDCTL_{flag.name.upper().replace('-', '_')}": value}
-        yield from (f"with {variables}, --debug lacks {it}" for it in listed(real, **variables) - listed(ours, **variables))
+        yield from (f"with {variables}, --debug is missing {it}" for it in listed(real, **variables) - listed(ours, **variables))
 
 
 def compare_help(ours: Path, real: Path) -> None:
-    refused, ignored, all_examples = documented("refused"), documented("ignored"), examples()
+    rejected, ignored, all_examples = documented("refused"), documented("ignored"), examples()
     options = flags_in(call(real, ["etcdctl", "options"]).stdout)
     commands = [*walk(real, ["etcdctl"]), *walk(real, ["etcdutl"])]
-    check(len(commands) > 50 and len(options) > 20, "the help has another layout")
-    faults = [f"`{it}` is not refused" for it in refused if call(ours, it.split()).returncode != 4]
+    check(len(commands) > 50 and len(options) > 20, "failed to parse the help output")
+    faults = [f"`{it}` is not rejected" for it in rejected if call(ours, it.split()).returncode != 4]
     faults += faults_of_variables(ours, real, options)
     hidden = set()
     for path, flags in commands:
         name = " ".join(path)
-        if any(f"{name} ".startswith(f"{it} ") for it in refused):
+        if any(f"{name} ".startswith(f"{it} ") for it in rejected):
             continue
         shown = call(ours, [*path, "--help"])
-        # Without arguments or time, a command fails before it does anything.
+        # With no arguments and a zero timeout, a command fails before it does anything.
         tried = call(ours, path, ETCDCTL_ENDPOINTS=":1", ETCDCTL_COMMAND_TIMEOUT="0s")
         if shown.returncode != 0 or "not supported" in tried.stderr:
             faults.append(f"`{name}` is missing")
         is_client = path[0] == "etcdctl"
         help_text = shown.stdout + (call(ours, ["etcdctl", "options"]).stdout if is_client else "")
-        # One command of each depth stands for all with the client options.
+        # Only test the global client options on one command at each nesting depth.
         for flag in flags + (options if name in ("etcdctl get", "etcdctl member list") else []):
             faults += faults_of_flag(ours, path, flag, help_text)
             hidden |= set() if re.search(rf"^ +(-\w, )?--{flag.name}(?![\w-])", help_text, re.MULTILINE) else {f"--{flag.name}"}
         faults += gaps_in_examples(" ".join(path[1:]), flags, all_examples) if is_client else []
-    # Our help leaves out exactly the flags that have no effect.
-    listed = {*ignored, *(it.split()[-1].split("=")[0] for it in refused if " --" in it)}
+    # Our help must hide exactly those flags that have no effect.
+    listed = {*ignored, *(it.split()[-1].split("=")[0] for it in rejected if " --" in it)}
     faults += [f"{it} is either hidden or listed as ignored or refused, but not both" for it in hidden ^ listed]
     check(not faults, "\n".join(sorted(set(faults))))

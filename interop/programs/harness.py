@@ -1,6 +1,6 @@
-"""Shared code of the tests that run other programs against Trimaran: installation, processes, waiting, a cluster.
+"""Shared helpers for testing third-party software against Trimaran: installation, processes, polling and clusters.
 
-A test is a function that takes a `Lab`, and its script ends with `harness.main("NAME", function)`.
+A test is a function that takes a `Lab`. Its script should end with `harness.main("NAME", function)`.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ Variables = Mapping[str, str]
 
 
 class Failure(Exception):
-    """A check or a command has failed."""
+    """Raised when a check or a command fails."""
 
 
 def check(holds: object, message: str) -> None:
-    """Fails with `message` unless the condition holds."""
+    """Raises `Failure` with `message` if the condition is false."""
     if not holds:
         raise Failure(message)
 
 
 def run(*command: str | Path, env: Variables | None = None, timeout: float = 1800, **options: Any) -> str:
-    """Runs a command to its end and returns its standard output. `options` are those of `subprocess.run`."""
+    """Runs a command to completion and returns its standard output. `options` are passed to `subprocess.run`."""
     words = [str(word) for word in command]
     environment = {**os.environ, **(env or {})}
     done = subprocess.run(words, env=environment, timeout=timeout, capture_output=True, text=True, **options)
@@ -56,7 +56,7 @@ def run(*command: str | Path, env: Variables | None = None, timeout: float = 180
 
 
 def wait_for(what: str, probe: Callable[[], T | None], seconds: float = DEADLINE_SECONDS) -> T:
-    """Returns the first true value of `probe`. A failed check, command or connection counts as "not yet"."""
+    """Polls `probe` and returns its first truthy value. Failed checks, commands and connections are retried."""
     deadline = time.monotonic() + seconds
     while True:
         try:
@@ -65,12 +65,12 @@ def wait_for(what: str, probe: Callable[[], T | None], seconds: float = DEADLINE
                 return value
         except (Failure, OSError, http.client.HTTPException, subprocess.TimeoutExpired) as error:
             last = error
-        check(time.monotonic() < deadline, f"waited {seconds:.0f} s for {what}; last result: {last}")
+        check(time.monotonic() < deadline, f"timed out after {seconds:.0f} s waiting for {what}; last result: {last}")
         time.sleep(0.5)
 
 
 def fetch(url: str, body: object = None) -> str:
-    """Sends GET, or POST with `body` as JSON, and returns the body of the response."""
+    """Sends a GET request, or a POST request with `body` as JSON, and returns the response body."""
     data = None if body is None else json.dumps(body).encode()
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
@@ -81,39 +81,39 @@ def fetch(url: str, body: object = None) -> str:
 
 
 def encoded(text: str) -> str:
-    """A key or a value as the JSON gateway takes it."""
+    """Base64-encodes a key or value for the JSON gateway."""
     return base64.b64encode(text.encode()).decode()
 
 
-# Below the kernel's ephemeral ports, so that no outgoing connection takes the port of a stopped process.
+# Stay below the kernel's ephemeral port range, so that outgoing connections cannot take a stopped process's port.
 _ports = iter(range(20000 + os.getpid() % 100 * 100, 32768))
 
 
 def free_port() -> int:
-    """A loopback port that is free and that no earlier call has returned."""
+    """Returns a free loopback port that has not been returned before."""
     for port in _ports:
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port
-    raise Failure("no port is free")
+    raise Failure("no free port available")
 
 
 def apt_install(packages: Mapping[str, str]) -> None:
-    """Installs each package unless the program that it is mapped to exists."""
+    """Installs the packages whose command is missing. `packages` maps package names to commands."""
     missing = [package for package, program in packages.items() if not shutil.which(program)]
     if missing:
         print(f"installing {' '.join(missing)}", flush=True)
         run("apt-get", "update")
         install = ["apt-get", "install", "--yes", "--no-install-recommends", *missing]
         run(*install, env={"DEBIAN_FRONTEND": "noninteractive"})
-    # Debian starts the service of a package that it installs.
+    # Debian automatically starts the service of a newly installed package, so stop it again.
     for package in missing if Path("/run/systemd/system").exists() else []:
         if Path(f"/lib/systemd/system/{package}.service").exists():
             run("systemctl", "disable", "--now", package)
 
 
 def real_etcd() -> Path:
-    """Builds etcd, etcdctl and etcdutl in the version of `interop/etcd/go.mod`, and returns their directory."""
+    """Builds etcd, etcdctl and etcdutl at the version in `interop/etcd/go.mod`, and returns their directory."""
     directory, module = INSTALLED / "etcd", ROOT / "interop" / "etcd"
     for name, package in {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}.items():
         program = directory / name
@@ -125,7 +125,7 @@ def real_etcd() -> Path:
 
 
 class Process:
-    """A program that runs in the background, in a process group of its own, and appends its output to a log."""
+    """A background process that runs in its own process group and appends its output to a log file."""
 
     def __init__(self, log: Path, command: Command, env: Variables | None = None, **options: Any) -> None:
         self.log = log
@@ -148,17 +148,17 @@ class Process:
         return self.log.read_text(errors="replace")
 
     def own_output(self) -> str:
-        """The output without that of earlier processes of the same name."""
+        """Returns this process's output, excluding that of earlier processes with the same log file."""
         return self.log.read_bytes()[self._log_start :].decode(errors="replace")
 
     def signal(self, number: int) -> None:
-        """Sends a signal to the process and all its descendants, including those that have left its group."""
+        """Sends a signal to the process and all of its descendants, including those in other process groups."""
         for pid in [self.child.pid, *_descendants(self.child.pid)] if self.is_running() else []:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
 
     def kill(self) -> None:
-        """Sends SIGKILL in the same way, and waits for the end."""
+        """Kills the process and its descendants with SIGKILL, and waits for it to exit."""
         if self.is_running():
             self.signal(signal.SIGKILL)
             self.child.wait()
@@ -181,7 +181,7 @@ def _descendants(pid: int) -> list[int]:
 
 
 class Lab:
-    """One run of a test: a temporary directory, the program under its four names in `bin`, and all processes."""
+    """The environment of a test run: a temporary directory, the binary and its symlinks in `bin`, and all processes."""
 
     def __init__(self, name: str, trimaran: Path) -> None:
         self.installed = INSTALLED / name
@@ -197,7 +197,7 @@ class Lab:
             (self.bin / link).symlink_to("trimaran")
 
     def start(self, name: str, command: Command, env: Variables | None = None, **options: Any) -> Process:
-        """Starts a process that logs to `logs/NAME.log`. `options` are those of `subprocess.Popen`."""
+        """Starts a process that logs to `logs/NAME.log`. `options` are passed to `subprocess.Popen`."""
         self._processes.append(Process(self.logs / f"{name}.log", command, env, **options))
         return self._processes[-1]
 
@@ -212,14 +212,14 @@ class Lab:
 
 
 class Member:
-    """A member on loopback, which is started with etcd's flags."""
+    """A member that listens on loopback and is started with etcd flags."""
 
     def __init__(self, lab: Lab, name: str) -> None:
         self.lab, self.name, self.data = lab, name, lab.directory / name
         self.address = f"127.0.0.1:{free_port()}"
         self.url, self.peer_url = f"http://{self.address}", f"http://127.0.0.1:{free_port()}"
         self.flags: list[str] = []
-        # The prefix of its command.
+        # A prefix for the member's command line.
         self.enter: Command = ()
         self.process: Process | None = None
 
@@ -246,7 +246,7 @@ class Member:
         return bool(self.process and self.process.is_running())
 
     def call(self, path: str, **request: object) -> Any:
-        """Calls the JSON gateway: `call("kv/put", key=encoded("a"))`."""
+        """Calls the JSON gateway, for example `call("kv/put", key=encoded("a"))`."""
         return json.loads(fetch(f"{self.url}/v3/{path}", request))
 
     def is_healthy(self) -> bool:
@@ -257,7 +257,7 @@ class Member:
 
 
 class Cluster:
-    """Three members on loopback."""
+    """A three-member cluster on loopback."""
 
     def __init__(self, lab: Lab, *flags: str) -> None:
         self.lab = lab
@@ -270,7 +270,7 @@ class Cluster:
         return [member for member in self.members if member.is_running()]
 
     def start(self) -> None:
-        """Starts the members that are not running, and waits until all are healthy."""
+        """Starts any members that are not running, and waits until all are healthy."""
         for member in self.members:
             if not member.is_running():
                 member.start()
@@ -281,7 +281,7 @@ class Cluster:
         return wait_for("a leader", lambda: next(filter(Member.is_leader, self.running()), None))
 
     def kill_leader(self) -> Member:
-        """Sends SIGKILL to the leader and returns it. Does not wait for the next one."""
+        """Kills the leader with SIGKILL and returns it, without waiting for a new leader."""
         leader = self.leader()
         leader.kill()
         return leader
@@ -292,7 +292,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def step(claim: str) -> Iterator[None]:
-    """Prints one line that says whether the block has passed."""
+    """Runs a block as a test step, and prints a line that shows whether it passed."""
     began = time.monotonic()
     try:
         yield
@@ -303,9 +303,9 @@ def step(claim: str) -> Iterator[None]:
 
 
 def main(name: str, test: Callable[[Lab], None]) -> None:
-    """Runs a test on the program in the first argument. A failed test keeps its directory."""
+    """Runs a test against the binary given as the first argument. The test directory is kept if the test fails."""
     if len(sys.argv) < 2:
-        sys.exit(f"usage: {sys.argv[0]} PATH_OF_TRIMARAN")
+        sys.exit(f"usage: {sys.argv[0]} TRIMARAN_BINARY")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     lab = Lab(name, Path(sys.argv[1]))
     try:

@@ -1,6 +1,6 @@
-"""Runs a Kubernetes control plane on Trimaran, set up by kubeadm on the machines of `tests/machines.sh`.
+"""Runs a Kubernetes control plane on Trimaran, set up by kubeadm on the machines from `tests/machines.sh`.
 
-There is no container runtime: the script does the kubelet's part and runs the commands in kubeadm's manifests.
+There is no container runtime. Instead, this script acts as the kubelet and runs the commands in kubeadm's manifests.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ PARTS = {"operate": checks.operate, "move": checks.move, "keyspaces": keyspaces.
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
-    parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
+    parser.add_argument("--only", choices=PARTS, help="run only this part of the checks")
     parser.add_argument("--measure", action="store_true", help="compare the cost of a workload with etcd instead")
     parser.add_argument("--objects", type=int, default=4000, help="size of the workload; the default takes 60 s")
     return parser.parse_args()
@@ -39,7 +39,7 @@ def main() -> None:
     arguments = parse_arguments()
     tools = harness.real_etcd()
     if "MACHINES" not in os.environ:
-        # The machines cannot reach a registry.
+        # Install dependencies first, since the virtual machines have no internet access.
         harness.apt_install({"iproute2": "/usr/sbin/ip", "curl": "curl"})
         node.install()
         machines = harness.ROOT / "tests" / "machines.sh"

@@ -1,6 +1,6 @@
-"""Packages the program with `cargo xtask dist`, and uses the packages as `docs/start/install.md` says.
+"""Builds the packages with `cargo xtask dist`, and tests them by following `docs/start/install.md`.
 
-Everything runs in the namespaces of `tests/machines.sh`, without systemd, a container runtime or a kubelet.
+Everything runs in the namespaces created by `tests/machines.sh`, without systemd, a container runtime or a kubelet.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ def install() -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
-    parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
+    parser.add_argument("--only", choices=PARTS, help="run only this part of the checks")
     parser.add_argument("--packages", type=Path, help="check the packages in this directory instead of new ones")
     parser.add_argument("--previous", type=Path, help="also install over an earlier release's packages in this directory")
     arguments = parser.parse_args()

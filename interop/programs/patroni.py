@@ -1,6 +1,6 @@
-"""Patroni manages three PostgreSQL servers through the JSON gateway, while the leader of the store is killed.
+"""Tests Patroni with three PostgreSQL servers over the JSON gateway, while the store's leader is killed.
 
-A client inserts rows all the time. Replication is synchronous, so every row that was committed must survive.
+A client inserts rows continuously. Replication is synchronous, so every committed row must survive.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ OWNER: dict[str, Any] = {"user": "postgres", "group": "postgres", "extra_groups"
 
 
 def install(lab: Lab, store: str = "etcd3") -> None:
-    """Copies Patroni, with its client for `store`, to `venv` in the test's directory, where PostgreSQL can read it."""
+    """Installs Patroni with its client for `store`, and copies it to a directory that the postgres user can read."""
     harness.apt_install({"postgresql": "pg_ctlcluster"})
     venv = lab.installed / "venv"
     if not (venv / "bin/patroni").exists():
@@ -45,14 +45,14 @@ def postgres_programs() -> Path:
 
 
 def sql(servers: list[Server], statement: str, session: str = "any") -> str:
-    """Runs a statement on the first server that offers such a session."""
+    """Runs a statement on the first server that matches `session`, which is a `target_session_attrs` value."""
     hosts = ",".join(f"127.0.0.1:{server.port}" for server in servers)
     url = f"postgresql://postgres@{hosts}/postgres?target_session_attrs={session}&connect_timeout=10"
     return run(postgres_programs() / "psql", "-XAt", "-c", statement, url, timeout=60).strip()
 
 
 class Server:
-    """One Patroni with its PostgreSQL."""
+    """A Patroni process and its PostgreSQL server."""
 
     def __init__(self, store: Cluster, name: str) -> None:
         self.lab, self.name = store.lab, name
@@ -60,7 +60,7 @@ class Server:
         self.home = self.lab.directory / name
         self.process: Process | None = None
         self.home.mkdir()
-        # JSON is YAML.
+        # JSON is valid YAML.
         (self.home / "patroni.yml").write_text(json.dumps(self.configuration(store)))
         if OWNER:
             shutil.chown(self.home, "postgres")
@@ -96,21 +96,21 @@ class Server:
         self.process = self.lab.start(self.name, command, {"HOME": str(self.home)}, cwd=self.home, **OWNER)
 
     def crash(self) -> None:
-        """Kills Patroni, so that it cannot release its lock, and ends PostgreSQL without a checkpoint."""
+        """Kills Patroni so that it cannot release its lock, and stops PostgreSQL without a checkpoint."""
         if self.process:
             self.process.kill()
         if (self.home / "data/postmaster.pid").exists():
             run(postgres_programs() / "pg_ctl", "stop", "--mode=immediate", "-D", "data", cwd=self.home, **OWNER)
 
     def is_primary(self) -> bool:
-        """Whether it holds Patroni's lock and accepts writes."""
+        """Returns true if this server holds the Patroni lock and accepts writes."""
         try:
             return bool(fetch(f"http://{self.api}/primary")) and sql([self], "SELECT pg_is_in_recovery()") == "f"
         except (Failure, OSError):
             return False
 
     def stale_terms_seen(self) -> int:
-        """How often Patroni has left a member because it reported an older term than one seen before."""
+        """Returns how often Patroni switched away from a member because that member reported an outdated term."""
         return self.process.output().count("Old known term") if self.process else 0
 
     def patronictl(self, *arguments: str) -> str:
@@ -118,7 +118,7 @@ class Server:
 
 
 class Writer(threading.Thread):
-    """Inserts rows at the primary, and remembers those that were committed."""
+    """Inserts rows on the primary and records those that were committed."""
 
     def __init__(self, servers: list[Server]) -> None:
         super().__init__(daemon=True)
@@ -143,7 +143,7 @@ def etcdctl(store: Cluster, *arguments: str) -> str:
 
 
 def enable_authentication(store: Cluster) -> None:
-    """Patroni's user may use only its own prefix."""
+    """Enables authentication, and restricts the Patroni user to its own prefix."""
     for command in (
         f"user add root:{PASSWORD}",
         "user grant-role root root",
@@ -157,14 +157,14 @@ def enable_authentication(store: Cluster) -> None:
 
 
 def lock(store: Cluster) -> tuple[str, int]:
-    """The holder of Patroni's lock, and the revision at which the lock was created."""
+    """Returns the holder of the Patroni lock and the revision at which the lock was created."""
     found = json.loads(etcdctl(store, "get", f"{PREFIX}{SCOPE}/leader", "-w", "json")).get("kvs")
-    check(found, "nobody holds the lock")
+    check(found, "the lock is not held")
     return base64.b64decode(found[0]["value"]).decode(), found[0]["create_revision"]
 
 
 def outlast_ttl(store: Cluster) -> None:
-    """Waits until a new lease with Patroni's TTL has expired: so has every older one that is not renewed."""
+    """Waits for a new lease with Patroni's TTL to expire. By then, every older unrenewed lease has also expired."""
     lease = wait_for("a lease", lambda: etcdctl(store, "lease", "grant", str(TTL_SECONDS))).split()[1]
     wait_for("the lease to expire", lambda: "expired" in etcdctl(store, "lease", "timetolive", lease))
 
@@ -174,7 +174,7 @@ def primary_of(servers: list[Server]) -> Server:
 
 
 def wait_for_replicas(servers: list[Server]) -> Server:
-    """Waits until all but the primary stream from it, and returns the synchronous replica."""
+    """Waits until all replicas are streaming from the primary, and returns the synchronous replica."""
 
     def synchronous() -> Server | None:
         members = json.loads(fetch(f"http://{primary_of(servers).api}/cluster"))["members"]
@@ -201,7 +201,7 @@ def keep_primary(store: Cluster, servers: list[Server], writer: Writer) -> None:
         outlast_ttl(store)
         check(sum(map(Server.stale_terms_seen, servers)) == stale, "Patroni sees the term go back after the election")
         check(lock(store) == before, f"the lock was {before} and is {lock(store)}")
-        check(servers[0].is_primary(), "the primary has changed")
+        check(servers[0].is_primary(), "the primary changed")
         writer.wait_for_commits()
 
 
@@ -215,7 +215,7 @@ def switch_over(store: Cluster, servers: list[Server], writer: Writer) -> None:
 
 
 def fail_over(store: Cluster, servers: list[Server], writer: Writer) -> Server:
-    """Returns the server that has crashed."""
+    """Crashes the primary and kills the store's leader. Returns the crashed server."""
     old, new = primary_of(servers), wait_for_replicas(servers)
     old.crash()
     with leader_killed(store):
@@ -274,7 +274,7 @@ def test(lab: Lab) -> None:
         scenario(store, servers, writer)
     finally:
         writer.done.set()
-        # PostgreSQL is no descendant of Patroni.
+        # PostgreSQL is not a child process of Patroni, so it must be stopped separately.
         for server in servers:
             with contextlib.suppress(Failure):
                 server.crash()

@@ -1,7 +1,7 @@
-"""Prometheus scrapes three members. Our dashboard and rules, and etcd's, get data, and our alerts fire.
+"""Scrapes three members with Prometheus, and checks that all dashboards and rules get data and that our alerts fire.
 
-etcd's are read from its Git repository; `MIXIN_REPOSITORY` names another copy of it. The members' disks are small
-file systems in a mount namespace.
+This covers both our dashboard and rules and those of etcd. The latter are cloned from the etcd repository, or from
+`MIXIN_REPOSITORY` if it is set. The members' disks are small file systems in a mount namespace.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ RULES, DASHBOARD = ROOT / "deploy/prometheus/alerts.yml", ROOT / "deploy/grafana
 MIXIN_REPOSITORY = os.environ.get("MIXIN_REPOSITORY", "https://github.com/etcd-io/etcd")
 ETCD_BRANCH = "release-3.7"
 
-# etcd's rules select jobs with "etcd" in their name.
+# The etcd rules select jobs whose name contains "etcd".
 JOB = "etcd"
 VARIABLES = {"$job": JOB, "$cluster": JOB, "$__rate_interval": "5m"}
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
 THRESHOLD = re.compile(r" (==|<=|<|>) [\d.e+]+$")
 
-# etcd has its dashboard twice. The newer one is built with Grafonnet, of which its queries need only this much.
+# etcd has two versions of its dashboard. The newer one uses Grafonnet, and this stub is enough to get its queries.
 GRAFONNET_PATH = "github.com/grafana/grafonnet/gen/grafonnet-v10.0.0/main.libsonnet"
 GRAFONNET = "{ query: { prometheus: { new(source, expr): { expr: expr }, withLegendFormat(text): {} } } }"
 MIXIN = """
@@ -42,7 +42,7 @@ local targets = (import 'dashboards/targets.libsonnet')({ datasource: { name: ''
 
 
 class Prometheus:
-    """A Prometheus server with our rules, which scrapes the members over TLS."""
+    """A Prometheus server that loads our rules and scrapes the members over TLS."""
 
     def __init__(self, lab: Lab, targets: dict[Member, str], certificate: Path) -> None:
         self.targets, self.address = targets, f"127.0.0.1:{free_port()}"
@@ -60,7 +60,7 @@ class Prometheus:
         return json.loads(fetch(f"http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"))["data"]
 
     def values(self, query: str) -> list[float]:
-        """The result of a query without NaN, which a dashboard shows as no data."""
+        """Returns the values of a query, excluding NaN, which a dashboard would show as "no data"."""
         for name, value in VARIABLES.items():
             query = query.replace(name, value)
         samples = [series["value"][1] for series in self.get("query", query=query)["result"]]
@@ -80,28 +80,28 @@ class Prometheus:
         wait_for("data", all_have_data)
 
     def alerts(self, name: str, state: str = "firing") -> set[str]:
-        """The instances for which an alert is in this state, or the job for an alert about the cluster."""
+        """Returns the instances for which an alert is in the given state, or the job name for a cluster-wide alert."""
         labels = [alert["labels"] for alert in self.get("alerts")["alerts"] if alert["state"] == state]
         return {it.get("instance", it["job"]) for it in labels if it["alertname"] == name}
 
     def wait_for_alert(self, name: str, *members: Member) -> None:
-        """Waits until the alert fires for exactly these members or, without any, for the cluster."""
+        """Waits until the alert fires for exactly the given members, or for the cluster if none are given."""
         expected = {self.targets[member] for member in members} or {JOB}
         wait_for(f"{name} for {expected}", lambda: self.alerts(name) == expected)
 
-    def wait_for_silence(self, *names: str) -> None:
+    def wait_for_resolution(self, *names: str) -> None:
         wait_for(f"the end of {names}", lambda: not any(self.alerts(it) | self.alerts(it, "pending") for it in names))
 
 
 def expressions(document: Any) -> list[str]:
-    """The queries of a dashboard or of a rule file."""
+    """Returns the queries in a dashboard or rule file."""
     if isinstance(document, dict):
         return [document["expr"]] if "expr" in document else expressions(list(document.values()))
     return [query for part in document for query in expressions(part)] if isinstance(document, list) else []
 
 
 def etcd_mixin(lab: Lab) -> Any:
-    """etcd's rules and dashboards, or `None` if its repository cannot be reached."""
+    """Returns the etcd rules and dashboards, or `None` if the etcd repository is unreachable."""
     source, library = lab.installed / ETCD_BRANCH, lab.directory / "jsonnet"
     try:
         if not source.exists():
@@ -133,7 +133,7 @@ def start(lab: Lab, cluster: Cluster) -> Prometheus:
     targets = {member: f"127.0.0.1:{free_port()}" for member in cluster.members}
     for member, target in targets.items():
         member.flags += [f"--listen-metrics-urls=https://{target}", f"--cert-file={certificate}", f"--key-file={key}"]
-        # The metric of a CA's expiry needs a listener that verifies its clients.
+        # The CA expiry metric is only exported if there is a listener that verifies client certificates.
         verifying = f"--listen-keyspace-urls=unused=https://127.0.0.1:{free_port()}"
         member.flags += [verifying, f"--trusted-ca-file={certificate}"]
     cluster.start()
@@ -147,7 +147,7 @@ def etcdctl(member: Member, *arguments: str | Path) -> list[str | Path]:
 
 
 def write(member: Member) -> None:
-    """Writes enough for a new segment and a checkpoint every few calls."""
+    """Writes a value large enough to trigger a new segment and a checkpoint every few calls."""
     member.call("kv/put", key=encoded("large"), value=encoded("x" * 100_000))
 
 
@@ -163,7 +163,7 @@ def check_our_queries(cluster: Cluster, prometheus: Prometheus) -> None:
         prometheus.wait_for_data(expressions(json.loads(DASHBOARD.read_text())), lambda: work(cluster))
     with step("every rule of ours has an action, a guide, and data to compare with its threshold"):
         rules = prometheus.rules()
-        # Two rules concern only the other keyspaces.
+        # Two of the rules only apply to keyspaces other than `default`.
         create = ["keyspace", "create", "other", f"--quota={1 << 20}"]
         run(cluster.lab.trimaran, f"--endpoints={cluster.members[0].url}", *create)
         for rule in rules:
@@ -172,7 +172,7 @@ def check_our_queries(cluster: Cluster, prometheus: Prometheus) -> None:
             check(THRESHOLD.search(rule["query"]), f"{rule['name']} does not end in a threshold")
         prometheus.wait_for_data([THRESHOLD.sub("", rule["query"]) for rule in rules], lambda: work(cluster))
     with step("no alert fires for a healthy cluster"):
-        prometheus.wait_for_silence(*(rule["name"] for rule in rules if not rule["name"].endswith("Slow")))
+        prometheus.wait_for_resolution(*(rule["name"] for rule in rules if not rule["name"].endswith("Slow")))
 
 
 def check_etcd_queries(cluster: Cluster, prometheus: Prometheus, mixin: Any) -> None:
@@ -219,18 +219,18 @@ def check_slow_request(cluster: Cluster) -> None:
 def lose_leader(cluster: Cluster, prometheus: Prometheus) -> None:
     with step("leader killed: TrimaranMemberDown fires, and the others have a leader"):
         prometheus.wait_for_alert("TrimaranMemberDown", cluster.kill_leader())
-        prometheus.wait_for_silence("TrimaranNoLeader", "TrimaranMajorityDown")
+        prometheus.wait_for_resolution("TrimaranNoLeader", "TrimaranMajorityDown")
     with step("next leader killed: TrimaranNoLeader and TrimaranMajorityDown fire"):
         cluster.kill_leader()
         prometheus.wait_for_alert("TrimaranNoLeader", *cluster.running())
         prometheus.wait_for_alert("TrimaranMajorityDown")
     with step("both restarted: the alerts end"):
         cluster.start()
-        prometheus.wait_for_silence("TrimaranMemberDown", "TrimaranNoLeader", "TrimaranMajorityDown")
+        prometheus.wait_for_resolution("TrimaranMemberDown", "TrimaranNoLeader", "TrimaranMajorityDown")
 
 
 def fill_disk(member: Member, writes_to: Member) -> None:
-    """Takes all free space, also what the member frees, and writes until the member needs more."""
+    """Keeps using up all free space, including any that the member frees, and writes until the member runs out."""
 
     def is_full() -> bool:
         try:
@@ -248,7 +248,7 @@ def fill_disk(member: Member, writes_to: Member) -> None:
 
 def fill_disks(cluster: Cluster, prometheus: Prometheus) -> None:
     first, second, third = cluster.members
-    with step("one disk full: TrimaranDiskFull fires, and writes go on"):
+    with step("one disk full: TrimaranDiskFull fires, and writes still succeed"):
         fill_disk(first, writes_to=third)
         prometheus.wait_for_alert("TrimaranDiskFull", first)
         almost = prometheus.alerts("TrimaranDiskAlmostFull", "pending") | prometheus.alerts("TrimaranDiskAlmostFull")
@@ -262,7 +262,7 @@ def fill_disks(cluster: Cluster, prometheus: Prometheus) -> None:
     with step("space freed: the alerts end, and writes succeed"):
         for member in (first, second):
             (member.data / ".filler").unlink()
-        prometheus.wait_for_silence("TrimaranDiskFull", "TrimaranDiskAlmostFull", "TrimaranWritesRefused")
+        prometheus.wait_for_resolution("TrimaranDiskFull", "TrimaranDiskAlmostFull", "TrimaranWritesRefused")
         work(cluster)
 
 

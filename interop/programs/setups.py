@@ -1,6 +1,7 @@
-"""Setups with the settings and steps of ten public ones start, pass their probes and survive a rolling restart.
+"""Tests ten setups modeled on public deployments. Each must start, pass its probes and survive a rolling restart.
 
-Each start follows a dry run, which must agree with it. `docs/evidence/setups.md` lists what each setup has to change.
+Each start is preceded by a dry run, which must give the same result. `docs/evidence/setups.md` lists the changes that
+each setup needs.
 """
 
 from __future__ import annotations
@@ -42,13 +43,13 @@ PACKAGES = {
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
     parser.add_argument("--only", choices=SETUPS, help="run one setup")
     return parser.parse_args()
 
 
 def test(lab: harness.Lab, only: str | None) -> None:
-    # The machines cannot reach a registry, so the outer run installs everything.
+    # The virtual machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     ensemble.install(lab)
     program(lab, "consul")
@@ -61,7 +62,7 @@ def test(lab: harness.Lab, only: str | None) -> None:
         again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], lab.trimaran, f"--only={name}"]
         if subprocess.run(again, env={**os.environ, "MACHINE_COUNT": str(hosts.HOSTS_MAX)}).returncode != 0:
             failed.append(name)
-    harness.check(not failed, f"these setups have failed: {', '.join(failed)}")
+    harness.check(not failed, f"these setups failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Checks the units in `deploy/systemd`, runs their commands, and receives the server's notifications as systemd would.
+"""Checks the units in `deploy/systemd`, runs their commands, and receives the server's notifications like systemd.
 
-It runs in namespaces with the addresses and paths of `docs/guides/systemd.md`. systemd itself does not run.
+The test runs in namespaces that have the addresses and paths from `docs/guides/systemd.md`. It does not run systemd.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ def command_of(unit: str, key: str) -> list[str]:
 
 
 def on(machine: str, *command: str | Path) -> list[str | Path]:
-    """A command that runs on a machine of `tests/machines.sh`."""
+    """Wraps a command so that it runs on a machine from `tests/machines.sh`."""
     return ["nsenter", f"--net=/run/netns/{machine}", *command]
 
 
 class Service:
-    """`trimaran.service` on one machine, with the guide's settings."""
+    """`trimaran.service` on one machine, with the settings from the guide."""
 
     def __init__(self, lab: Lab, number: int) -> None:
         self.name, self.settings = f"n{number}", lab.directory / f"n{number}.yaml"
@@ -43,7 +43,7 @@ class Service:
         self.socket.setblocking(False)
         *command, _ = command_of("trimaran.service", "ExecStart")
         variables = {"NOTIFY_SOCKET": self.socket.getsockname(), "WATCHDOG_USEC": "4000000"}
-        # `exec` keeps the process id.
+        # `exec` preserves the process ID.
         shell = ["sh", "-c", 'WATCHDOG_PID=$$ exec "$@"', "-"]
         self.process = lab.start(self.name, on(self.name, *shell, *command, self.settings), variables)
 
@@ -72,7 +72,7 @@ class Service:
 
 
 def verify_units() -> None:
-    # Unknown keys are only warnings, and so do not change the exit status.
+    # Unknown keys only produce warnings, so they do not affect the exit status.
     verify = shlex.join(["systemd-analyze", "verify", *map(str, UNITS.iterdir())])
     warnings = run("sh", "-c", f"{verify} 2>&1")
     check("trimaran" not in warnings, warnings)
@@ -81,7 +81,7 @@ def verify_units() -> None:
 
 
 def back_up() -> list[str]:
-    """Runs the backup service, and returns the names of the backups."""
+    """Runs the backup service and returns the names of all backups."""
     run(*on("n1", *command_of("trimaran-backup.service", "ExecStart")))
     return backups()
 
@@ -107,7 +107,7 @@ def check_failed_backup() -> None:
     except Failure:
         check(backups() == before, f"these backups are left: {backups()}")
     else:
-        raise Failure("the backup has succeeded")
+        raise Failure("the backup unexpectedly succeeded")
 
 
 def test(lab: Lab) -> None:
@@ -119,12 +119,12 @@ def test(lab: Lab) -> None:
         first = Service(lab, 1)
         first.wait_for("STATUS=waiting for a quorum")
         first.wait_for("WATCHDOG=1", 3)
-        check(not first.count("READY=1"), "it is ready")
-    with step("with the other two it is ready, and serves"):
+        check(not first.count("READY=1"), "the member reported ready without a quorum")
+    with step("once the other two members start, it becomes ready and serves requests"):
         others = [Service(lab, 2), Service(lab, 3)]
         first.wait_for("READY=1")
         run(*on("n1", lab.trimaran, "put", "greeting", "hello"))
-    with step("a reload sets the log level, and survives a wrong configuration"):
+    with step("a reload applies the log level, and survives an invalid configuration"):
         first.reload("log-level: info", "log-level: debug", logged='"log_level":"debug"')
         first.reload("log-level: debug", "log-level: loud", logged="failed to reload the log level")
         first.wait_for("RELOADING=1", 2)
@@ -132,7 +132,7 @@ def test(lab: Lab) -> None:
         check_retention()
     with step("SIGTERM: STOPPING=1, and exit status 0"):
         for service in others:
-            check(service.process.stop() == 0, f"{service.name} has failed")
+            check(service.process.stop() == 0, f"{service.name} failed")
             service.wait_for("STOPPING=1")
     with step("without a quorum the watchdog is fed, and a backup fails and deletes nothing"):
         check_failed_backup()

@@ -1,6 +1,6 @@
-"""Three clusters of the previous release go to this one, back, and forward again, under real clients of each API.
+"""Upgrades three clusters from the previous release, rolls them back, and upgrades them again under real clients.
 
-`tests/upgrade.sh` has the changes of members among mixed releases.
+Membership changes in mixed-version clusters are tested by `tests/upgrade.sh`.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ PACKAGES = {"iproute2": "/usr/sbin/ip", "bind9-dnsutils": "dig", "curl": "curl",
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", type=Path, help="program of the previous release; must be the first argument")
-    parser.add_argument("new", type=Path, help="program of this release")
+    parser.add_argument("old", type=Path, help="binary of the previous release; must be the first argument")
+    parser.add_argument("new", type=Path, help="binary of this release")
     parser.add_argument("--only", choices=PARTS, help="upgrade one of the clusters")
     return parser.parse_args()
 
 
 def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
-    # The machines cannot reach a registry, so the outer run installs everything.
+    # The virtual machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     clients.install(lab)
     if only and machines.exist():
         scenario.test(PARTS[only](lab, Release(lab, "old", old, version=2), Release(lab, "new", new, version=3)))
         return
-    with harness.step("the checkers refuse bad histories"):
+    with harness.step("the checkers reject bad histories"):
         history.test()
     failed = []
     for name in [only] if only else PARTS:
@@ -45,12 +45,12 @@ def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
         again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], old, new, f"--only={name}"]
         if subprocess.run(again).returncode != 0:
             failed.append(name)
-    harness.check(not failed, f"these upgrades have failed: {', '.join(failed)}")
+    harness.check(not failed, f"these upgrades failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":
     arguments = parse_arguments()
     harness.main("upgrade", lambda lab: test(lab, arguments.old, arguments.new, arguments.only))
-    # The clients' threads still run, and Python has crashed while it shut down beneath them.
+    # Skip interpreter shutdown, which has crashed in the past because the client threads are still running.
     sys.stdout.flush()
     os._exit(0)

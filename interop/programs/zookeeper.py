@@ -1,5 +1,6 @@
-"""ZooKeeper's clients run against three members while the leader is killed, and random requests are compared with a
-real ZooKeeper.
+"""Tests ZooKeeper clients against a three-member cluster while the leader is killed.
+
+Also compares the responses to random requests with a real ZooKeeper.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ PARTS = {
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
-    parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
+    parser.add_argument("--only", choices=PARTS, help="run only this part of the checks")
     return parser.parse_args()
 
 
 def test(lab: harness.Lab, only: str | None) -> None:
     ensemble = Ensemble(lab)
-    with harness.step("three members serve ZooKeeper's clients"):
+    with harness.step("three members serve the ZooKeeper API"):
         ensemble.start()
     for name, part in PARTS.items():
         if only in (None, name):

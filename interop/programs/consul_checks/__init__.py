@@ -1,1 +1,1 @@
-"""The parts of `consul.py`: one module for each client, and the servers that they run against."""
+"""The checks run by `consul.py`, with one module for each client, plus the servers they run against."""

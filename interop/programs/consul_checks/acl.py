@@ -1,4 +1,4 @@
-"""The `consul` command manages policies, roles and tokens, and a host's agent works with such tokens."""
+"""Tests managing policies, roles and tokens with the `consul` command, and using those tokens on an agent."""
 
 from __future__ import annotations
 
@@ -60,17 +60,17 @@ def agent_tokens(host: Host, root: Consul) -> None:
     root(f"acl set-agent-token default {secret('-policy-name=dns')}")
     wait_for("the service in DNS", lambda: host.resolve("web.service.consul") == [host.address])
     web("services deregister -id=web")
-    wait_for("the service to go", lambda: "web" not in root("catalog services").split())
+    wait_for("the service to be removed", lambda: "web" not in root("catalog services").split())
 
 
 def test(servers: Servers) -> None:
     host = Host(servers, 1)
-    with step("consul acl bootstrap and policy create; requests without a token are refused"):
+    with step("consul acl bootstrap and policy create; requests without a token are rejected"):
         root = host.consul.with_token(field(host.consul("acl bootstrap"), "SecretID"))
         for name, rules in POLICIES.items():
             root(f"acl policy create -name={name} -rules", rules)
         host.consul.fails("kv put app/a 1", DENIED)
-    with step("consul acl role and token clone: rights follow a role's changes, with the leader killed"):
+    with step("consul acl role and token clone: permissions follow role changes while the leader is killed"):
         roles(servers, root)
     with step("consul acl set-agent-token: an agent registers a service with a role's identity, and serves it in DNS"):
         agent_tokens(host, root)

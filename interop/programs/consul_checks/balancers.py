@@ -1,6 +1,7 @@
-"""Traefik (by the catalog) and HAProxy (by SRV records) spread requests over the healthy instances of a service.
+"""Tests that Traefik (using the catalog) and HAProxy (using SRV records) balance requests across healthy instances.
 
-Neither checks the instances or retries a request, so only our health checks can take a dead instance out of use.
+Neither load balancer runs its own health checks or retries requests, so only our health checks can take a dead instance
+out of rotation.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ listen store
 
 
 def wait_for_routes(address: str, *instances: Instance) -> None:
-    """Waits until 20 requests in a row succeed, and are served by exactly these instances."""
+    """Waits until 20 consecutive requests succeed and are served by exactly the given instances."""
     expected = {instance.name for instance in instances}
 
     def are_routed() -> bool:
@@ -57,7 +58,7 @@ def scenario(servers: Servers, balancer: str, address: str, service: str, **fiel
 
 def test_traefik(servers: Servers) -> None:
     address = f"127.0.0.1:{free_port()}"
-    # It would poll too rarely for this test, so every change must come from its blocking queries.
+    # The polling interval is far longer than the test, so every update must come from a blocking query.
     provider = [f"endpoint.address={servers.address}", "exposedByDefault=false", "watch=true", "refreshInterval=1h"]
     flags = ["--global.checkNewVersion=false", "--log.level=INFO", f"--entryPoints.web.address={address}"]
     flags += [f"--providers.consulCatalog.{setting}" for setting in provider]

@@ -1,4 +1,4 @@
-"""Runs the `consul` command. Locks and watches run in the background while the leader is killed."""
+"""Tests the `consul` command. Locks and watches keep running in the background while the leader is killed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from harness import Process, check, step, wait_for
 from .servers import HOST, Servers
 from .tools import Consul
 
-# `consul lock` creates its sessions with this TTL.
+# The session TTL that `consul lock` uses.
 LOCK_TTL_SECONDS = 15
 
 
@@ -43,7 +43,7 @@ def catalog(servers: Servers, consul: Consul) -> None:
         consul("maint -disable -service=mail-1")
         wait_for("a healthy instance", lambda: servers.get("health/service/mail?passing"))
         consul("services deregister -id=mail-1")
-        wait_for("the service to go", lambda: "mail" not in consul("catalog services"))
+        wait_for("the service to be removed", lambda: "mail" not in consul("catalog services"))
     consul.prints("members", r"alive +server .* dc1")
     consul.prints("operator raft list-peers", r" leader +true")
     consul.prints("members", rf"(?m)^{HOST} .* alive +client .* dc1")
@@ -76,7 +76,7 @@ def watches(servers: Servers, consul: Consul) -> None:
         change("after")
     for name, watcher in watchers.items():
         watcher.kill()
-        check("errored" not in watcher.output(), f"the watch of type {name} has seen an error:\n{watcher.output()}")
+        check("errored" not in watcher.output(), f"the {name} watch reported an error:\n{watcher.output()}")
 
 
 def lock(servers: Servers, consul: Consul) -> None:
@@ -92,11 +92,11 @@ def lock(servers: Servers, consul: Consul) -> None:
     wait_for("the second session", lambda: any(it["Name"] == "second" for it in servers.get("session/list")))
     with servers.leader_killed():
         servers.outlast_session(LOCK_TTL_SECONDS)
-        check(first.is_running() and second.is_running(), f"a command has ended:\n{first.output()}{second.output()}")
+        check(first.is_running() and second.is_running(), f"a command exited early:\n{first.output()}{second.output()}")
         for name, process in {"first": first, "second": second}.items():
             (directory / f"{name}.done").touch()
             wait_for(f"the {name} job to end", lambda it=process: not it.is_running())
-            check(process.child.returncode == 0, f"the {name} command has failed:\n{process.output()}")
+            check(process.child.returncode == 0, f"the {name} command failed:\n{process.output()}")
     check(lines() == ["first begins", "first ends", "second begins", "second ends"], f"the jobs wrote {lines()}")
 
 
@@ -106,7 +106,7 @@ def test(servers: Servers) -> None:
         keys(servers, consul)
     with step("consul services, catalog and maint, with the leader killed; members, operator and info"):
         catalog(servers, consul)
-    with step("consul watch: five types see changes before and after the leader is killed, and no error"):
+    with step("consul watch: five watch types see changes before and after the leader is killed, without errors"):
         watches(servers, consul)
-    with step("consul lock: a job keeps its lock when the leader is killed, and the next one waits for its end"):
+    with step("consul lock: a job keeps its lock when the leader is killed, and the next job waits for it"):
         lock(servers, consul)

@@ -1,7 +1,7 @@
-"""Sends the same random requests to our agent and to a client agent of a real Consul, and lists the differences.
+"""Sends the same random requests to our agent and to a real Consul client agent, and reports any differences.
 
-The accepted differences are in `ACCEPTED_STATUSES` and `incomparable`, and those that change the state at the top of
-`generate.py`.
+Known differences in responses are listed in `ACCEPTED_STATUSES` and `incomparable`. Known differences that affect the
+stored state are listed at the top of `generate.py`.
 """
 
 from __future__ import annotations
@@ -24,72 +24,72 @@ from .servers import HOST, HOST_SETTINGS, Servers, call
 
 SEQUENCES, STEPS = 18, 150
 HEADERS = ("X-Consul-Index", "X-Consul-KnownLeader", "X-Consul-LastContact", "X-Consul-ContentHash", "Allow")
-# The parts of error texts that clients look for.
+# The error message fragments that clients match on.
 READ_BY_CLIENTS = re.compile("^invalid session|^Invalid Session TTL|too large|No path to datacenter")
 EMPTY: list[object] = [None, "", [], {}]
 
-# A pattern for the path, our status, and Consul's.
+# Known status code differences, as (path pattern, our status, Consul's status).
 ACCEPTED_STATUSES = [
-    # Newer versions of Consul answer 404 for an unknown service or check too.
+    # Newer Consul versions also return 404 for an unknown service or check.
     ("agent/(service|check)/deregister/", 404, 200),
     ("agent/check/(pass/|warn/|fail/|update/|register)", 404, 500),
-    # Bad input gets 400, so that no client retries it.
+    # We return 400 for invalid input, so that clients do not retry it.
     ("kv/k$|catalog/(de)?register", 400, 500),
     ("txn", 400, 409),
-    # A session with a malformed id is an unknown session.
+    # We treat a malformed session ID as an unknown session.
     ("session/(destroy|info)/x", 200, 500),
     ("session/renew/x", 404, 500),
 ]
 
 
 def incomparable(row: Json, path: str) -> set[str]:
-    """The fields of an object in the response to `path` that are left out on both sides."""
-    # The servers' own service, the service mesh, an error text, a hash, and the clock of Consul's gossip.
+    """Returns the fields of a response object that are excluded from the comparison."""
+    # Ignore the servers' own service, service mesh fields, error messages, hashes, and the gossip clock.
     hidden = {"consul", "Expose", "MeshGateway", "What", "ContentHash", "LTime"}
-    # Every agent of Consul puts its network segment, which is empty but in Consul Enterprise, into its node's `Meta`.
+    # Consul agents add their network segment to the node's `Meta`. It is always empty outside of Consul Enterprise.
     hidden.add("consul-network-segment")
     if str(row.get("Key")).endswith(MIXED):
-        # In Consul a plain write resets the count of acquisitions, which then is no fencing token.
+        # In Consul, a plain write resets `LockIndex`, which makes it unusable as a fencing token.
         hidden.add("LockIndex")
     if row.get("Type") == "ttl" and path.startswith("health/"):
-        # If the status stays the same, both agents write a new output to the catalog later: see `compare_outputs`.
+        # If the status is unchanged, both agents delay syncing a new output to the catalog. See `compare_outputs`.
         hidden |= {"Output", "ModifyIndex"}
     if path.startswith("agent/"):
-        # Newer versions name the datacenter of a service.
+        # Newer Consul versions include the datacenter of a service.
         hidden.add("Datacenter")
     if path.startswith("agent/health/"):
-        # Consul leaves these blank here. Ours are those of `agent/checks`.
+        # Consul leaves these fields blank here, while we return the same values as `agent/checks`.
         hidden |= {"Type", "Definition"}
     if "Results" in row:
-        # Consul repeats its headers in the body of a read-only transaction, without documenting it.
+        # Consul repeats its headers in the body of a read-only transaction. This behaviour is undocumented.
         hidden |= {"Index", "LastContact", "KnownLeader", "ConsistencyLevel"}
     return hidden
 
 
 def is_about_servers(item: Any) -> bool:
-    """We have three servers, and Consul has one."""
+    """Returns true for entries that describe a server. These differ because we run three servers and Consul one."""
     return isinstance(item, dict) and item.get("Node") in ("n1", "n2", "n3")
 
 
 def name_of(item: Any) -> str:
-    """Of a tag, a session, a check or an instance."""
+    """Returns the name or ID of a tag, session, check or service instance."""
     return str(item if isinstance(item, str) else item.get("ID") or item.get("CheckID") or item["Service"]["ID"])
 
 
 class Side:
-    """A connection to one of the compared agents. It replaces ids and indexes by what both sides have in common."""
+    """A connection to one of the compared agents. It normalizes IDs and indexes so that they can be compared."""
 
     def __init__(self, address: str, *members: str) -> None:
         self.members = members
         self.connection = http.client.HTTPConnection(address, timeout=60)
         self.ids: dict[str, str] = {}
         self.sessions = 0
-        # An index from between each write and the next.
+        # Marker indexes, with one recorded between each pair of consecutive writes.
         self.marks: list[int] = []
         self.mark()
 
     def resolved(self, value: Any) -> Any:
-        """Replaces the placeholders in a part of a request."""
+        """Substitutes the placeholders in part of a request."""
         return json.loads(re.sub(r"\$\w+\$", lambda it: self.ids[it[0]], json.dumps(value, default=self.index)))
 
     def send(self, request: Request) -> tuple[http.client.HTTPResponse, Any]:
@@ -116,13 +116,13 @@ class Side:
         self.marks.append(self.modify_index({"KV": op}))
 
     def write_at(self, index: int) -> str:
-        """Names the write that has made this index."""
+        """Returns a label for the write that produced this index."""
         return f"write {bisect.bisect(self.marks, index)}" if index else "none"
 
     def run(self, request: Request) -> tuple[Json, int]:
-        """Returns the comparable parts of the response, and its `X-Consul-Index` or 0."""
+        """Sends a request. Returns the comparable parts of the response, and its `X-Consul-Index` (0 if absent)."""
         for member in self.members if "stale" in request.params else ():
-            # A linearizable read lets the member catch up.
+            # A linearizable read forces the member to catch up.
             call(member, "GET", "kv/compare-mark")
         response, body = self.send(request)
         if response.status == 200 and request.path == "session/create":
@@ -136,12 +136,12 @@ class Side:
         if isinstance(body, str) and response.status != 200:
             body = " ".join(READ_BY_CLIENTS.findall(body.removeprefix("rpc error making call: ")))
         elif "passing" in request.params:
-            # Consul's filter changes the order.
+            # Consul's filter reorders the results.
             body.sort(key=lambda it: (it["Node"]["Node"], name_of(it)))
         return self.normalized({"status": response.status, **headers, "body": body}, request.path), index
 
     def headers(self, request: Request, response: http.client.HTTPResponse, body: Any) -> Json:
-        """Which headers are there, and what the index stands for where Consul defines that."""
+        """Returns the headers that are present, and the meaning of the index where Consul specifies it."""
         headers: Json = {name: True for name in HEADERS if response.getheader(name)}
         index = int(response.getheader("X-Consul-Index", 0))
         if request.path == "event/list":
@@ -155,9 +155,9 @@ class Side:
         if isinstance(value, list):
             items = [self.normalized(it, path) for it in value if not is_about_servers(it)]
             if field == "Errors":
-                # If a lock delay fails a transaction, Consul reports no other error.
+                # If a transaction fails because of a lock delay, Consul does not report any other errors.
                 return [item for item, it in zip(items, value) if "lock delay" in it["What"]] or items
-            # Consul has these in the order of random ids or of a hash table.
+            # Consul returns these in random ID order or hash table order.
             is_unordered = path.startswith(("session/", "catalog/services", "agent/health/"))
             return sorted(items, key=name_of) if is_unordered else items
         if isinstance(value, dict):
@@ -168,7 +168,7 @@ class Side:
         return next((name for name, it in self.ids.items() if it == value), value)
 
     def close(self) -> None:
-        """Removes everything but keys and events, whose names belong to one sequence."""
+        """Removes everything except keys and events, whose names are unique to each sequence."""
         paths = [f"session/destroy/{it['ID']}" for it in self.get("session/list")]
         paths += [f"agent/check/deregister/{it}" for it in self.get("agent/checks")]
         paths += [f"agent/service/deregister/{it}" for it in self.get("agent/services")]
@@ -180,7 +180,7 @@ class Side:
 
 
 def differences(ours: Any, theirs: Any, field: str = "") -> Iterator[tuple[str, str]]:
-    """Yields each field that differs, and its values. Consul's empty fields may also be null or left out."""
+    """Yields each differing field and its values. A field that is empty in Consul may also be null or absent."""
     if isinstance(ours, dict) and isinstance(theirs, dict):
         for key in ["status"] if ours.get("status") != theirs.get("status") else {**ours, **theirs}:
             yield from differences(ours.get(key, "(no such field)"), theirs.get(key), key)
@@ -196,10 +196,10 @@ def is_accepted(path: str, ours: Json, theirs: Json) -> bool:
     return any(re.match(pattern, path) and (*accepted,) == statuses for pattern, *accepted in ACCEPTED_STATUSES)
 
 
-def has_moved_wrongly(reads: dict[str, tuple[Json, int]], request: Request, response: Json, index: int) -> bool:
-    """Whether our index has fallen since the last such read, or has stayed although the result has changed.
+def has_wrong_index(reads: dict[str, tuple[Json, int]], request: Request, response: Json, index: int) -> bool:
+    """Returns true if our index decreased since the last identical read, or stayed the same while the result changed.
 
-    Apart from keys, either server may raise an index without a change, and each does so at other times.
+    Except for keys, either server may increase an index without a change, and they do so at different times.
     """
     name = str((request.path, [it for it in request.params.items() if it[0] not in ("stale", "consistent")]))
     (last_response, last_index), reads[name] = reads.get(name, (response, index)), (response, index)
@@ -207,12 +207,12 @@ def has_moved_wrongly(reads: dict[str, tuple[Json, int]], request: Request, resp
 
 
 def compare_sequence(ours: Side, theirs: Side, requests: Iterable[Request]) -> Iterator[tuple[str, str]]:
-    """Yields the kind and the description of each difference."""
+    """Yields the kind and description of each difference."""
     reads: dict[str, tuple[Json, int]] = {}
     for number, request in enumerate(requests):
         (our, index), (their, _) = ours.run(request), theirs.run(request)
         found = {} if is_accepted(request.path, our, their) else dict(differences(our, their))
-        if index and request.path != "event/list" and has_moved_wrongly(reads, request, our, index):
+        if index and request.path != "event/list" and has_wrong_index(reads, request, our, index):
             found["index"] = f"ours:   {index}"
         endpoint = "kv" if request.path.startswith("kv/") else "/".join(request.path.split("/")[:2])
         for field, values in found.items():
@@ -220,7 +220,7 @@ def compare_sequence(ours: Side, theirs: Side, requests: Iterable[Request]) -> I
 
 
 def compare_outputs(ours: Side, theirs: Side) -> None:
-    """Waits until our catalog has the outputs that Consul's agent has."""
+    """Waits until the check outputs in our catalog match those of the Consul agent."""
     outputs = lambda checks: {it["CheckID"]: it["Output"] for it in checks if it["Type"] == "ttl"}
     expected = outputs(theirs.get("agent/checks").values())
     wait_for(f"the outputs {expected}", lambda: outputs(ours.get(f"health/node/{HOST}")) == expected, 60)
@@ -234,7 +234,7 @@ def compare(servers: Servers, their_address: str) -> None:
             generated = (generator.request(min(ours.sessions, theirs.sessions)) for _ in range(STEPS))
             for kind, description in compare_sequence(ours, theirs, generated if seed else MALFORMED):
                 found[kind].append(f"seed {seed}, {description}")
-                # What follows the first difference of a random sequence may be its consequence.
+                # Stop at the first difference in a random sequence, since it may cause later ones.
                 if seed:
                     break
             else:

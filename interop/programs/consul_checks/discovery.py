@@ -1,4 +1,4 @@
-"""Prometheus finds its targets in the catalog, and follows changes while the leader is killed."""
+"""Tests that Prometheus discovers its targets in the catalog and tracks changes while the leader is killed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LABELS = {"service_id": "id", "service_metadata_zone": "zone", "node": "node", "
 
 
 def start(servers: Servers) -> str:
-    """Starts Prometheus, and returns its URL."""
+    """Starts Prometheus and returns its URL."""
     lab, address = servers.lab, f"127.0.0.1:{free_port()}"
     job = {
         "job_name": "discovered",
@@ -47,7 +47,7 @@ def test(servers: Servers) -> None:
         Instance(servers, "shop", 3)
         url = start(servers)
         wait_for_targets(url, first, second)
-    with step("leader killed: Prometheus follows a new service and a deregistration, and no request of it fails"):
+    with step("leader killed: Prometheus sees a new service and a deregistration, without any failed requests"):
         with servers.leader_killed():
             third = Instance(servers, "billing", 1, **settings)
             first.deregister()

@@ -1,8 +1,9 @@
-"""Patroni manages two PostgreSQL servers, and there are never two that accept writes.
+"""Tests that two PostgreSQL servers managed by Patroni never accept writes at the same time.
 
-Each runs on a host of its own, with a client that writes to it from there. Two things would hide a lock that expires
-early, and are avoided: a replica is not promoted while it reaches the primary's Patroni, so each Patroni listens only
-on its loopback; and a synchronous primary stops committing when its replica is promoted.
+Each server runs on its own host, along with a client that writes to it. The setup avoids two safeguards that would mask
+a lock that expires too early. First, a replica is not promoted while it can reach the primary's Patroni, so each
+Patroni only listens on loopback. Second, a synchronous primary stops committing when its replica is promoted, so
+replication is asynchronous.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from patroni import SCOPE, postgres_programs
 from .machines import Host
 from .servers import Servers
 
-# Patroni's defaults. It asks for a session of half its `ttl`, because a session lives twice its TTL. A primary that is
-# cut off goes on committing for `loop_wait` + `retry_timeout`, which is longer than the TTL of the session.
+# The Patroni defaults. Patroni requests a session TTL of half its `ttl`, because a session lasts for twice its TTL. A
+# partitioned primary keeps committing for `loop_wait` + `retry_timeout`, which is longer than the session TTL.
 TIMES = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
 
 
@@ -33,12 +34,12 @@ def install(lab: Lab) -> None:
 
 
 class Database(patroni.Server):
-    """One Patroni with its PostgreSQL on a host, and a client that tries to write to it all the time."""
+    """A Patroni and PostgreSQL server on one host, with a client that continuously tries to write to it."""
 
     def __init__(self, servers: Servers, number: int) -> None:
         self.host = Host(servers, number)
         super().__init__(servers.cluster, f"pg{number}")
-        # When each successful write began and ended.
+        # The start and end time of each successful write.
         self.commits: list[tuple[float, float]] = []
         self.done = threading.Event()
         threading.Thread(target=self.write, daemon=True).start()
@@ -53,7 +54,7 @@ class Database(patroni.Server):
             "connect_address": f"{self.host.address}:{self.port}",
             "pg_hba": ["host all all all trust", "host replication all all trust"],
         }
-        # Logs every request.
+        # Log every request.
         settings["log"] = {"loggers": {"urllib3": "DEBUG"}}
         return settings
 
@@ -71,7 +72,7 @@ class Database(patroni.Server):
         while not self.done.wait(0.3):
             began = time.monotonic()
             with contextlib.suppress(Failure, subprocess.TimeoutExpired):
-                # Only a primary can assign an id to a transaction.
+                # Only a primary can assign a transaction ID.
                 self.sql("SELECT txid_current()")
                 self.commits.append((began, time.monotonic()))
 
@@ -80,7 +81,8 @@ class Database(patroni.Server):
         wait_for(f"commits on {self.name}", lambda: len(self.commits) >= count + 3)
 
     def wait_for_renewal(self) -> None:
-        """Returns right after a renewal of the session, when a primary that loses its store will go on for longest."""
+        """Returns right after a session renewal. A primary that is partitioned at this point keeps writing the longest.
+        """
         renewals = lambda: self.process.output().count("PUT /v1/session/renew/") if self.process else 0
         before = renewals()
         wait_for("a renewal", lambda: renewals() > before)
@@ -88,7 +90,7 @@ class Database(patroni.Server):
 
 
 def wait_for_roles(servers: Servers, primary: Database, replica: Database) -> None:
-    """Waits until the replica streams, and each is the one healthy instance with the tag of its role."""
+    """Waits until the replica is streaming, and each server is the only healthy instance tagged with its role."""
     streaming = "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'"
     wait_for(f"{replica.name} to stream", lambda: primary.sql(streaming) == replica.name)
     ports = lambda tag: [it["Service"]["Port"] for it in servers.get(f"health/service/{SCOPE}?passing&tag={tag}")]
@@ -96,12 +98,13 @@ def wait_for_roles(servers: Servers, primary: Database, replica: Database) -> No
 
 
 def fail_over(old: Database, new: Database) -> None:
-    """Waits until `new` has taken over from `old`, which has lost its store, and checks that no writes overlap."""
+    """Waits until `new` takes over from `old`, which has lost its store, and checks that their writes do not overlap.
+    """
     known = len(new.commits)
     new.wait_for_commits()
     wait_for(f"{old.name} to be a replica", lambda: old.sql("SELECT pg_is_in_recovery()") == "t")
     gap = new.commits[known][1] - old.commits[-1][0]
-    check(gap > 0, f"both servers have accepted writes for {-gap:.1f} s")
+    check(gap > 0, f"both servers accepted writes for {-gap:.1f} s")
     print(f"        {gap:.0f} s between the last write on {old.name} and the first on {new.name}")
 
 
@@ -116,7 +119,7 @@ def scenario(servers: Servers, first: Database, second: Database) -> None:
         session = lock()
         with servers.leader_killed():
             servers.outlast_session(TIMES["ttl"] // 2)
-            check(lock() == session and not second.commits, "the lock has moved")
+            check(lock() == session and not second.commits, "the lock moved")
             first.wait_for_commits()
     with step("primary's host cut off: it stops writing before the replica is promoted"):
         first.wait_for_renewal()
@@ -129,7 +132,7 @@ def scenario(servers: Servers, first: Database, second: Database) -> None:
         second.wait_for_renewal()
         second.host.agent.process.signal(signal.SIGSTOP)
         fail_over(second, first)
-    with step("the agent goes on, and the catalog has the new roles"):
+    with step("the agent resumes, and the catalog has the new roles"):
         second.host.agent.process.signal(signal.SIGCONT)
         wait_for_roles(servers, first, second)
     with step("primary's host cut off and leader killed: it stops writing before the replica is promoted"):
@@ -137,7 +140,7 @@ def scenario(servers: Servers, first: Database, second: Database) -> None:
         first.host.cut_off()
         with servers.leader_killed():
             fail_over(first, second)
-    with step("the two servers have never accepted writes in turns, apart from those three failovers"):
+    with step("the writer only changed during those three failovers"):
         writers = [name for _, name in sorted((end, it.name) for it in (first, second) for _, end in it.commits)]
         terms = [name for name, _ in itertools.groupby(writers)]
         check(terms == [first.name, second.name] * 2, f"writes were accepted by {terms}")
@@ -151,6 +154,6 @@ def test(servers: Servers) -> None:
     finally:
         for database in databases:
             database.done.set()
-            # PostgreSQL is no descendant of Patroni.
+            # PostgreSQL is not a child process of Patroni, so it must be stopped separately.
             with contextlib.suppress(Failure):
                 database.crash()

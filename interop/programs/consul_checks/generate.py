@@ -1,15 +1,17 @@
-"""Generates random requests on a few keys, nodes, services and checks, so that they often meet what exists.
+"""Generates random requests over a small set of keys, nodes, services and checks, so that they often collide.
 
-No timer ends during a sequence. The requests avoid these accepted differences:
-- An agent undoes what others write to its node in the catalog, ours sooner than Consul's. So only `/v1/agent` changes
-  `HOST`, and the catalog and transactions change `NODES`.
-- Consul's checks keep the old name and tags of a changed service. So a sequence either changes these or has checks
-  of services.
-- Consul's transactions report success when they drop a service or a check whose node or service is missing, drop the
-  tagged addresses of a service, and report an index that a key does not have if its value stays the same.
-  One that fails also leaves the lock delay of a session that it would have ended; no seed in use meets that.
-- Consul raises the index of a service whose empty `Meta` is left out, and keeps that of a check whose TTL changes.
-- Consul adds `serfHealth` to a session's `Checks` unless they are empty. Here the list means what `NodeChecks` means.
+No timers expire during a sequence. The requests avoid the following known differences:
+- An agent reverts changes that others make to its node in the catalog, and ours does so sooner than Consul's.
+  Therefore, `HOST` is only modified through `/v1/agent`, while catalog requests and transactions only modify `NODES`.
+- Consul's checks keep the old name and tags of a modified service. Therefore, a sequence either modifies names and tags
+  or uses service checks, but not both.
+- Consul's transactions report success when they drop a service or check whose node or service is missing. They also
+  drop a service's tagged addresses, and report an incorrect index for a key whose value is unchanged. A failed
+  transaction also leaves behind the lock delay of a session that it would have ended, but none of the seeds trigger
+  this.
+- Consul increases the index of a service if its empty `Meta` is omitted, and does not increase the index of a check
+  whose TTL changes.
+- Consul adds `serfHealth` to a session's `Checks` unless the list is empty. We treat the list like `NodeChecks`.
 """
 
 from __future__ import annotations
@@ -26,11 +28,11 @@ Json = dict[str, Any]
 NODES = ["alpha", "beta"]
 SERVICES, SERVICE_IDS, TAGS = ["web", "db"], ["web", "web-2", "db/1"], ["v1", "v2", "Main"]
 CHECK_IDS, STATUSES = ["disk", "load"], ["passing", "passing", "warning", "critical"]
-# Only `MIXED` gets both locks and plain writes.
+# `MIXED` is the only key that receives both locks and plain writes.
 MIXED = "a/mixed"
 KEYS, LOCKS = ["a", "a/b", "a/b/c", "a/", "é :?", MIXED], ["lock", "a/lock", MIXED]
 PREFIXES = ["", "a", "a/", "a/b", "z"]
-# The terms of filters for each kind of entry. `{}` stands for the prefix of its selectors.
+# Filter terms for each kind of entry. `{}` is a placeholder for the selector prefix.
 NODE_TERMS = ["{}Node == alpha", '{}Node matches "^[bl]"', '{}Address != "10.0.0.1"', "wan in {}TaggedAddresses"]
 META_TERMS = ["{}Meta.rack == 1", "rack not in {}Meta", "{}Meta is empty"]
 SERVICE_TERMS = ["v1 in {}Tags", "{}Tags is not empty", "{}Port == 80", "{}Meta.version != 1", "{}ID != web"]
@@ -40,7 +42,7 @@ NO_SESSION = "00000000-1111-2222-3333-444444444444"
 
 
 class Request(NamedTuple):
-    """`$sessionN$` stands for the id of the Nth session. A body that is not `bytes` is sent as JSON."""
+    """A request. `$sessionN$` is a placeholder for the Nth session's ID. Bodies other than `bytes` are sent as JSON."""
 
     method: str
     path: str
@@ -50,7 +52,7 @@ class Request(NamedTuple):
 
 @dataclass
 class Index:
-    """Stands for the `ModifyIndex` of what the operation `get` finds on a server, or 0, plus `offset`."""
+    """A placeholder for the `ModifyIndex` that the `get` operation returns (0 if not found), plus `offset`."""
 
     get: Json
     offset: int
@@ -124,7 +126,7 @@ MALFORMED = [
 
 
 class Generator(random.Random):
-    """The requests of one sequence, with keys below `root`."""
+    """Generates the requests for one sequence, using keys under `root`."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -148,11 +150,11 @@ class Generator(random.Random):
             self.read_agent: 6,
             self.event: 2,
         }
-        # Each sequence has its own emphasis.
+        # Vary the request mix between sequences.
         self.weights = {kind: weight * self.choice([1, 1, 3]) for kind, weight in weights.items()}
 
     def request(self, sessions: int) -> Request:
-        """The next request, when so many sessions have been created."""
+        """Returns the next request, given the number of sessions created so far."""
         self.sessions = sessions
         return self.choices(list(self.weights), list(self.weights.values()))[0]()
 
@@ -160,7 +162,7 @@ class Generator(random.Random):
         return self.random() < probability
 
     def some(self, probability: float = 0.4, /, **choices: list[Any]) -> Json:
-        """Some of these fields, each with one of its values."""
+        """Returns a random subset of the given fields, each with a random choice of its values."""
         return {name: self.choice(values) for name, values in choices.items() if self.chance(probability)}
 
     def key(self, names: list[str]) -> str:
@@ -249,7 +251,7 @@ class Generator(random.Random):
 
     def node(self, name: str, meta: str) -> Json:
         fields = self.some(0.3, TaggedAddresses=[{"wan": "192.0.2.1"}], **{meta: [{"rack": "1"}, {"rack": "2"}]})
-        # A node keeps its id, if it has one.
+        # A node's ID, if it has one, never changes.
         identity = {"ID": NO_SESSION.replace("0", "a")} if name == "alpha" else {}
         return {"Node": name, "Address": self.choice(["10.0.0.1", "10.0.0.1", "example.org"]), **identity, **fields}
 
@@ -291,7 +293,7 @@ class Generator(random.Random):
         return self.choice(["{}", "({})", "not ({})"]).format(both)
 
     def filter(self, *groups: tuple[str, list[str]]) -> Json:
-        """Sometimes a filter of these terms, each list with its prefix."""
+        """Randomly returns either no filter or one built from the given (prefix, terms) groups."""
         terms = [term.format(prefix) for prefix, terms in groups for term in terms]
         return self.some(filter=[self.expression(terms, 2)])
 

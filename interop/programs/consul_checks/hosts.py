@@ -1,4 +1,4 @@
-"""Two hosts define the same service in files, one in JSON and one in HCL, and then fail, return and leave."""
+"""Tests two hosts that define the same service, one in JSON and one in HCL, as they fail, recover and leave."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .instances import web_server
 from .machines import Host
 from .servers import Servers
 
-# The script prints the file `status` in the agent's configuration directory, and exits with that number.
+# A health check script that prints the number in the `status` file and uses it as its exit code.
 SCRIPT = "read code < {}/status; echo status $code; exit $code"
 CHECK_URL = "http://127.0.0.1:8500/v1/agent/check/register"
 WEB_HCL = """
@@ -43,7 +43,7 @@ def start_host(servers: Servers, number: int) -> Host:
 
 
 def start_web(host: Host) -> Process:
-    """It listens only on the host's loopback."""
+    """Starts a web server that only listens on the host's loopback interface."""
     return host.lab.start(f"{host.name}-web", [*host.enter, *web_server(host.lab, f"{host.name}-web", 8080)])
 
 
@@ -56,14 +56,14 @@ def wait_until_equal(what: str, probe: Callable[[], object], expected: object) -
     wait_for(f"{what} to be {expected}", is_equal)
 
 
-def wait_for_dns(asker: Host, service: str, *hosts: Host) -> None:
+def wait_for_dns(observer: Host, service: str, *hosts: Host) -> None:
     addresses = [host.address for host in hosts]
-    wait_until_equal(f"{service} in {asker.name}'s DNS", lambda: asker.resolve(f"{service}.service.consul"), addresses)
+    wait_until_equal(f"{service} in {observer.name}'s DNS", lambda: observer.resolve(f"{service}.service.consul"), addresses)
 
 
-def wait_for_member(asker: Host, host: Host, status: str | None) -> None:
+def wait_for_member(observer: Host, host: Host, status: str | None) -> None:
     def row() -> list[str] | None:
-        rows = map(str.split, asker.consul("members").splitlines())
+        rows = map(str.split, observer.consul("members").splitlines())
         return next(([it[1].partition(":")[0], *it[2:4]] for it in rows if it[0] == host.name), None)
 
     wait_until_equal(f"the member {host.name}", row, status and [host.address, status, "client"])
@@ -94,7 +94,7 @@ def reload(servers: Servers, host: Host) -> None:
     file.write_text('service {\n  name = "mail"\n  port = = 26\n}\n')
     host.consul.fails("reload", "mail.hcl:3")
     host.consul("maint -disable -service=mail")
-    check(ports() == [25], f"a broken file has changed the ports to {ports()}")
+    check(ports() == [25], f"an invalid file changed the ports to {ports()}")
     file.write_text('service {\n  name = "mail"\n  port = 587\n}\n')
     host.agent.process.child.send_signal(signal.SIGHUP)
     wait_until_equal("the ports", ports, [587])
@@ -125,7 +125,7 @@ def partition(first: Host, second: Host) -> None:
     first.cut_off()
     wait_for_dns(second, "web", second)
     wait_for_member(second, first, "failed")
-    check(second.address in first.resolve("web.service.consul"), "the agent has forgotten its last answer")
+    check(second.address in first.resolve("web.service.consul"), "the agent did not serve its cached DNS response")
     first.consul("services register -name=queue")
     first.consul("services deregister -id=old")
     first.reconnect()
@@ -138,7 +138,7 @@ def partition(first: Host, second: Host) -> None:
 def leave(servers: Servers, first: Host, second: Host) -> None:
     first.consul("leave")
     wait_for("the agent to end", lambda: not first.agent.process.is_running())
-    check(first.agent.process.child.returncode == 0, f"the agent has failed:\n{first.agent.process.output()}")
+    check(first.agent.process.child.returncode == 0, f"the agent failed:\n{first.agent.process.output()}")
     wait_for_member(second, first, "left")
     check(nodes_of(servers, "web") == [second.name], "the services of the host are still there")
     first.agent.start()
@@ -150,7 +150,7 @@ def force_leave(servers: Servers, first: Host, second: Host) -> None:
     first.agent.process.kill()
     wait_for_member(second, first, "failed")
     check(nodes_of(servers, "web") == [first.name, second.name], "the services of a failed host are gone")
-    # The kernel may still resend a heartbeat from the time when the host was cut off, which would enroll it again.
+    # The kernel may still retransmit a heartbeat from when the host was partitioned, which would register it again.
     wait_for("the host's last packets", lambda: not run(*first.enter, "ss", "--no-header", "--tcp", "state", "fin-wait-1"))
     wait_for_member(second, first, "failed")
     second.consul(f"force-leave {first.name}")
@@ -178,7 +178,7 @@ def test(servers: Servers) -> None:
         for host in (first, second):
             wait_for_dns(host, "web", first, second)
         first.consul.prints("catalog nodes -filter=Meta.rack==2", r"^Node .*\nhost2 .* 10\.0\.0\.2 +dc1$")
-    with step("leader killed: scripts from both files set status and output; the API refuses a script"):
+    with step("leader killed: scripts from both files set status and output; the API rejects a script"):
         with servers.leader_killed():
             scripts(servers, first, second)
     with step("consul reload and SIGHUP add, change and remove a service; a broken file changes nothing"):
@@ -187,13 +187,13 @@ def test(servers: Servers) -> None:
         web.kill()
         wait_for_dns(first, "web", second)
         start_web(first)
-    with step("an agent keeps its services over a restart, and undoes what others write to its node"):
+    with step("an agent keeps its services across a restart, and reverts changes that others make to its node"):
         ownership(servers, first, second)
-    with step("a host that is cut off leaves DNS, keeps its last answers, and its changes arrive when it returns"):
+    with step("a partitioned host is removed from DNS, serves cached responses, and syncs when it reconnects"):
         partition(first, second)
     with step("consul leave removes a host, and it can join again"):
         leave(servers, first, second)
     with step("consul force-leave removes a dead host, and -prune its entry in consul members"):
         force_leave(servers, first, second)
-    with step("an agent that starts while its host is cut off takes registrations, which arrive when it returns"):
+    with step("an agent that starts while partitioned accepts registrations, and syncs them when it reconnects"):
         start_alone(first, second)

@@ -1,4 +1,4 @@
-"""A small web server that is registered as an instance of a service."""
+"""Runs a small web server and registers it as a service instance."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .servers import Servers
 
 
 def web_server(lab: Lab, name: str, port: int) -> list[str | Path]:
-    """The command of a web server that responds to `/` with `name`, and to `/metrics` with one sample."""
+    """Returns the command for a web server that serves `name` at `/` and a single sample at `/metrics`."""
     root = lab.directory / name
     root.mkdir(exist_ok=True)
     (root / "index.html").write_text(name)
@@ -20,7 +20,7 @@ def web_server(lab: Lab, name: str, port: int) -> list[str | Path]:
 
 
 class Instance:
-    """A running web server with the id `SERVICE-NUMBER` and an HTTP check. `fields` are added to its registration."""
+    """A running web server with the ID `SERVICE-NUMBER` and an HTTP check. `fields` are added to its registration."""
 
     def __init__(self, servers: Servers, service: str, number: int, **fields: object) -> None:
         self.servers, self.name, self.port = servers, f"{service}-{number}", free_port()

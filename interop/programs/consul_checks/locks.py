@@ -1,6 +1,7 @@
-"""The host of a job under `consul lock` is cut off or frozen, while another host waits for the lock.
+"""Partitions or pauses a host that runs a job under `consul lock`, while another host waits for the lock.
 
-Each host runs the same with a real Consul at the same time, so that one fault shows how soon each gives up the lock.
+Each host runs the same job against a real Consul at the same time, so that a single fault shows how quickly each system
+releases the lock.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from .tools import Consul
 
 
 class Job:
-    """A `consul lock` with its default settings, whose job writes the time to a file again and again."""
+    """A `consul lock` command with default settings, whose job repeatedly appends the current time to a file."""
 
     def __init__(self, consul: Consul, key: str, name: str) -> None:
         self.file = consul.lab.directory / f"{name}.times"
@@ -30,7 +31,7 @@ class Job:
 
 
 class Contest:
-    """A job that holds a lock and one that waits for it. `address` is an agent that no fault touches."""
+    """One job that holds a lock and one that waits for it. `address` is an agent that is not affected by any fault."""
 
     def __init__(self, name: str, address: str, holder: Consul, waiter: Consul) -> None:
         self.address, self.key = address, f"locks/{name}"
@@ -48,18 +49,18 @@ class Contest:
     def current_session(self) -> str | None:
         return call(self.address, "GET", f"kv/{self.key}/.lock")[0].get("Session")
 
-    def has_passed_on(self) -> bool:
+    def has_new_holder(self) -> bool:
         if not self.lost_at and self.current_session() != self.session:
             self.lost_at = time.time()
         return bool(self.lost_at and self.waiter.times())
 
     def delays(self, since: float) -> tuple[float, float]:
-        """The seconds until the session had ended, and until the next job began."""
+        """Returns the seconds from `since` until the session ended, and until the next job started."""
         return (self.lost_at or since) - since, self.waiter.times()[0] - since
 
 
 class Site:
-    """A host with our agent and with Consul's."""
+    """A host that runs both our agent and a Consul agent."""
 
     def __init__(self, servers: Servers, real_server: RealAgent, number: int) -> None:
         self.host = host = Host(servers, number)
@@ -72,19 +73,19 @@ def signal_all(number: signal.Signals, *processes: Process) -> None:
         process.signal(number)
 
 
-def wait_for_handover(ours: Contest, theirs: Contest) -> None:
-    """Waits until both locks have passed on after a fault that has just begun, and checks that ours was not sooner."""
+def wait_for_new_holders(ours: Contest, theirs: Contest) -> None:
+    """Waits until both locks have a new holder after a fault, and checks that ours was not released sooner."""
     began = time.time()
-    wait_for("the locks to pass on", lambda: all([ours.has_passed_on(), theirs.has_passed_on()]))
+    wait_for("the locks to be released", lambda: all([ours.has_new_holder(), theirs.has_new_holder()]))
     for name, contest in {"ours": ours, "Consul": theirs}.items():
         print("        {}: session ended after {:.0f} s, next job after {:.0f} s".format(name, *contest.delays(began)))
-    check(all(our >= their for our, their in zip(ours.delays(began), theirs.delays(began))), "ours was sooner")
+    check(all(our >= their for our, their in zip(ours.delays(began), theirs.delays(began))), "our lock was released sooner than Consul's")
 
 
 def wait_for_loss(contest: Contest) -> None:
     wait_for("the old holder to stop", lambda: not contest.holder.process.is_running())
-    check("Lock lost" in contest.holder.process.output(), f"the old holder says:\n{contest.holder.process.output()}")
-    check(contest.waiter.process.is_running(), f"the new holder has ended:\n{contest.waiter.process.output()}")
+    check("Lock lost" in contest.holder.process.output(), f"the old holder printed:\n{contest.holder.process.output()}")
+    check(contest.waiter.process.is_running(), f"the new holder ended:\n{contest.waiter.process.output()}")
 
 
 def pause(servers: Servers, host: Host, contest: Contest) -> None:
@@ -93,25 +94,25 @@ def pause(servers: Servers, host: Host, contest: Contest) -> None:
     wait_for("serfHealth to fail", lambda: status() == "critical")
     signal_all(signal.SIGCONT, host.agent.process, contest.holder.process)
     wait_for("serfHealth to pass", lambda: status() == "passing")
-    check(contest.current_session() == contest.session and contest.holder.process.is_running(), "the lock is lost")
+    check(contest.current_session() == contest.session and contest.holder.process.is_running(), "the lock was lost")
 
 
 def freeze(site: Site, ours: Contest, theirs: Contest) -> None:
-    """No lock can keep a job from running for a moment when it is thawed, so only its end is checked."""
+    """No lock can stop a paused job from running briefly after it resumes, so this only checks that the job exits."""
     processes = site.host.agent.process, site.real.process, ours.holder.process, theirs.holder.process
     signal_all(signal.SIGSTOP, *processes)
-    wait_for_handover(ours, theirs)
+    wait_for_new_holders(ours, theirs)
     session, thawed = ours.current_session(), time.time()
     signal_all(signal.SIGCONT, *processes)
     wait_for_loss(ours)
     print(f"        the old job ran for {max(0, ours.holder.times()[-1] - thawed):.1f} s after the thaw")
-    check(ours.current_session() == session, "the old holder has disturbed the new one")
+    check(ours.current_session() == session, "the old holder disturbed the new one")
 
 
 def cut_off(site: Site, ours: Contest, theirs: Contest) -> None:
     site.host.cut_off()
     began = time.time()
-    wait_for_handover(ours, theirs)
+    wait_for_new_holders(ours, theirs)
     wait_for_loss(ours)
     wait_for("Consul's old holder to stop", lambda: not theirs.holder.process.is_running())
     for name, contest in {"ours": ours, "Consul": theirs}.items():
@@ -131,9 +132,9 @@ def test(servers: Servers) -> None:
     with step("consul lock, host frozen until serfHealth fails: the job keeps its lock"):
         ours, theirs = contests("frozen", frozen)
         pause(servers, frozen.host, ours)
-    with step("consul lock, host frozen: the lock passes on no sooner than in Consul; the old job ends at the thaw"):
+    with step("consul lock, host frozen: the lock is released no sooner than in Consul; the old job ends at the thaw"):
         freeze(frozen, ours, theirs)
-    with step("consul lock, host cut off: the lock passes on no sooner than in Consul, after the old job has ended"):
+    with step("consul lock, host cut off: the lock is released no sooner than in Consul, after the old job has ended"):
         cut_off(isolated, *contests("cut-off", isolated))
-    with step("consul lock, host cut off with a member that its agent still reaches: the same"):
+    with step("consul lock, host cut off along with a member that its agent can still reach: same result"):
         cut_off(with_member, *contests("minority", with_member))

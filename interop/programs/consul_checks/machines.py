@@ -1,7 +1,7 @@
-"""Hosts with a network namespace and an agent each, which can be cut off and frozen.
+"""Provides hosts that each have their own network namespace and agent, and can be partitioned and paused.
 
-The hosts are machines of `tests/machines.sh`. Two members run beside them, at addresses of the bridge, and the third on
-the machine `WITH_MEMBER`.
+The hosts are the machines created by `tests/machines.sh`. Two members listen on bridge addresses outside the machines,
+and the third runs on the machine `WITH_MEMBER`.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ BRIDGE, WITH_MEMBER = ("10.0.0.251", "10.0.0.252"), 4
 
 
 def exist() -> bool:
-    """Whether this process runs among the machines."""
+    """Returns true if this process is running inside `tests/machines.sh`."""
     return "MACHINES" in os.environ
 
 
 def enter(number: int) -> list[str]:
-    """The prefix of a command that runs in a machine's network."""
+    """Returns the command prefix for running a command in a machine's network namespace."""
     return ["nsenter", f"--net=/run/netns/n{number}"]
 
 
 def run_part(lab: Lab, name: str) -> None:
-    """Runs the test again among the machines, with only this part."""
+    """Re-executes this test inside `tests/machines.sh`, running only the given part."""
     harness.apt_install({"iproute2": "/usr/sbin/ip", "bind9-dnsutils": "dig", "curl": "curl"})
     program(lab, "consul")
     again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], lab.trimaran, f"--only={name}"]
-    check(subprocess.run(again).returncode == 0, f"the part `{name}` has failed")
+    check(subprocess.run(again).returncode == 0, f"the part `{name}` failed")
 
 
 def start_servers(lab: Lab, *flags: str) -> Servers:
@@ -47,7 +47,7 @@ def start_servers(lab: Lab, *flags: str) -> Servers:
 
 
 class Host:
-    """A machine whose agent has the default ports. It starts with `files` in its configuration directory."""
+    """A machine whose agent uses the default ports. `files` are written to the agent's configuration directory."""
 
     def __init__(self, servers: Servers, number: int, files: dict[str, str] | None = None) -> None:
         self.lab, self.name, self.address = servers.lab, f"host{number}", f"10.0.0.{number}"
@@ -59,7 +59,7 @@ class Host:
         self.agent.start()
 
     def cut_off(self) -> None:
-        """Drops all packets from and to the host. It gets no error, not even one from ARP, so only timeouts tell it."""
+        """Silently drops all packets to and from the host. ARP is disabled too, so the host only sees timeouts."""
         run(*self.enter, "ip", "link", "set", "eth0", "arp", "off")
         run("ip", "link", "set", self.link, "nomaster")
 
@@ -68,5 +68,5 @@ class Host:
         run(*self.enter, "ip", "link", "set", "eth0", "arp", "on")
 
     def resolve(self, name: str) -> list[str]:
-        """The addresses that its agent's DNS has for a name."""
+        """Resolves a name through the host's agent and returns the addresses."""
         return sorted(run(*self.enter, "dig", "+short", "@127.0.0.1", "-p", "8600", name).split())

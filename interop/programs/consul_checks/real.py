@@ -1,4 +1,4 @@
-"""Starts a real Consul to compare with: one server, and client agents."""
+"""Starts a real Consul server and client agents to compare against."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .tools import program
 
 
 class RealAgent:
-    """A running agent at the IP address `host`, with Consul's default timing. `enter` is the prefix of its command."""
+    """A running Consul agent on the IP address `host`, with default timing. `enter` is a prefix for its command."""
 
     def __init__(self, lab: Lab, name: str, host: str, enter: Command = (), **settings: object) -> None:
         ports = {kind: free_port() for kind in ("http", "server", "serf_lan")}
@@ -28,7 +28,7 @@ class RealAgent:
         configuration.write_text(json.dumps(settings))
         command = [*enter, program(lab, "consul"), "agent", f"-config-file={configuration}"]
         self.process = lab.start(f"real-{name}", command)
-        # The server registers the node, and then the agent completes it.
+        # The server registers the node first, and the agent then fills in its details.
         node = lambda: (call(self.address, "GET", f"catalog/node/{name}") or {}).get("Node", {})
         wait_for(f"Consul's {name}", lambda: node().get("TaggedAddresses") and self.is_alive(name))
 
@@ -37,5 +37,5 @@ class RealAgent:
 
 
 def start_real_server(lab: Lab, host: str) -> RealAgent:
-    """It has the name of our first member."""
+    """Starts a Consul server with the same name as our first member."""
     return RealAgent(lab, "n1", host, server=True, bootstrap=True)

@@ -1,4 +1,4 @@
-"""Starts our cluster with its listeners for Consul's clients and the agents of hosts."""
+"""Starts a Trimaran cluster with Consul listeners, and agents for the hosts."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import Any
 
 from harness import Cluster, Command, Failure, Lab, Member, Process, check, free_port, wait_for
 
-# The node of the host on which the test itself runs, and its settings.
+# The node name and settings of the host that the test itself runs on.
 HOST = "local"
 HOST_SETTINGS = {"node_id": "11111111-2222-3333-4444-555555555555", "node_meta": {"rack": "1"}}
 
 
 def call(address: str, method: str, path: str, body: object = None) -> Any:
-    """Sends a request to `/v1/PATH`, with `body` as JSON. Returns the JSON of the response, if it has any."""
+    """Sends a request to `/v1/PATH` with `body` as JSON. Returns the JSON response, or `None` if it is empty."""
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://{address}/v1/{path}", data, method=method)
     try:
@@ -28,7 +28,7 @@ def call(address: str, method: str, path: str, body: object = None) -> Any:
 
 
 class Agent:
-    """The agent of a host, with its configuration in the directory `files`. `enter` is the prefix of its command."""
+    """A host's agent, configured from the directory `files`. `enter` is a prefix for its command."""
 
     process: Process
 
@@ -44,15 +44,15 @@ class Agent:
         return self.starts > 0 and self.process.is_running()
 
     def start(self) -> None:
-        """Starts it, and waits until it listens."""
+        """Starts the agent and waits until it is listening."""
         self.process, self.starts = self.cluster.lab.start(self.name, self.command), self.starts + 1
         listens = lambda: self.process.output().count(" is listening on ") == self.starts
         wait_for(f"the agent of {self.name}", lambda: listens() or not self.is_running())
-        check(self.is_running(), f"the agent of {self.name} has ended:\n{self.process.output()}")
+        check(self.is_running(), f"the agent of {self.name} ended:\n{self.process.output()}")
 
 
 class Servers:
-    """Three members that serve Consul's API, and the agent of `HOST` with its listeners at `address` and `dns`.
+    """Three members that serve the Consul API, plus the agent for `HOST`, which listens on `address` and `dns`.
 
     `http` maps each member to the `HOST:PORT` of its listener. `hosts` are the members' IP addresses.
     """
@@ -72,12 +72,12 @@ class Servers:
         (self.agent.files / "node.json").write_text(json.dumps(HOST_SETTINGS))
 
     def start(self) -> None:
-        """Starts the members that are not running and the agent, and waits until all serve requests."""
+        """Starts the agent and any members that are not running, and waits until all of them serve requests."""
         self.cluster.start()
         if not self.agent.is_running():
             self.agent.start()
         for address in (*self.http.values(), self.address):
-            wait_for(f"{address} to serve Consul's clients", lambda it=address: call(it, "GET", "status/leader"))
+            wait_for(f"{address} to serve the Consul API", lambda it=address: call(it, "GET", "status/leader"))
 
     def get(self, path: str) -> Any:
         return call(self.address, "GET", path)
@@ -86,7 +86,7 @@ class Servers:
         return call(self.address, "PUT", path, body)
 
     def leader(self) -> Member:
-        """The leader of the keyspace `consul`, which may differ from the leader of etcd's keyspace."""
+        """Returns the leader of the `consul` keyspace, which may differ from the leader of the etcd keyspace."""
 
         def is_leader(member: Member) -> bool:
             return member.peer_url == f"http://{call(self.http[member], 'GET', 'status/leader')}"
@@ -95,12 +95,12 @@ class Servers:
 
     @contextlib.contextmanager
     def leader_killed(self) -> Iterator[None]:
-        """Sends SIGKILL to the leader, and starts it again after the block."""
+        """Kills the leader with SIGKILL, and restarts it after the block."""
         self.leader().kill()
         yield
         self.start()
 
     def outlast_session(self, ttl_seconds: int) -> None:
-        """Waits until a new session has expired: so has every older one with this TTL that is not renewed."""
+        """Waits for a new session to expire. By then, every older unrenewed session with this TTL has also expired."""
         session = self.put("session/create", {"TTL": f"{ttl_seconds}s"})["ID"]
         wait_for("a session to expire", lambda: not self.get(f"session/info/{session}"))

@@ -1,4 +1,4 @@
-"""OpenTofu keeps its state and its lock in keys, while the leader is killed."""
+"""Tests OpenTofu's Consul backend, which stores its state and lock in keys, while the leader is killed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ VALUE_BYTES_MAX = 512 * 1024
 
 
 class Project:
-    """A configuration with one resource that holds a text. Its creation lasts until the file `proceed` exists."""
+    """A configuration with one resource that stores a string. Creating it blocks until the file `proceed` exists."""
 
     def __init__(self, servers: Servers) -> None:
         self.directory, self.tofu = servers.lab.directory / "tofu", program(servers.lab, "tofu")
@@ -39,7 +39,7 @@ class Project:
 
     def check_state(self, text: str) -> None:
         [resource] = json.loads(run(*self.command("state pull")))["resources"]
-        check(resource["instances"][0]["attributes"]["output"]["value"] == text, "the state holds another text")
+        check(resource["instances"][0]["attributes"]["output"]["value"] == text, "the state contains the wrong text")
 
     def check_locked(self) -> None:
         done = subprocess.run(self.command("plan -no-color"), capture_output=True, text=True, timeout=120)
@@ -54,16 +54,16 @@ def hold_lock(servers: Servers, project: Project) -> None:
     session = holder()
     with servers.leader_killed():
         project.check_locked()
-        check(holder() == session, "OpenTofu has lost its lock and taken it again")
+        check(holder() == session, "OpenTofu lost and reacquired its lock")
         (project.directory / "proceed").touch()
         wait_for("the apply to end", lambda: not apply.is_running())
-        check(apply.child.returncode == 0, f"the apply has failed:\n{apply.output()}")
+        check(apply.child.returncode == 0, f"the apply failed:\n{apply.output()}")
         project.check_state("small")
 
 
 def split_state(servers: Servers, project: Project) -> None:
     chunks = lambda: [key for key in servers.get(f"kv/{STATE}?keys") if key.startswith(f"{STATE}/tfstate.")]
-    # The state holds the text twice.
+    # The state contains the text twice.
     text = random.Random(0).randbytes(VALUE_BYTES_MAX // 3).hex()
     project.apply(text)
     check(len(chunks()) == 2, f"the state is split into {chunks()}")
@@ -76,7 +76,7 @@ def split_state(servers: Servers, project: Project) -> None:
 
 def test(servers: Servers) -> None:
     project = Project(servers)
-    with step("leader killed during an apply: OpenTofu keeps its lock, refuses a second run and saves its state"):
+    with step("leader killed during an apply: OpenTofu keeps its lock, rejects a second run and saves its state"):
         hold_lock(servers, project)
     with step("OpenTofu splits a state above 512 KiB, and reads and replaces it after the leader is killed"):
         split_state(servers, project)

@@ -1,4 +1,4 @@
-"""Installs Consul and the programs that use it from conda-forge, and HAProxy from Debian, and runs them."""
+"""Installs and runs Consul and its client applications. HAProxy comes from Debian, and the rest from conda-forge."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness import Command, Lab, Process, apt_install, check, run
 
-# Debian has no Consul, and its Prometheus is built without Consul's service discovery.
+# Debian does not package Consul, and builds Prometheus without Consul service discovery.
 PACKAGES = {
     "consul": "consul=1.7.3",
     "prometheus": "prometheus=2.34.0",
@@ -21,7 +21,7 @@ HAPROXY = "/usr/sbin/haproxy"
 
 
 def program(lab: Lab, name: str) -> Path:
-    """Returns the path of a program in `PACKAGES`, after installing it if it does not exist."""
+    """Returns the path to a binary in `PACKAGES`, installing it first if necessary."""
     prefix = lab.installed / PACKAGES[name].replace("=", "-")
     if not (prefix / "bin" / name).exists():
         check(shutil.which("micromamba"), f"micromamba is missing; it installs {name}")
@@ -31,7 +31,7 @@ def program(lab: Lab, name: str) -> Path:
 
 
 class Consul:
-    """The `consul` command, which calls the agent at `address`. `enter` is the prefix of its command."""
+    """Runs the `consul` command against the agent at `address`. `enter` is a prefix for the command."""
 
     def __init__(self, lab: Lab, address: str, enter: Command = (), token: str = "") -> None:
         self.lab, self.address, self.enter = lab, address, enter
@@ -46,19 +46,19 @@ class Consul:
 
     def prints(self, words: str, expected: str) -> None:
         output = self(words)
-        check(re.search(expected, output), f"`consul {words}` prints no `{expected}`:\n{output}")
+        check(re.search(expected, output), f"`consul {words}` did not print `{expected}`:\n{output}")
 
     def fails(self, words: str, expected: str) -> None:
         command, env = [*self.command, *words.split()], {**os.environ, **self.env}
         done = subprocess.run(command, env=env, timeout=120, capture_output=True, text=True)
-        check(done.returncode and expected in done.stderr, f"`consul {words}` does not fail with `{expected}`: {done}")
+        check(done.returncode and expected in done.stderr, f"`consul {words}` did not fail with `{expected}`: {done}")
 
     def start(self, name: str, words: str, *more: str) -> Process:
         return self.lab.start(name, [*self.command, *words.split(), *more], self.env, cwd=self.lab.directory)
 
 
 def start_haproxy(lab: Lab, name: str, settings: str) -> Process:
-    """Starts HAProxy as a single process, after installing it if it does not exist."""
+    """Starts HAProxy as a single process, installing it first if necessary."""
     apt_install({"haproxy": HAPROXY})
     configuration = lab.directory / f"{name}.cfg"
     configuration.write_text(settings)

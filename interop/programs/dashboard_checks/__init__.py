@@ -1,1 +1,1 @@
-"""The parts of `dashboard.py`: a browser, clusters, the checks, the screenshots and the measurement."""
+"""The parts of `dashboard.py`: browser and cluster helpers, checks, screenshots and measurements."""

@@ -1,4 +1,4 @@
-"""Chromium, and tabs that fail a test on any script error, violation of the CSP, or request to another host."""
+"""Chromium helpers. A tab fails the test on any script error, CSP violation, or request to another host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from harness import check
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Request, Route, expect, sync_playwright
 
 FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
-# Names for the loopback address, as an attacker's DNS server would give them.
+# Resolve `*.example` to the loopback address, as an attacker's DNS server would.
 HOSTS = "--host-resolver-rules=MAP *.example 127.0.0.1"
 WIDE, NARROW = {"width": 1440, "height": 900}, {"width": 390, "height": 844}
 DEADLINE_SECONDS = 60
@@ -33,7 +33,7 @@ def launch() -> Iterator[Browser]:
 
 
 class Tab:
-    """A page of the dashboard at `url`, which ends with `/ui/`, in a browser profile of its own."""
+    """A dashboard tab with its own browser profile. `url` must end with `/ui/`."""
 
     def __init__(self, chromium: Browser, url: str, **options: Any) -> None:
         self.url = url
@@ -69,7 +69,7 @@ class Tab:
         self.role("button", name).click()
 
     def type(self, text: str) -> None:
-        """Types where the focus is. A tab moves the focus, and a newline is Enter."""
+        """Types into the focused element. A tab character moves the focus, and a newline presses Enter."""
         for part in re.split(r"(\t)", text):
             if part == "\t":
                 self.page.keyboard.press("Tab")
@@ -88,25 +88,25 @@ class Tab:
         self.page.keyboard.press("Enter")
 
     def copy_command(self, where: str) -> str:
-        """Clicks the button beside the command in this part of the page, and returns the clipboard."""
+        """Clicks the copy button for the command in the given part of the page, and returns the clipboard contents."""
         self.page.locator(where).get_by_role("button", name="Copy the command").click()
         expect(self.page.locator(where).get_by_role("button", name="Copied")).to_be_visible()
         return str(self.page.evaluate("navigator.clipboard.readText()"))
 
     def until(self, what: str, holds: Callable[[], object]) -> None:
-        """Waits for a condition. Unlike `harness.wait_for`, it lets Playwright deliver its events meanwhile."""
+        """Waits for a condition. Unlike `harness.wait_for`, this lets Playwright process events while waiting."""
         deadline = time.monotonic() + DEADLINE_SECONDS
         while not holds():
             check(time.monotonic() < deadline, f"waited {DEADLINE_SECONDS} s for {what}")
             self.page.wait_for_timeout(100)
 
     def wait_for_refreshes(self, count: int) -> None:
-        """Waits until the page has asked for the cluster so many more times."""
+        """Waits until the page has polled the cluster state `count` more times."""
         wanted = self.calls.count("cluster") + count
         self.until(f"{count} refreshes", lambda: self.calls.count("cluster") >= wanted)
 
     def set_hidden(self, is_hidden: bool) -> None:
-        """Tells the page that its tab is in the background. A headless browser shows all tabs."""
+        """Simulates moving the tab to or from the background. In a headless browser, all tabs count as visible."""
         script = """(value) => {
             Object.defineProperty(document, "hidden", { value, configurable: true });
             document.dispatchEvent(new Event("visibilitychange"));
@@ -118,7 +118,7 @@ class Tab:
         check(excess <= 0, f"{self.page.url} is {excess} pixels wider than its window")
 
     def _on_console(self, message: ConsoleMessage) -> None:
-        # Chromium also logs each call that fails, which the tests cause on purpose. It asks for the icon at any time.
+        # Chromium also logs failed API calls, which the tests cause on purpose, and may request the icon at any time.
         is_expected = "/api/" in message.location["url"] or (
             "CONNECTION_REFUSED" in message.text and message.location["url"].endswith("/logo.svg")
         )
@@ -133,7 +133,7 @@ class Tab:
             self.calls.append(request.url.removeprefix(f"{self.url}api/"))
 
     def _serve_working_file(self, route: Route) -> None:
-        """Responds with a file from `DASHBOARD_FILES`, and with the server's own policy."""
+        """Serves a file from `DASHBOARD_FILES`, with the server's real Content Security Policy."""
         file = Path(str(FILES), urllib.parse.urlparse(route.request.url).path.partition("/ui/")[2] or "index.html")
         body, headers = file.read_text(), {"content-type": f"{TYPES[file.suffix]}; charset=utf-8"}
         if file.suffix == ".html":

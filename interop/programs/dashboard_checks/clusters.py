@@ -1,4 +1,4 @@
-"""What the page is opened on: a dev cluster, or a single node."""
+"""Starts the clusters that the dashboard is tested against: a dev cluster or a single node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ROOT_PASSWORD = "correct-horse"
 
 
 class Target:
-    """A cluster as its other clients see it. `url` is that of its page."""
+    """A handle for accessing a cluster as a regular client. `url` is the dashboard URL."""
 
     def __init__(self, lab: Lab, url: str, endpoints: list[str], user: str | None = None) -> None:
         self.lab, self.url, self.endpoints = lab, url, endpoints
@@ -28,7 +28,7 @@ class Target:
         return self.lab.start(words[0], [self.lab.trimaran, *self.options, *words])
 
     def shell(self, line: str) -> str:
-        """Runs a command line that the page has shown."""
+        """Runs a command line that was displayed on the page."""
         return run("bash", "-c", line, env={"PATH": f"{self.lab.bin}:/usr/bin:/bin"}, errors="replace")
 
     def get(self, key: str, *flags: str) -> bytes | None:
@@ -43,7 +43,7 @@ class Target:
         return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
     def put_all(self, pairs: Mapping[bytes, bytes]) -> None:
-        """Writes any bytes to `default`, in a cluster without users."""
+        """Writes arbitrary bytes to `default`. Only works in a cluster without users."""
 
         def text(data: bytes) -> str:
             return base64.b64encode(data).decode()
@@ -55,11 +55,11 @@ class Target:
 
 @contextlib.contextmanager
 def dev(lab: Lab, *flags: str) -> Iterator[Target]:
-    """A dev cluster. It runs in the foreground, so that its processes end with this program."""
-    # With the default directory, the commands that the page shows are as short as a user's.
+    """Starts a dev cluster. It runs in the foreground, so that its processes exit along with this script."""
+    # Use the default directory, so that the displayed commands are as short as a user would see them.
     env = {"XDG_STATE_HOME": str(lab.directory)}
     (lab.logs / "dev.log").unlink(missing_ok=True)
-    # The prompt stops the cluster at the end of its input. A pipe that it has open for writing too has no end.
+    # The dev prompt stops the cluster at end of input. A FIFO that is also open for writing never reaches EOF.
     script = 'rm -f "$0"; mkfifo "$0"; exec "$@" <> "$0"'
     process = lab.start("dev", ["sh", "-c", script, lab.directory / "prompt", lab.trimaran, "dev", *flags], env)
     banner = wait_for("the dev cluster", lambda: "For development only" in process.output() and process.output())
@@ -77,7 +77,7 @@ def dev(lab: Lab, *flags: str) -> Iterator[Target]:
 def node(
     lab: Lab, name: str, *flags: str, has_users: bool = False, has_tls: bool = False
 ) -> Iterator[tuple[Target, Member]]:
-    """A cluster of one node. With users, the target's commands run as root."""
+    """Starts a single-node cluster. If users are enabled, the target's commands run as root."""
     member = Member(lab, name)
     member.flags = ["--segment-bytes=8388608", *flags]
     if has_users:

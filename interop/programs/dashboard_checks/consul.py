@@ -45,7 +45,7 @@ def test(lab: Lab, chromium: Browser) -> None:
             register("web", 51, "critical", "<script>alert(1)</script>")
             register(ODD, 1, "passing", "x" * 3000)
             tab.sees("Consul", "nav")
-        with step("instances are counted by health, the worst come first, and their texts stay text"):
+        with step("instances are counted by health and sorted worst first, and their output is escaped"):
             tab.sees(re.compile(r"web\s+1 critical\s+1 warning\s+49 passing"), LIST)
             tab.page.get_by_role("link", name="web").click()
             first = r"Critical\s+Node\s+h51\s+Address\s+10.0.0.51:8080.*<b>eu</b>.*<script>alert\(1\)</script>"
@@ -105,7 +105,7 @@ def check_hosts(lab: Lab, target: clusters.Target, tab: Tab, put: Callable[[str,
         listeners = [f"--listen-consul-urls=http://127.0.0.1:{free_port()}", "--listen-dns-urls=none"]
         return lab.start(name, [lab.trimaran, "agent", *flags, *listeners, "--leave-on-terminate"])
 
-    with step("hosts show what the servers hear of their agents, the worst first"):
+    with step("hosts show the health of their agents, sorted worst first"):
         first, second, third = map(agent, ["a1", "a2", "a3"])
         tab.click("Hosts")
         tab.sees("Alive 4")

@@ -1,4 +1,4 @@
-"""Checks the overview, the cluster and the failovers while the buttons of a dev cluster break it."""
+"""Checks the overview, cluster and failover views while injecting faults through a dev cluster's buttons."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test(lab: Lab, chromium: Browser) -> None:
 
 
 def act(tab: Tab, button: str, words: str) -> None:
-    """Clicks a button of the fault lab, and waits until its command has succeeded."""
+    """Clicks a button in the fault lab and waits until its command succeeds."""
     tab.click(button)
     tab.sees(words, ".runs li")
     tab.sees_no("Running…", ".runs li")
@@ -37,7 +37,7 @@ def leader(tab: Tab) -> str:
 
 
 def healthy(target: Target, tab: Tab) -> None:
-    with step("the overview says what `status` says, and its charts show a load"):
+    with step("the overview matches `status`, and its charts show the load"):
         target.cli("keyspace", "create", "orders", "--shards", "6")
         tab.go("overview")
         sentence = target.cli("status", "--wait").splitlines()[0]
@@ -75,7 +75,7 @@ def failover(target: Target, tab: Tab) -> None:
         tab.sees("Degraded: cannot tolerate another member failure", "h1")
         tab.sees(re.compile(rf"Critical\s+{old} is down.*Try: start it", re.S))
         tab.go("failovers")
-        # On a starved machine, a killed process can take longer to close its sockets than the election timeout.
+        # On an overloaded machine, a killed process can take longer than the election timeout to close its sockets.
         incident = tab.page.locator("details", has_text=re.compile(rf"{old} to.*(Disconnected|Unresponsive)")).first
         incident.locator("summary").press("Enter")
         tab.wait_for_refreshes(2)
@@ -87,7 +87,7 @@ def failover(target: Target, tab: Tab) -> None:
 
 
 def other_faults(target: Target, tab: Tab) -> None:
-    with step("a paused leader is replaced as silent"):
+    with step("a paused leader is replaced and reported as unresponsive"):
         old = leader(tab)
         act(tab, f"Pause {old}", f"trimaran dev pause {old}")
         tab.sees("Paused", state(old))
@@ -107,7 +107,7 @@ def other_faults(target: Target, tab: Tab) -> None:
 
 
 def two_cuts(target: Target, tab: Tab) -> None:
-    with step("a second cut adds to the first"):
+    with step("a second partition adds to the first"):
         act(tab, "Cut off n3", "trimaran dev partition n3")
         tab.sees("Cut off", state("n3"))
         tab.click("Cut off n2")
@@ -130,13 +130,13 @@ def dead_node(target: Target, tab: Tab) -> None:
             own.sees("No quorum", ".top")
             own.click("Refresh")
             own.sees("May be stale", ".foot")
-        with step("when its node dies, a page keeps its data and says how old that is"):
+        with step("when its node dies, a page keeps its data and shows its age"):
             tab.click("Kill n1")
             own.sees(re.compile(r"The server is not responding\. This data is stale: \d+ s old"), ".staleness")
             own.sees("1", ".value")
             own.role("link", "Cluster").click()
             own.sees("6 shards")
-        with step("the page of dev outlives all nodes and starts them, and both pages recover"):
+        with step("the dev page survives the loss of all nodes and restarts them, and both pages recover"):
             tab.page.reload()
             tab.sees("No node is running")
             for name in NODES:
@@ -145,6 +145,6 @@ def dead_node(target: Target, tab: Tab) -> None:
             for page in (tab, own):
                 page.sees("Healthy", ".top")
                 page.sees_no("stale")
-        with step("an open page keeps the failovers that all nodes have forgotten"):
+        with step("an open page keeps the failover history that the nodes have lost"):
             own.go("failovers")
             own.sees("Unresponsive", ".incidents")

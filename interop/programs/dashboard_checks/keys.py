@@ -1,4 +1,4 @@
-"""Checks the view of keys: browsing, editing, history, deleting, odd values, and the commands that it shows."""
+"""Checks the keys view: browsing, editing, history, deletion, unusual values, and the displayed commands."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from .browser import NARROW, Tab
 from .clusters import Target
 
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
-# Each would break a careless command line.
+# Each of these keys would break a command line that is not quoted properly.
 ODD_KEYS = [b'odd/it\'s $(a) `b` "c" \\n!', b"-dash", b"odd/\xff\xfe'\n", b"odd/\0zero", "odd/grün\u202e".encode()]
 
 
 def test(lab: Lab, chromium: Browser) -> None:
     with clusters.node(lab, "keys") as (target, _), Tab(chromium, target.url) as tab:
-        for part in (browse, edit, history, delete, odd_values, commands, shards, thrift):
+        for part in (browse, edit, history, delete, odd_values, commands, shards, watch_fallbacks):
             part(target, tab)
 
 
@@ -49,7 +49,7 @@ def browse(target: Target, tab: Tab) -> None:
         tab.until("the folder", lambda: names(tab) == ["a", "b/"])
         tab.click("Flat")
         tab.until("the flat list", lambda: names(tab) == ["app/a", "app/b/c"])
-    with step("a search by prefix has pages, which miss no key and no folder"):
+    with step("a prefix search is paginated without skipping any key or folder"):
         tab.role("searchbox", "Search by prefix").fill("many/00")
         tab.page.keyboard.press("Enter")
         for button, expected in [(None, many[:50]), ("Next page", many[50:100]), ("Previous page", many[:50])]:
@@ -62,7 +62,7 @@ def browse(target: Target, tab: Tab) -> None:
         check(len(first) < 45, "one page read 45 large folders")
         tab.click("Next page")
         tab.until("the other folders", lambda: first + names(tab) == [f"{it:02}/" for it in range(45)])
-    with step("another client's write arrives by a watch, and takes neither focus nor typed text"):
+    with step("another client's write arrives through a watch, without stealing the focus or clearing input"):
         tab.go("keys", prefix="app/")
         tab.sees("Live", ".foot")
         field = tab.role("searchbox", "Search by prefix")
@@ -95,10 +95,10 @@ def edit(target: Target, tab: Tab) -> None:
         tab.role("button", "Save").dblclick(delay=100)
         tab.sees(re.compile(r"− theirs\s+\+ mine"), ".diff")
         expect(tab.page.locator(".conflict")).to_be_focused()
-        check(target.get("app/colour") == b"theirs", "the conflict has overwritten the key")
+        check(target.get("app/colour") == b"theirs", "the conflict overwrote the key")
         tab.click("Overwrite")
         tab.sees("mine", ".padded .value")
-    with step("a new key replaces no key, and an edit keeps the lease"):
+    with step("creating a key does not overwrite an existing one, and editing a key keeps its lease"):
         tab.go("keys", new="1", prefix="app/colour")
         tab.click("Save")
         tab.sees("Conflict")
@@ -109,8 +109,8 @@ def edit(target: Target, tab: Tab) -> None:
         begin_edit(tab, "app/leased", "2")
         tab.click("Save")
         tab.sees("2", ".value")
-        check("app/leased" in target.cli("lease", "timetolive", lease, "--keys"), "the key has lost its lease")
-    with step("a write whose response is lost is called unknown, and is safe to repeat"):
+        check("app/leased" in target.cli("lease", "timetolive", lease, "--keys"), "the key lost its lease")
+    with step("a write whose response is lost is reported as unknown, and is safe to retry"):
         begin_edit(tab, "app/a", "once")
         tab.page.route("**/kv/txn", lambda route: (route.fetch(), route.abort())[1], times=1)
         tab.click("Save")
@@ -139,7 +139,7 @@ def history(target: Target, tab: Tab) -> None:
 
 
 def delete(target: Target, tab: Tab) -> None:
-    with step("a deletion takes only the keys that were shown, as they were shown"):
+    with step("a deletion only removes the keys that were shown, and only if they are unchanged"):
         target.put_all({b"old/1": b"", b"old/2": b""})
         tab.go("keys", prefix="old/")
         tab.click("Delete the keys with this prefix")
@@ -156,7 +156,7 @@ def delete(target: Target, tab: Tab) -> None:
         tab.click("Delete…")
         tab.click("Delete 1 key")
         tab.sees("This key does not exist")
-    with step("of a large prefix it takes a hundred keys, and so does its command"):
+    with step("deleting a large prefix removes 100 keys, and so does the displayed command"):
         tab.go("keys", prefix="many/")
         tab.click("Delete the keys with this prefix")
         tab.sees("There are 1,000 keys", "dialog")
@@ -186,9 +186,9 @@ def odd_values(target: Target, tab: Tab) -> None:
             tab.role("textbox", "Value").fill(f"{value.hex()} 80")
             tab.click("Save")
             tab.sees(f"{value.hex(' ')} 80", ".value")
-            check(target.get(f"raw/{len(value)}") == value + b"\x80", "the bytes have changed")
+            check(target.get(f"raw/{len(value)}") == value + b"\x80", "the bytes changed")
     with step("JSON that is cut within a string of quotes, or deeply nested, is shown in part"):
-        # The first once froze the page: each quote began another search for the end of the string.
+        # The first value used to hang the page, because each quote started a new search for the end of the string.
         for number, value in enumerate([b'["' + b'\\"' * 400_000 + b'"]', b"[" * 40_000 + b"]" * 40_000]):
             target.put_all({f"json/{number}".encode(): value})
             open_key(tab, f"json/{number}")
@@ -216,7 +216,7 @@ def odd_values(target: Target, tab: Tab) -> None:
 
 
 def commands(target: Target, tab: Tab) -> None:
-    with step("the commands for odd keys do in a shell what the page does"):
+    with step("the displayed commands for unusual keys have the same effect in a shell as on the page"):
         for number, key in enumerate(ODD_KEYS):
             target.put_all({key: f"value-{number}".encode()})
             tab.go("keys", key="".join(f"\\x{byte:02x}" for byte in key))
@@ -239,14 +239,14 @@ def commands(target: Target, tab: Tab) -> None:
             tab.page.reload()
             tab.sees("trimaran", ".command")
             for line in tab.page.locator(".command code").all_text_contents():
-                # These two do not end, and `doctor` reports the problems of a test machine by its exit code.
+                # These two commands never exit. Also, `doctor` exits with 5 if it finds problems with the test machine.
                 if " watch " in line or " lock " in line:
                     line = f"timeout 2 {line}; [ $? = 124 ]"
                 target.shell(f"{line} || [ $? = 5 ]" if line.endswith("doctor") else line)
 
 
 def shards(target: Target, tab: Tab) -> None:
-    with step("a list over shards is polled and says so, one shard is watched, and a deletion spans shards"):
+    with step("a multi-shard list is polled, a single shard is watched, and a deletion spans shards"):
         target.cli("keyspace", "create", "carts", "--shards", "4", "--partition", "/")
         for number in range(8):
             target.cli("put", "--keyspace=carts", f"o{number}/item", "apple")
@@ -263,15 +263,15 @@ def shards(target: Target, tab: Tab) -> None:
         tab.click("Delete 9 keys")
         tab.sees("No keys with this prefix")
         check(target.keys("", "--keyspace=carts") == [], "keys are left")
-    with step("a watch that is refused for another reason than shards is tried again"):
-        refusal = '{"result":{"created":true,"canceled":true,"cancel_reason":"too many watches"}}\n'
+    with step("a watch that is rejected for a reason other than sharding is retried"):
+        rejection = '{"result":{"created":true,"canceled":true,"cancel_reason":"too many watches"}}\n'
         tab.go("overview")
-        tab.page.route("**/v3/watch", lambda route: route.fulfill(body=refusal), times=1)
+        tab.page.route("**/v3/watch", lambda route: route.fulfill(body=rejection), times=1)
         tab.go("keys", keyspace="carts", prefix="o1/")
         tab.sees("Live", ".foot")
 
 
-def thrift(target: Target, tab: Tab) -> None:
+def watch_fallbacks(target: Target, tab: Tab) -> None:
     with step("a range with many changes is polled instead of watched"):
         tab.go("keys", prefix="burst/")
         tab.sees("Live", ".foot")

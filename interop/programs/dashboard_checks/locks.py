@@ -1,4 +1,4 @@
-"""Checks the view of locks and leases."""
+"""Checks the locks and leases view."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test(lab: Lab, chromium: Browser) -> None:
             tab.sees(re.compile(rf"Holder\s+{queue[1]}"), LOCK)
             target.shell(line.replace(queue[0].zfill(16), queue[1]))
             tab.sees(re.compile(rf"Holder\s+{queue[2]}"), LOCK)
-        with step("of many leases one page is read, and a search finds a lock beyond it"):
+        with step("only one page of leases is loaded, and a search finds a lock on a later page"):
             with ThreadPoolExecutor(16) as pool:
                 list(pool.map(lambda number: member.call("lease/grant", ID=number, TTL=600), range(1, 1101)))
             member.call("kv/put", key=encoded("owned"), lease=21)

@@ -1,4 +1,4 @@
-"""Measures the size of the page, its first view beside full load, and what open pages cost a node."""
+"""Measures the dashboard's size, its time to first render under full load, and the server cost of open pages."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .browser import Tab
 from .clusters import Target
 
 FIRST_VIEWS = 9
-# Notes when the sentence of the overview is first in the document, in milliseconds since the navigation began.
+# Records when the overview headline first appears, in milliseconds since navigation started.
 STOPWATCH = """window.firstView = new Promise((resolve, reject) => {
     const look = () => document.querySelector(".verdict h1") && resolve(performance.now());
     new MutationObserver(look).observe(document, { childList: true, subtree: true });
@@ -30,12 +30,12 @@ STOPWATCH = """window.firstView = new Promise((resolve, reject) => {
 API_TIME = """["session", "cluster"]
     .map((call) => performance.getEntriesByName(new URL(`api/${call}`, location).href)[0].duration)
     .reduce((a, b) => a + b)"""
-# Each view, with a text that shows that its data has arrived.
+# Maps each view to a string that indicates that its data has loaded.
 VIEWS = {"overview": "Members up", "cluster": "Lag", "keys": "rev ", "locks": "Holder", "failovers": "Failures"}
 
 
 class Meter:
-    """Samples the processor time of the nodes."""
+    """Samples the CPU time of the nodes."""
 
     def __init__(self, cluster: Cluster, seconds: int) -> None:
         self.pids = [member.process.child.pid for member in cluster.members if member.process]
@@ -88,7 +88,7 @@ def measure(lab: Lab, chromium: Browser, options: argparse.Namespace) -> None:
     first_view(chromium, target, "idle")
     load = target.background("bench", "put", "--seconds", "3600")
     first_view(chromium, target, "beside `bench put`")
-    check(load.is_running(), "the load has ended")
+    check(load.is_running(), "the load ended")
     load.kill()
 
     for first in range(0, options.keys, 100_000):
@@ -117,14 +117,14 @@ def open_view(chromium: Browser, target: Target, view: str, text: str, **paramet
 
 
 def first_view(chromium: Browser, target: Target, label: str) -> None:
-    """The browser shares the processor with the nodes, so the time that the page waits for its data is shown too."""
+    """Measures the first render. The browser shares CPUs with the nodes, so API wait time is reported separately."""
     times: dict[str, list[float]] = {"empty cache": [], "second visit": [], "waiting for the API": []}
     for _ in range(FIRST_VIEWS):
         with chromium.new_context() as context:
             page = context.new_page()
             page.add_init_script(STOPWATCH)
             for visit in ("empty cache", "second visit"):
-                # The new tab, or the previous visit, is still busy.
+                # Wait for the new tab or the previous visit to become idle.
                 time.sleep(1)
                 page.goto(target.url)
                 times[visit].append(page.evaluate("window.firstView"))
@@ -136,7 +136,7 @@ def first_view(chromium: Browser, target: Target, label: str) -> None:
 
 @contextlib.contextmanager
 def open_pages(target: Target, count: int) -> Iterator[list[float]]:
-    """Asks as so many overviews do, which would not fit into one machine as tabs. Yields the response times in ms."""
+    """Simulates `count` open overview pages, since real tabs would not fit. Yields the response times in ms."""
     times: list[float] = []
     statuses: set[object] = set()
     is_over = threading.Event()

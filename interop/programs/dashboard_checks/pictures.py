@@ -1,4 +1,4 @@
-"""Takes screenshots of every view, and the one for the README."""
+"""Takes screenshots of every view, including the one for the README."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CONFIG = {"replicas": 3, "timeout_ms": 250, "region": "eu-west", "features": {"s
 
 
 class Album:
-    """Saves the current state of a tab four times: light and dark, wide and narrow."""
+    """Saves four screenshots of a tab, covering the light and dark themes at wide and narrow widths."""
 
     def __init__(self, tab: Tab, directory: Path) -> None:
         self.tab, self.directory = tab, directory
@@ -40,8 +40,8 @@ class Album:
 
 
 def install() -> None:
-    """Must run before Chromium starts, because that reads the list of fonts only once."""
-    # Without a sans-serif font of the system, Chromium falls back to a very wide one.
+    """Installs fonts and tools. This must run before Chromium starts, since it only reads the font list once."""
+    # Without a system sans-serif font, Chromium falls back to a very wide font.
     if "Inter" not in harness.run("fc-list", ":", "family"):
         harness.apt_install({"fonts-inter": "fonts-inter"})
     harness.apt_install({"pngquant": "pngquant"})
@@ -168,7 +168,7 @@ def cluster_views(tab: Tab, album: Album) -> None:
 
 
 def enlarge(tab: Tab, nodes: int, shards: int) -> None:
-    """Shows the page a made-up cluster in three zones, with a dead node, a move, and a shard without a leader."""
+    """Serves the page a fake three-zone cluster with a dead node, a moving shard and a leaderless shard."""
 
     def respond(route: Any) -> None:
         view = route.fetch().json()

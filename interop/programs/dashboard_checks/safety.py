@@ -1,4 +1,4 @@
-"""Checks the login, rights, the read-only mode, and what the page of another site can do."""
+"""Checks login, permissions, read-only mode, and protection against cross-site attacks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from . import clusters
 from .browser import Tab
 from .clusters import Target
 
-# Sends a write in each way that a page has, and returns whether it could read any response.
+# Attempts a write with every fetch mode available to a page, and returns whether any response was readable.
 ATTACK = """async ([urls, body]) => {
     const ways = [{ mode: "no-cors" }, { mode: "cors" }, { headers: { "trimaran-dashboard": "1" } }];
     const sent = urls.flatMap((url) => ways.map((way) => fetch(url, { method: "POST", body, ...way })));
@@ -26,8 +26,8 @@ def test(lab: Lab, chromium: Browser) -> None:
     with clusters.node(lab, "users", f"--audit-log={audit}", has_users=True) as (target, _):
         add_user(target)
         with Tab(chromium, target.url) as tab:
-            rights(target, tab)
-            with step("no refused call was repeated"):
+            permissions(target, tab)
+            with step("no rejected call was retried"):
                 tab.wait_for_refreshes(5)
                 results = [json.loads(line)["result"] for line in audit.read_text().splitlines()]
                 check(sum("permission denied" in it for it in results) == 2, f"the audit log has {results}")
@@ -53,15 +53,15 @@ def add_user(target: Target) -> None:
         target.cli(*line.split())
 
 
-def rights(target: Target, tab: Tab) -> None:
-    with step("the page asks for a login, and refuses a wrong password"):
+def permissions(target: Target, tab: Tab) -> None:
+    with step("the page requires a login, and rejects a wrong password"):
         tab.go("keys")
         tab.log_in("shop", "wrong")
         tab.sees("Authentication failed")
         check(set(tab.calls) == {"session", "v3/auth/authenticate"}, f"without a user it called {tab.calls}")
         tab.log_in("shop", "battery-staple")
         tab.sees("shop", ".top")
-    with step("a user with rights to two prefixes is led to them, and sees nothing else"):
+    with step("a user with access to two prefixes is directed to them, and sees nothing else"):
         tab.sees("orders/", ".entries")
         tab.role("link", "prices/…").click()
         tab.sees("tea", ".entries")
@@ -69,7 +69,7 @@ def rights(target: Target, tab: Tab) -> None:
         tab.sees("No permission")
         tab.go("locks")
         tab.sees("orders/lock", ".lock")
-    with step("a write and a read without the right are refused"):
+    with step("a write and a read without permission are rejected"):
         tab.go("keys", key="prices/tea")
         tab.click("Edit")
         tab.role("textbox", "Value").fill("0")
@@ -91,7 +91,8 @@ def expiry(lab: Lab, chromium: Browser) -> None:
                 tab.log_in("root", clusters.ROOT_PASSWORD)
                 tab.click("Edit")
                 tab.role("textbox", "Value").fill("precious")
-                # A token lives as long as it is used, and asking about it would be a use. So a lease is the clock.
+                # Using a token extends its lifetime, and checking it would count as a use. Wait for a lease to expire
+                # instead.
                 tab.set_hidden(True)
                 lease = target.cli("lease", "grant", "8").split()[1]
                 tab.until("the token's end", lambda: "expired" in target.cli("lease", "timetolive", lease))
@@ -110,7 +111,7 @@ def expiry(lab: Lab, chromium: Browser) -> None:
 def over_tls(lab: Lab, chromium: Browser) -> None:
     with clusters.node(lab, "tls", has_users=True, has_tls=True) as (target, _):
         with Tab(chromium, target.url, ignore_https_errors=True) as tab:
-            with step("over TLS, where the browser speaks HTTP/2, the login, a watch and a write work"):
+            with step("login, watches and writes work over TLS, where the browser uses HTTP/2"):
                 tab.go("keys")
                 tab.log_in("root", clusters.ROOT_PASSWORD)
                 tab.sees("Live", ".foot")
@@ -129,7 +130,7 @@ def put_request(key: str) -> str:
 
 def read_only(lab: Lab, chromium: Browser) -> None:
     with clusters.node(lab, "read-only", "--ui=read-only") as (target, _), Tab(chromium, target.url) as tab:
-        with step("a read-only page offers no change, and its node takes none from it"):
+        with step("a read-only page has no edit controls, and the node rejects writes from it"):
             lease = target.cli("lease", "grant", "600").split()[1]
             target.cli("put", "a/b", "shown", "--lease", lease)
             tab.go("keys", prefix="a/", key="a/b")
@@ -156,7 +157,7 @@ def hostile_site(lab: Lab, chromium: Browser) -> None:
         site = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Site)
         threading.Thread(target=site.serve_forever, daemon=True).start()
         page, writes = context.new_page(), [f"{url}api/v3/kv/txn" for url in urls]
-        with step("another site, also on this machine, cannot frame the page, write a key or kill a node"):
+        with step("another site, even on this machine, cannot frame the page, write a key or kill a node"):
             for host in ("evil.example", "127.0.0.1"):
                 page.goto(f"http://{host}:{site.server_port}/")
                 shown = [frame.url for frame in page.main_frame.child_frames]
@@ -164,7 +165,7 @@ def hostile_site(lab: Lab, chromium: Browser) -> None:
                 check(not page.evaluate(ATTACK, [writes, put_request("attacked")]), "a response was readable")
                 check(not page.evaluate(ATTACK, [[f"{target.url}api/dev"], '["kill","n1"]']), "a response was readable")
             check(target.get("attacked") is None, "the key was written")
-        with step("a name that is rebound to loopback gets nothing, while the same script works from the page"):
+        with step("DNS rebinding to loopback is blocked, while the same script works from the page itself"):
             for url in urls:
                 response = page.goto(url.replace("127.0.0.1", "evil.example"))
                 check(response and response.status == 421, f"{page.url} was served")

@@ -30,7 +30,7 @@ def test(lab: Lab, chromium: Browser) -> None:
             client.create("/brokers/secret", b"password", acl=hidden)
             for number in range(100):
                 client.create(f"/brokers/z{number:02}")
-            with step("the tree has pages, and a znode its data and its ACL, unless that hides it"):
+            with step("the tree is paginated, and a znode shows its data and ACL unless the ACL hides them"):
                 tab.sees("ZooKeeper", "nav")
                 tab.page.get_by_role("link", name="brokers").click()
                 tab.click("Next page")

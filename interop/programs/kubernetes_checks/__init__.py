@@ -1,1 +1,1 @@
-"""The parts of `kubernetes.py`: machines, the control plane on them, a client, the checks and the measurement."""
+"""The parts of `kubernetes.py`: machines, the control plane, an API client, checks and measurements."""

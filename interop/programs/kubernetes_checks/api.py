@@ -1,4 +1,4 @@
-"""A small client of kube-apiserver, with writers and watchers that survive a failure as real clients do."""
+"""A small kube-apiserver client, with writers and watchers that recover from failures like real clients do."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def config_maps(namespace: str) -> str:
 
 
 class Api:
-    """One connection to the API server of a node, as its administrator. It is not for several threads."""
+    """An administrator connection to a node's API server. Not thread-safe."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -45,7 +45,7 @@ class Api:
             raise
 
     def call(self, method: str, path: str, body: object = None) -> Any:
-        """Retries until the outcome is known. Creating an object that exists is no error, and returns `None`."""
+        """Retries a request until its outcome is known. Returns `None` when creating an object that already exists."""
         deadline = time.monotonic() + harness.DEADLINE_SECONDS
         while True:
             try:
@@ -61,7 +61,7 @@ class Api:
             time.sleep(RETRY_SECONDS)
 
     def watch(self, path: str, version: str, seconds: int) -> Iterator[Any]:
-        """The events after a resource version. The API server ends the stream after `seconds`."""
+        """Yields the events after a resource version. The API server closes the stream after `seconds`."""
         with contextlib.closing(self._connection):
             self._connection.request("GET", f"{path}?watch=1&resourceVersion={version}&timeoutSeconds={seconds}")
             for line in self._connection.getresponse():
@@ -79,7 +79,7 @@ class Api:
             self.call("PUT", f"{config_maps(namespace)}/{name}", body)
 
     def values(self, namespace: str) -> tuple[dict[str, str], str]:
-        """What `write` has written in a namespace, and the resource version of the list."""
+        """Returns the values written by `write` in a namespace, and the resource version of the list."""
         found = self.call("GET", f"{config_maps(namespace)}?labelSelector=test")
         values = {item["metadata"]["name"]: item["data"]["value"] for item in found["items"]}
         return values, found["metadata"]["resourceVersion"]
@@ -92,7 +92,7 @@ class Api:
         self.call("POST", path, {"metadata": {"name": name}, "spec": spec})
 
     def wait_for_pods(self, namespace: str, count: int) -> None:
-        """Waits until the controllers have made exactly so many Pods."""
+        """Waits until the controllers have created exactly `count` Pods."""
         path = f"/api/v1/namespaces/{namespace}/pods"
         harness.wait_for(f"{count} Pods in {namespace}", lambda: len(self.call("GET", path)["items"]) == count)
 
@@ -108,7 +108,7 @@ def _tls(node: Node) -> ssl.SSLContext:
 
 
 class Informer:
-    """Keeps a copy of the values in a namespace. Like client-go, it lists again only if told that it must."""
+    """Keeps a local copy of the values in a namespace. Like client-go, it only relists when the server requires it."""
 
     def __init__(self, node: Node, namespace: str) -> None:
         self._api, self._namespace = Api(node), namespace
@@ -132,6 +132,6 @@ class Informer:
             self.values, self._version = self._api.values(self._namespace)
 
     def stop_at(self, expected: dict[str, str]) -> None:
-        """Waits until the copy is as expected, and ends the watch."""
+        """Waits until the local copy equals `expected`, then stops the watch."""
         harness.wait_for(f"a watch to show all writes in {self._namespace}", lambda: self.values == expected)
         self._is_stopped = True

@@ -1,4 +1,4 @@
-"""The checks: a cluster that kubeadm sets up on Trimaran, and one that moves here from etcd and back."""
+"""Tests a cluster that kubeadm sets up on Trimaran, and a cluster that migrates from etcd and back."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ BUMP = ["--bump-revision", "1000000000", "--mark-compacted"]
 
 
 def operate(lab: Lab, tools: Path) -> None:
-    """The commands of docs/etcd/kubernetes.md."""
+    """Tests the commands in docs/etcd/kubernetes.md."""
     plane, backup = ControlPlane(lab, lab.bin, tools), lab.directory / "backup.db"
     with step("kubeadm init: the manifest's command starts Trimaran, and the API server is ready"):
         plane.init()
@@ -33,13 +33,13 @@ def operate(lab: Lab, tools: Path) -> None:
             check(node.name in plane.voters(), f"{node.name} does not vote")
     with step("kubeadm's preflight accepts the cluster as an external etcd"):
         preflight(plane)
-    with step("writes, a watch and the controllers go on when the leader is killed"):
+    with step("writes, a watch and the controllers keep working when the leader is killed"):
         work_through_kill(plane, plane.nodes[1])
-    with step("they go on when the leader is the API server's own member, and is restarted"):
+    with step("they keep working when the leader is the API server's own member and is restarted"):
         work_through_kill(plane, plane.first)
-    with step("etcdctl saves a snapshot and etcdutl verifies it, be they ours or etcd's"):
+    with step("etcdctl saves a snapshot and etcdutl verifies it, using both our tools and etcd's"):
         saved = save(plane, backup)
-    with step("a restore of three members undoes later writes, and tells old watches to list again"):
+    with step("restoring three members undoes later writes, and forces old watches to relist"):
         restore_all(plane, backup, saved)
     with step("a restore of one member needs only --data-dir"):
         restore_one(plane, backup, saved)
@@ -53,7 +53,7 @@ def check_program(plane: ControlPlane, expected: Path) -> None:
 
 
 def preflight(plane: ControlPlane) -> None:
-    """Other checks fail on a machine without a kubelet, so all are turned into warnings, and none may be about etcd."""
+    """Checks that no preflight warning concerns etcd. Errors are downgraded because some checks need a kubelet."""
     node, pki = Node(plane.lab, 4), plane.first.etc / "pki"
     external = {
         "endpoints": [member.client_url for member in plane.nodes],
@@ -64,9 +64,9 @@ def preflight(plane: ControlPlane) -> None:
     configure_first(node, etcd={"external": external})
     command = node.kubeadm("init phase preflight --dry-run --ignore-preflight-errors=all --v=1")
     kubeadm = plane.lab.start("n4-kubeadm", command, {"KUBEADM_INIT_DRYRUN_DIR": str(node.etc)})
-    check(kubeadm.child.wait(DEADLINE_SECONDS) == 0, "the preflight has failed")
-    check("validating the external etcd version" in kubeadm.output(), "the preflight has not asked the store")
-    check("ExternalEtcd" not in kubeadm.output(), "the preflight objects to the store")
+    check(kubeadm.child.wait(DEADLINE_SECONDS) == 0, "the preflight failed")
+    check("validating the external etcd version" in kubeadm.output(), "the preflight did not query the store")
+    check("ExternalEtcd" not in kubeadm.output(), "the preflight reported a problem with the store")
 
 
 def work_through_kill(plane: ControlPlane, victim: Node) -> None:
@@ -104,7 +104,7 @@ def work_through_kill(plane: ControlPlane, victim: Node) -> None:
 
 
 def save(plane: ControlPlane, file: Path) -> dict[str, str]:
-    """Writes to the namespace `default`, saves a snapshot, and returns the values in it."""
+    """Writes to the `default` namespace, saves a snapshot, and returns the values that it contains."""
     plane.api.write("default", "saved", "before the backup")
     values, version = plane.api.values("default")
     both = (plane.lab.bin, plane.tools)
@@ -113,7 +113,7 @@ def save(plane: ControlPlane, file: Path) -> dict[str, str]:
         check(plane.first.run(*etcdctl, "member", "list").count(", started, ") == 3, "a member is missing")
         plane.first.run(*etcdctl, "snapshot", "save", file)
         ours, status = (json.loads(run(it / "etcdutl", "snapshot", "status", file, "--write-out=json")) for it in both)
-        check(status["revision"] >= int(version) and status["totalKey"] > 100, f"the snapshot lacks data: {status}")
+        check(status["revision"] >= int(version) and status["totalKey"] > 100, f"the snapshot is missing data: {status}")
         check(all(ours[it] == status[it] for it in ("hash", "revision", "totalKey")), f"{ours} is not {status}")
     return values
 
@@ -127,25 +127,25 @@ def restore_all(plane: ControlPlane, file: Path, saved: dict[str, str]) -> None:
     plane.replace_data(*etcdutl_restore(plane.lab.bin, file), *BUMP)
     plane.start_members(plane.nodes)
     watch = plane.etcdctl_command("watch", "--prefix", "/registry/", f"--rev={seen}")
-    told = subprocess.run(watch, capture_output=True, text=True, timeout=DEADLINE_SECONDS).stderr
-    check("required revision has been compacted" in told, f"the store told an old watch: {told}")
+    stderr = subprocess.run(watch, capture_output=True, text=True, timeout=DEADLINE_SECONDS).stderr
+    check("required revision has been compacted" in stderr, f"unexpected error for an old watch: {stderr}")
     plane.start_kubernetes()
     event = next(Api(plane.first).watch(config_maps("default"), seen, seconds=60), {})
-    check(event.get("object", {}).get("code") == HTTPStatus.GONE, f"the API server told an old watch: {event}")
-    check(plane.api.values("default")[0] == saved, "the values are not those of the backup")
+    check(event.get("object", {}).get("code") == HTTPStatus.GONE, f"unexpected event for an old watch: {event}")
+    check(plane.api.values("default")[0] == saved, "the values do not match the backup")
     check(sorted(plane.voters()) == ["n1", "n2", "n3"], "a member is missing")
     check_controllers(plane, "restored")
 
 
 def restore_one(plane: ControlPlane, file: Path, saved: dict[str, str]) -> None:
-    """Without flags for the member, the restore names it `default`, and the manifest names it n1."""
+    """Restores without member flags. The restore then names the member `default`, while the manifest names it n1."""
     plane.stop_kubernetes()
     plane.stop_members()
     shutil.rmtree(plane.first.data)
     plane.first.run(*etcdutl_restore(plane.lab.bin, file), *BUMP)
     plane.start_members([plane.first])
     plane.start_kubernetes()
-    check(plane.api.values("default")[0] == saved, "the values are not those of the backup")
+    check(plane.api.values("default")[0] == saved, "the values do not match the backup")
     plane.api.write("default", "alone", "after the restore")
 
 
@@ -156,7 +156,7 @@ def check_controllers(plane: ControlPlane, namespace: str) -> None:
 
 
 def move(lab: Lab, tools: Path) -> None:
-    """The commands of docs/etcd/move.md."""
+    """Tests the commands in docs/etcd/move.md."""
     plane = ControlPlane(lab, tools, tools)
     with step("kubeadm sets up three members of etcd"):
         plane.init()
@@ -169,13 +169,13 @@ def move(lab: Lab, tools: Path) -> None:
         shutil.copytree(max((node.data for node in plane.nodes), key=lambda data: revision_of(lab, data)), old)
         plane.replace_data(lab.trimaran, "import", old, "--data-dir", DATA)
         contents.check_on(lab.bin)
-    with step("Kubernetes goes on with Trimaran, and with its leader killed"):
+    with step("Kubernetes keeps working on Trimaran, even when the leader is killed"):
         plane.start_kubernetes()
         plane.api.wait_for_pods("on-etcd", 5)
         work_through_kill(plane, plane.nodes[2])
     with step("etcd's etcdutl restores our snapshot, with keys, history and leases"):
         move_by_snapshot(plane, tools, *etcdutl_restore(tools, lab.directory / "move.db"))
-    with step("Kubernetes goes on with etcd"):
+    with step("Kubernetes keeps working on etcd"):
         plane.start_kubernetes()
         plane.api.wait_for_pods("kill-n3", 40)
         check_controllers(plane, "back-on-etcd")
@@ -197,7 +197,7 @@ def move_by_snapshot(plane: ControlPlane, store: Path, *restore: str | Path) -> 
 
 
 class Contents:
-    """Stops Kubernetes and records what the store holds, to compare it after a move."""
+    """Stops Kubernetes and records the store's contents, for comparison after a migration."""
 
     def __init__(self, plane: ControlPlane) -> None:
         self.plane = plane
@@ -211,31 +211,31 @@ class Contents:
         self.leases = self._leases()
 
     def _has_api_server_key(self) -> bool:
-        """The API server keeps its address under a lease of 15 s."""
+        """Returns true if the API server's address key exists. The key is attached to a 15-second lease."""
         return bool(self.plane.etcdctl("get", "--prefix", "--keys-only", "/registry/masterleases/"))
 
     def _pairs(self, revision: int, node: Node) -> Any:
-        """All keys at a revision, each with its value, revisions, version and lease."""
+        """Returns all keys at a revision, each with its value, revisions, version and lease."""
         return self.plane.query("get", "--prefix", "", f"--rev={revision}", node=node)["kvs"]
 
     def _leases(self) -> dict[int, tuple[int, list[str]]]:
-        """The granted TTL and the keys of each lease that lasts longer than the test."""
+        """Returns the granted TTL and the keys of each lease that outlasts the test."""
         leases = {}
         for lease in [self.marker, *self.event_leases]:
             found = self.plane.query("lease", "timetolive", "--keys", f"{lease:x}")
-            check(found["ttl"] > 0, f"the lease {lease:x} has expired")
+            check(found["ttl"] > 0, f"the lease {lease:x} expired")
             leases[lease] = (found["granted-ttl"], sorted(found["keys"]))
         return leases
 
     def check_on(self, store: Path) -> None:
-        """Starts the members with the program in `store`, and compares."""
+        """Starts the members with the binary in `store`, and compares their contents with the recording."""
         plane = self.plane
         plane.store = store
         plane.start_members(plane.nodes)
         check_program(plane, store / "etcd")
         for node, (revision, pairs) in itertools.product(plane.nodes, self.pairs.items()):
-            check(self._pairs(revision, node) == pairs, f"{node.name} has other keys at revision {revision}")
+            check(self._pairs(revision, node) == pairs, f"{node.name} has different keys at revision {revision}")
         check(self._leases() == self.leases, "the leases differ")
         plane.etcdctl("lease", "revoke", f"{self.marker:x}")
-        check(not plane.etcdctl("get", "/marker"), "a key has outlived its lease")
+        check(not plane.etcdctl("get", "/marker"), "a key outlived its lease")
         wait_for("the API server's key to expire", lambda: not self._has_api_server_key())

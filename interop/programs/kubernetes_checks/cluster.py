@@ -1,4 +1,4 @@
-"""A control plane that kubeadm sets up: a member of the store on n1 to n3, the API server and the controllers on n1."""
+"""A kubeadm control plane, with store members on n1 to n3, and the API server and controllers on n1."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from harness import Lab, check, run, wait_for
 from .api import Api
 from .node import DATA, PKI, PROGRAMS, VERSION, Node
 
-# What an operator copies to a node before it joins the control plane.
+# The files that an operator copies to a node before it joins the control plane.
 SHARED_FILES = [
     "admin.conf",
     "pki/sa.pub",
@@ -51,7 +51,8 @@ def configure_first(node: Node, **cluster: object) -> None:
 
 
 class ControlPlane:
-    """`store` is the directory in which the manifests' command `etcd` is found; `tools` is that of etcd itself."""
+    """A control plane. `store` is the directory with the `etcd` command for the manifests; `tools` has the real etcd.
+    """
 
     def __init__(self, lab: Lab, store: Path, tools: Path) -> None:
         self.lab, self.store, self.tools = lab, store, tools
@@ -59,7 +60,7 @@ class ControlPlane:
         self.first = self.nodes[0]
 
     def init(self) -> None:
-        """The phases of `kubeadm init` that need no container runtime."""
+        """Runs the phases of `kubeadm init` that do not need a container runtime."""
         configure_first(self.first)
         for phase in ("certs all", "kubeconfig all", "etcd local", "control-plane all"):
             run(*self.first.kubeadm(f"init phase {phase}"))
@@ -70,7 +71,7 @@ class ControlPlane:
             run(*self.first.kubeadm(f"init phase {phase}"))
 
     def join(self, node: Node) -> None:
-        """kubeadm adds a learner, writes its manifest, and promotes it once it has caught up."""
+        """Joins a node. kubeadm adds a learner, writes its manifest, and promotes it once it has caught up."""
         for file in SHARED_FILES:
             shutil.copy(self.first.etc / file, node.etc / file)
         node.configure(
@@ -86,12 +87,14 @@ class ControlPlane:
         wait_for("the manifest", lambda: node.manifest("etcd").exists() or not kubeadm.is_running())
         node.start("etcd", self.store)
         wait_for("kubeadm to end", lambda: not (kubeadm.is_running() and node.is_running("etcd")))
-        check(kubeadm.child.poll() == 0, f"{node.name} has not joined")
+        check(kubeadm.child.poll() == 0, f"{node.name} did not join")
         node.wait_for_probes()
         self._register(node)
 
     def _register(self, node: Node) -> None:
-        """Creates the Node and the Pod of its member, as a kubelet does. kubeadm finds the members by these Pods."""
+        """Creates the Node and the member's mirror Pod, as a kubelet would. kubeadm uses these Pods to find the
+        members.
+        """
         self.api.call("POST", "/api/v1/nodes", {"metadata": {"name": node.name}})
         kubectl = [PROGRAMS / "kubectl", f"--kubeconfig={self.first.etc}/super-admin.conf", "--cache-dir=/run/kubectl"]
         pod = json.loads(run(*kubectl, "create", "--dry-run=client", "--output=json", "-f", node.manifest("etcd")))
@@ -123,7 +126,7 @@ class ControlPlane:
             self.first.pods[pod].kill()
 
     def etcdctl_command(self, *words: str | Path, node: Node | None = None) -> list[str | Path]:
-        """The command line of etcd's own etcdctl on a node, by default the first."""
+        """Returns the command line for running the real etcdctl on a node (the first node by default)."""
         return (node or self.first).command(*WITH_ETCDCTL_VARIABLES, self.tools / "etcdctl", *words)
 
     def etcdctl(self, *words: str | Path, node: Node | None = None) -> str:
@@ -133,7 +136,7 @@ class ControlPlane:
         return json.loads(self.etcdctl("--write-out=json", *words, node=node))
 
     def voters(self) -> dict[str, int]:
-        """The ids of the voting members, by name."""
+        """Returns the IDs of the voting members, keyed by name."""
         members = self.query("member", "list")["members"]
         return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
 
@@ -153,7 +156,7 @@ class ControlPlane:
         wait_for(f"{node.name} to lead", has_moved)
 
     def replace_data(self, *restore: str | Path) -> None:
-        """Makes each member's data directory anew with a command that takes the flags of `etcdutl snapshot restore`."""
+        """Recreates each member's data directory, using a command that accepts the `etcdutl snapshot restore` flags."""
         members = ",".join(f"{node.name}={node.peer_url}" for node in self.nodes)
         for node in self.nodes:
             shutil.rmtree(node.data, ignore_errors=True)
@@ -162,5 +165,5 @@ class ControlPlane:
 
 
 def etcdutl_restore(programs: Path, file: Path) -> list[str | Path]:
-    """The command in the form that Kubernetes documents."""
+    """Returns the restore command, in the form given in the Kubernetes documentation."""
     return [programs / "etcdutl", "--data-dir", DATA, "snapshot", "restore", file]

@@ -1,4 +1,4 @@
-"""The checks of one cluster whose keyspaces stand for several etcds in `--etcd-servers-overrides`."""
+"""Tests a single cluster whose keyspaces replace several etcd clusters in `--etcd-servers-overrides`."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from .checks import BUMP, check_controllers
 from .cluster import WITH_ETCDCTL_VARIABLES, ControlPlane, configure_first
 from .node import DATA
 
-# The resource of each keyspace, and its port.
+# The Kubernetes resource and port for each keyspace.
 KEYSPACES = {"events": ("/events", 2479), "leases": ("coordination.k8s.io/leases", 2579), "pods": ("/pods", 2679)}
 EVENTS_QUOTA = 2_000_000
 PODS = "/api/v1/namespaces/flooded/pods"
 
 
 def keyspaces(lab: Lab, tools: Path) -> None:
-    """The commands of docs/etcd/kubernetes.md, with one member."""
+    """Tests the commands in docs/etcd/kubernetes.md, with a single member."""
     plane, backup = ControlPlane(lab, lab.bin, tools), lab.directory / "all.snap"
-    with step("the API server keeps events, leases and pods in keyspaces of their own"):
+    with step("the API server stores events, leases and pods in separate keyspaces"):
         start(plane)
         check_controllers(plane, "flooded")
         for name in KEYSPACES:
             wait_for(f"keys in {name}", lambda: f"/registry/{name}/" in keys(plane, name))
             check(f"/registry/{name}/" not in keys(plane, "default"), f"{name} are in default too")
-    with step("a flood of events fills their quota, and pods and the API server's health go on"):
+    with step("a flood of events exhausts their quota, without affecting pods or the API server's health"):
         flood(plane.api)
         check_controllers(plane, "beside-the-flood")
         check(plane.api.request("GET", "/readyz") == (HTTPStatus.OK, b"ok"), "the API server is not ready")
     with step("etcdctl saves the keyspace of its port, which is restored under the running API server"):
         restore_pods(plane, lab.directory / "pods.db")
-    with step("one backup has everything"):
+    with step("a single backup restores all keyspaces"):
         trimaran(plane, "snapshot", "save", backup)
         restore_all(plane, backup)
     lab.kill_all()
@@ -83,7 +83,7 @@ def restore_pods(plane: ControlPlane, file: Path) -> None:
     port = f"ETCDCTL_ENDPOINTS=https://127.0.0.1:{KEYSPACES['pods'][1]}"
     plane.first.run(*WITH_ETCDCTL_VARIABLES, port, plane.tools / "etcdctl", "snapshot", "save", file)
     status = json.loads(run(plane.tools / "etcdutl", "snapshot", "status", file, "--write-out=json"))
-    check(status["totalKey"] == 10, f"the snapshot has other keys than the pods: {status}")
+    check(status["totalKey"] == 10, f"the snapshot should only contain the pods: {status}")
     plane.api.call("POST", PODS, {"metadata": {"name": "mistake"}, "spec": {"containers": [{"name": "a", "image": "a"}]}})
     trimaran(plane, "recover", "keyspace", "pods", "--from", file, "--yes")
     wait_for("the pods of the snapshot", lambda: pod_names(plane.api) == saved)
@@ -98,6 +98,6 @@ def restore_all(plane: ControlPlane, file: Path) -> None:
     plane.first.run(plane.lab.trimaran, "recover", "cluster", file, "--data-dir", DATA, *BUMP)
     plane.start_members([plane.first])
     plane.start_kubernetes()
-    check(pod_names(plane.api) == saved, "the pods are not those of the backup")
+    check(pod_names(plane.api) == saved, "the pods do not match the backup")
     check(plane.api.call("GET", "/api/v1/namespaces/flooded/events/flood-0"), "the events are missing")
     check("/registry/leases/" in keys(plane, "leases"), "the leases are missing")

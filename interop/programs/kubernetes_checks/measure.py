@@ -1,8 +1,8 @@
-"""Runs one Kubernetes workload on etcd and on Trimaran, and prints what it costs the store.
+"""Runs the same Kubernetes workload on etcd and on Trimaran, and prints the store's resource usage.
 
-Both stores get the same writes at the same pace. Before each kill, leadership is moved to n2 or n3: the API server
-knows only n1's member, and would wait for its restart. The longest stall may therefore also come from such a move.
-CPU time is that of the three members during the workload, including their restarts.
+Both stores receive the same writes at the same rate. Before each kill, leadership is transferred to n2 or n3, because
+the API server only knows the member on n1 and would have to wait for it to restart. The longest stall may therefore be
+caused by a leadership transfer. CPU time is the total for all three members during the workload, including restarts.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ KILLS = 3
 
 
 class Usage:
-    """Adds up the CPU time of the members across restarts, and keeps the highest resident memory of any."""
+    """Tracks the total CPU time of the members across restarts, and the peak resident memory of any member."""
 
     def __init__(self, nodes: list[Node]) -> None:
         self.cpu_seconds = -sum(map(self._cpu_seconds, nodes))
         self.peak_kib = 0
 
     def add(self, node: Node) -> None:
-        """Must be called once for each process, at its end."""
+        """Records a process's usage. Must be called exactly once for each process, just before it exits."""
         self.cpu_seconds += self._cpu_seconds(node)
         self.peak_kib = max(self.peak_kib, int(re.findall(r"VmHWM:\s*(\d+)", self._read(node, "status"))[0]))
 
@@ -51,7 +51,7 @@ class Usage:
 
 
 class Workload:
-    """Each writer creates and updates ConfigMaps in a namespace of its own, while Deployments are created."""
+    """Each writer creates and updates ConfigMaps in its own namespace, while Deployments are created concurrently."""
 
     def __init__(self, plane: ControlPlane, objects: int) -> None:
         self.plane, self.objects = plane, objects
@@ -67,7 +67,7 @@ class Workload:
         self.usage, self.began = Usage(plane.nodes), time.monotonic()
 
     def run(self) -> str:
-        """Returns the cells of a row of the table."""
+        """Runs the workload and returns the cells of its table row."""
         with ThreadPoolExecutor(WRITERS + 1) as threads:
             deployer = threads.submit(self._deploy)
             stalls = threads.map(self._write, self.namespaces)
@@ -83,7 +83,7 @@ class Workload:
         time.sleep(max(0, self.began + fraction * self.seconds - time.monotonic()))
 
     def _write(self, namespace: str) -> float:
-        """Returns the longest time that a write has taken, with its retries."""
+        """Runs one writer and returns the duration of its slowest write, including retries."""
         api, written, longest = Api(self.plane.first), dict[str, str](), 0.0
         names = [f"item-{number}" for number in range(self.objects // WRITERS)] * WRITES_PER_OBJECT
         for number, name in enumerate(names):

@@ -1,4 +1,4 @@
-"""A machine of `tests/machines.sh`, with a stand-in for the kubelet that runs the commands of static Pods."""
+"""A machine from `tests/machines.sh`, with a minimal kubelet replacement that runs the commands of static Pods."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ VERSION = "1.34.3"
 DATA = "/var/lib/etcd"
 PKI = "/etc/kubernetes/pki"
 
-# `on` of machines.sh, but without a shell left between: signals and /proc then concern the program itself.
+# Like `on` from machines.sh, but without an intermediate shell, so that signals and /proc refer to the process itself.
 ON = ["bash", "-c", 'nsenter() { exec nsenter "$@"; }; on "$@"', "-"]
 
 
 def install() -> None:
-    """Installs Kubernetes from conda-forge, unless it is there."""
+    """Installs Kubernetes from conda-forge if it is not already installed."""
     kubeadm = PROGRAMS / "kubeadm"
     if not kubeadm.exists() or harness.run(kubeadm, "version", "--output=short").strip() != f"v{VERSION}":
         harness.check(shutil.which("micromamba"), "micromamba is missing; it installs Kubernetes")
@@ -31,12 +31,12 @@ def install() -> None:
 
 
 def prepare_machines() -> None:
-    """Connects this process to the machines, and gives each its own /etc/kubernetes. The real /etc is not changed."""
+    """Connects this process to the machines, and gives each its own /etc/kubernetes. The real /etc is not modified."""
     harness.run("ip", "address", "add", "10.0.0.254/24", "dev", "wire")
     for directory in ("/run/etc", "/run/etc.overlay"):
         Path(directory).mkdir()
     layers = "lowerdir=/etc,upperdir=/run/etc,workdir=/run/etc.overlay"
-    # A link in the upper layer hides whatever the real /etc has under that name.
+    # A symlink in the upper layer hides any entry with the same name in the real /etc.
     Path("/run/etc/kubernetes").symlink_to("/var/lib/kubernetes")
     harness.run("mount", "--types=overlay", "--options", layers, "overlay", "/etc")
 
@@ -47,7 +47,7 @@ class Node:
     def __init__(self, lab: Lab, number: int) -> None:
         self.lab, self.name, self.address = lab, f"n{number}", f"10.0.0.{number}"
         self.client_url, self.peer_url = f"https://{self.address}:2379", f"https://{self.address}:2380"
-        # Both as seen from outside the machine.
+        # These paths are as seen from outside the machine.
         var_lib = Path(os.environ["MACHINES"]) / self.name / "lib"
         self.etc, self.data = var_lib / "kubernetes", var_lib / "etcd"
         self.pods: dict[str, Process] = {}
@@ -62,19 +62,19 @@ class Node:
         return harness.run(*self.command(*words), timeout=harness.DEADLINE_SECONDS)
 
     def configure(self, *documents: dict[str, object]) -> None:
-        """Writes the configuration file of kubeadm."""
+        """Writes the kubeadm configuration file."""
         texts = [json.dumps({"apiVersion": "kubeadm.k8s.io/v1beta4", **document}) for document in documents]
         (self.etc / "kubeadm.yaml").write_text("".join(f"---\n{text}\n" for text in texts))
 
     def kubeadm(self, words: str) -> list[str | Path]:
-        """The command line of a phase."""
+        """Returns the command line for a kubeadm phase."""
         return self.command(PROGRAMS / "kubeadm", *words.split(), "--config=/etc/kubernetes/kubeadm.yaml")
 
     def manifest(self, pod: str) -> Path:
         return self.etc / "manifests" / f"{pod}.yaml"
 
     def start(self, pod: str, programs: Path = PROGRAMS) -> None:
-        """Runs the command of a manifest as it stands. `programs` takes the place of the image."""
+        """Runs a manifest's command unmodified, using the binaries in `programs` instead of the image."""
         found = re.search(r"- command:\n((?:    - .*\n)+)", self.manifest(pod).read_text())
         if not found:
             raise harness.Failure(f"{self.manifest(pod)} has no command")
@@ -92,4 +92,4 @@ class Node:
         for path in sorted(paths):
             curl = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", f"http://127.0.0.1:2381{path}"]
             harness.wait_for(f"{path} of {self.name}", lambda: not self.is_running("etcd") or self.run(*curl))
-            harness.check(self.is_running("etcd"), f"the store on {self.name} has exited")
+            harness.check(self.is_running("etcd"), f"the store on {self.name} exited")

@@ -1,1 +1,1 @@
-"""The parts of `packages.py`: the archive and the deb, stand-ins for containers, Compose, and the StatefulSet."""
+"""The parts of `packages.py`: the archive and deb, a minimal container runtime, Compose, and the StatefulSet."""

@@ -1,4 +1,4 @@
-"""Has Compose read `deploy/compose/compose.yaml`, and runs the commands of its services in the image."""
+"""Parses `deploy/compose/compose.yaml` with Compose, and runs the commands of its services in the image."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .containers import Runtime
 
 
 def up(runtime: Runtime, *flags: str, join: str = "") -> None:
-    """`docker compose up --wait`: starts the services that have no container."""
+    """Emulates `docker compose up --wait` by starting the services that do not have a container yet."""
     compose = ["docker-compose", "--file", ROOT / "deploy/compose/compose.yaml", *flags]
     services = json.loads(run(*compose, "config", "--format=json", env={"TRIMARAN_JOIN": join}))["services"]
     image = runtime.image
@@ -20,7 +20,7 @@ def up(runtime: Runtime, *flags: str, join: str = "") -> None:
         (volume,) = service["volumes"]
         check((service["image"], volume["source"], volume["target"]) == (image.name, name, image.volume), str(service))
         if not runtime.volume(name).exists():
-            # Docker gives a new volume the owner of the image's directory.
+            # Docker initializes a new volume with the ownership of the directory in the image.
             runtime.volume(name).parent.mkdir(exist_ok=True)
             run("cp", "-a", f"{image.root}{image.volume}", runtime.volume(name))
         runtime.start(name, service["command"], service["environment"])

@@ -1,4 +1,4 @@
-"""A stand-in for a container runtime: the unpacked image as a read-only root, a network for each container, and DNS."""
+"""A minimal container runtime: the unpacked image as a read-only root, a network for each container, and DNS."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _numbers = itertools.count(10)
 
 
 class Image:
-    """The image of the packages, unpacked by umoci."""
+    """The packaged OCI image, unpacked with umoci."""
 
     def __init__(self, directory: Path, packages: Path) -> None:
         layout, self.root = directory / "image", directory / "bundle" / "rootfs"
@@ -32,21 +32,22 @@ class Image:
         (self.volume,) = self.config["Volumes"]
         libraries = subprocess.run(["ldd", self.root / "usr/bin/trimaran"], capture_output=True, text=True).stdout
         for library in re.findall(r"(/\S+) \(0x", libraries):
-            print(f"note    the program is not static, so the image gets {library}")
+            print(f"note    the binary is not static, so {library} is added to the image")
             run("install", "-D", library, f"{self.root}{library}")
         for mount_point in ("proc", "dev"):
             (self.root / mount_point).mkdir()
 
 
 class Runtime:
-    """Runs containers of the image. Each start gets a new address, as a new pod does."""
+    """Runs containers from the image. Each start gets a new address, like a new pod."""
 
     def __init__(self, lab: Lab, packages: Path, name: str, search: str) -> None:
         self.lab, self.directory = lab, lab.directory / name
         self.directory.mkdir()
         self.image = Image(self.directory, packages)
         self.containers: dict[str, Container] = {}
-        # A bridge takes the lowest address of its ports, so a new container would cut the others off from DNS for a minute.
+        # Pin the bridge's MAC address. By default it uses the lowest address of its ports, so adding a container could
+        # break DNS for the others for a minute.
         run("ip", "link", "set", "wire", "address", "02:00:00:00:00:fe")
         run("ip", "address", "replace", f"{HOST}/24", "dev", "wire")
         (self.image.root / "etc/resolv.conf").write_text(f"nameserver {HOST}\n{search}\n")
@@ -57,7 +58,7 @@ class Runtime:
         wait_for("DNS", lambda: "read " in self._dns.output())
 
     def publish(self, records: Sequence[tuple[str, str]]) -> None:
-        """Replaces all DNS records; each is an address and a name."""
+        """Replaces all DNS records. Each record is an (address, name) pair."""
         self._hosts.write_text("".join(f"{address} {name}\n" for address, name in records))
         self._dns.child.send_signal(signal.SIGHUP)
 
@@ -70,7 +71,7 @@ class Runtime:
     def remove(self, name: str) -> None:
         container = self.containers.pop(name)
         if container.process.is_running():
-            check(container.process.stop() == 0, f"{name} has not stopped cleanly")
+            check(container.process.stop() == 0, f"{name} did not stop cleanly")
         run("ip", "link", "delete", container.network)
         run("ip", "netns", "delete", container.network)
 
@@ -85,18 +86,18 @@ class Runtime:
         self._dns.kill()
 
     def members(self) -> dict[str, int]:
-        """The ids of the members, by name, as the oldest container knows them."""
+        """Returns the member IDs by name, as reported by the oldest container."""
         listed = next(iter(self.containers.values())).exec("trimaran", "member", "list", "-w", "json")
         return {member.get("name"): member["ID"] for member in json.loads(listed)["members"]}
 
     def check_cluster(self) -> None:
-        """Waits until the containers are the members of one healthy cluster, and reads `greeting` from each."""
+        """Waits until the containers form one healthy cluster, and reads `greeting` from each of them."""
         wait_for("the members", lambda: self.members().keys() == self.containers.keys())
         for container in self.containers.values():
             wait_for(
                 f"{container.name} to be healthy", lambda: container.exec("trimaran", "status").startswith("healthy")
             )
-            check("hello" in container.exec("trimaran", "get", "greeting"), f"{container.name} lacks the data")
+            check("hello" in container.exec("trimaran", "get", "greeting"), f"{container.name} is missing the data")
 
 
 class Container:
@@ -138,4 +139,4 @@ class Container:
     def wait_for_exit(self, status: int, message: str) -> None:
         wait_for(f"{self.name} to exit", lambda: not self.process.is_running())
         last = self.process.output()[-2000:]
-        check(self.process.child.returncode == status and message in last, f"{self.name} has ended with: {last}")
+        check(self.process.child.returncode == status and message in last, f"{self.name} exited with: {last}")

@@ -1,4 +1,4 @@
-"""Installs the archive and the deb on an overlay of this machine's system, which ends with the test."""
+"""Installs the archive and the deb on a temporary overlay of this machine's file system."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def completions(line: str) -> list[str]:
 
 
 def archive(_: Lab, packages: Path) -> None:
-    with step("the checksums are right, and cover every file"):
+    with step("the checksums are correct and cover every file"):
         checked = run("sha256sum", "--check", "SHA256SUMS", cwd=packages).splitlines()
         check(len(checked) == len(list(packages.iterdir())) - 1, f"only these are covered: {checked}")
-    with step("the bill of materials has the program's crates with their licences, and none of the tests'"):
+    with step("the SBOM lists the binary's crates with their licences, and no test-only crates"):
         (bom,) = packages.glob("*.cdx.json")
         licences = {it["name"]: it["licenses"][0]["expression"] for it in json.loads(bom.read_text())["components"]}
         check({"rustls", "tikv-jemallocator"} <= licences.keys(), str(licences))
@@ -69,7 +69,7 @@ def archive(_: Lab, packages: Path) -> None:
 
 
 class Dpkg:
-    """Runs dpkg as on a machine with systemd, and records what the package asks of `systemctl`."""
+    """Runs dpkg as if systemd were running, and records the package's `systemctl` calls."""
 
     def __init__(self, lab: Lab) -> None:
         self.calls, self.path = lab.directory / "systemctl.calls", f"{lab.directory}:{os.environ['PATH']}"
@@ -79,13 +79,13 @@ class Dpkg:
         Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)
 
     def run(self, *words: str | Path) -> tuple[str, str]:
-        """Returns the output and the calls of `systemctl`."""
+        """Runs dpkg, and returns its output and the `systemctl` calls that were made."""
         self.calls.write_text("")
         return run("dpkg", "--no-triggers", *words, env={"PATH": self.path}), self.calls.read_text()
 
 
 def start_unit(lab: Lab) -> Process:
-    """Does what `StateDirectory`, `User` and `ExecStart` ask of systemd."""
+    """Starts the server as systemd would, based on the unit's `StateDirectory`, `User` and `ExecStart`."""
     unit = dict(re.findall(r"^(\w+)=(.*)$", UNIT.read_text(), re.MULTILINE))
     user = pwd.getpwnam(unit["User"])
     check(0 < user.pw_uid < 1000 and user.pw_shell.endswith("nologin"), f"the user is {user}")
@@ -93,7 +93,7 @@ def start_unit(lab: Lab) -> Process:
     command = shlex.split(unit["ExecStart"])
     server = lab.start("unit", command, user=user.pw_uid, group=user.pw_gid, extra_groups=[], cwd="/")
     wait_for("the server", lambda: not server.is_running() or run(PROGRAM, "status"))
-    check(server.is_running(), "the server has exited")
+    check(server.is_running(), "the server exited")
     return server
 
 
@@ -122,16 +122,16 @@ def deb(lab: Lab, packages: Path) -> None:
     with step("a purge disables the unit and deletes the settings, but keeps the data and says so"):
         output, _ = dpkg.run("--purge", "trimaran")
         check(f"{DATA} is kept" in output, output)
-        check(not SETTINGS.parent.exists() and not ENABLED.is_symlink(), "the settings or the link are left")
+        check(not SETTINGS.parent.exists() and not ENABLED.is_symlink(), "the settings or the symlink were not removed")
         dpkg.run("--install", package)
         server = start_unit(lab)
-        check("hello" in run(PROGRAM, "get", "greeting"), "the data is lost")
+        check("hello" in run(PROGRAM, "get", "greeting"), "the data was lost")
         server.stop()
         dpkg.run("--purge", "trimaran")
 
 
 def over_previous(lab: Lab, previous: Path, packages: Path) -> None:
-    """Installs the packages over those of the previous release."""
+    """Installs the packages on top of those from the previous release."""
     (old,), (new,), dpkg = previous.glob("*.deb"), packages.glob("*.deb"), Dpkg(lab)
     version = run("dpkg-deb", "--field", new, "Version").strip()
     check(version != run("dpkg-deb", "--field", old, "Version").strip(), f"both debs have the version {version}")
@@ -143,11 +143,11 @@ def over_previous(lab: Lab, previous: Path, packages: Path) -> None:
         _, calls = dpkg.run("--install", new)
         check("--no-block try-restart trimaran.service" in calls and "stop" not in calls, calls)
         check(SETTINGS.read_text().endswith("name: default\n"), "the settings were replaced")
-        check(server.stop() == 0, "the previous release has not stopped cleanly")
+        check(server.stop() == 0, "the previous release did not stop cleanly")
         server = start_unit(lab)
-        check(version in run(PROGRAM, "--version"), "the program is the old one")
+        check(version in run(PROGRAM, "--version"), "the old binary is still installed")
         run(PROGRAM, "upgrade", "finish")
-        check("the previous release" in run(PROGRAM, "get", "from"), "the data is lost")
+        check("the previous release" in run(PROGRAM, "get", "from"), "the data was lost")
         server.stop()
         dpkg.run("--purge", "trimaran")
         run("rm", "-r", DATA)
@@ -156,4 +156,4 @@ def over_previous(lab: Lab, previous: Path, packages: Path) -> None:
         prefix.mkdir()
         for folder in (previous, packages):
             run("tar", "-xf", *folder.glob("*.tar.gz"), "-C", prefix, "--strip-components=1")
-        check(version in run(prefix / "bin/trimaran", "--version"), "the program is the old one")
+        check(version in run(prefix / "bin/trimaran", "--version"), "the old binary is still installed")

@@ -1,4 +1,4 @@
-"""Applies `deploy/kubernetes` to a real API server, and runs the pods that its StatefulSet describes."""
+"""Applies `deploy/kubernetes` to a real API server, and runs the pods described by its StatefulSet."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 
 
 class ApiServer:
-    """A kube-apiserver without controllers, which keeps its objects in Trimaran."""
+    """A kube-apiserver without controllers, which stores its objects in Trimaran."""
 
     def __init__(self, lab: Lab) -> None:
         store, port, directory = Member(lab, "store"), free_port(), lab.directory / "apiserver"
@@ -44,7 +44,7 @@ class ApiServer:
 
 
 class Pods:
-    """Does the part of the controllers of the StatefulSet and the Job, the kubelet and the cluster's DNS."""
+    """Emulates the StatefulSet and Job controllers, the kubelet and the cluster DNS."""
 
     def __init__(self, api: ApiServer, runtime: Runtime) -> None:
         self.api, self.runtime = api, runtime
@@ -52,7 +52,7 @@ class Pods:
         self._job: Container | None = None
 
     def reconcile(self) -> None:
-        """Deletes the pods beyond `replicas`, and creates those that are missing."""
+        """Deletes the pods in excess of `replicas`, and creates any missing ones."""
         items = json.loads(self.api.kubectl("get", KINDS, "--output=json"))["items"]
         self._objects = {(it["kind"], it["metadata"]["name"]): it for it in items}
         self.spec = self._objects["StatefulSet", "trimaran"]["spec"]
@@ -68,12 +68,12 @@ class Pods:
         self._publish()
 
     def run_job(self) -> None:
-        """Runs the Job of the first start until it has succeeded."""
+        """Runs the bootstrap Job until it succeeds."""
         template = self._objects["Job", FIRST_START]["spec"]["template"]
         service = self._objects["Service", FIRST_START]["spec"]
         (container,) = template["spec"]["containers"]
         check(container["image"] == self.runtime.image.name, "the Job has another image")
-        check(service["clusterIP"] == "None", "the name would resolve for ever")
+        check(service["clusterIP"] == "None", "the name would keep resolving after the Job ends")
         check(service["selector"].items() <= template["metadata"]["labels"].items(), "the name would never resolve")
         self.runtime.volume(FIRST_START).mkdir()
         job = self._job = Container(self.runtime, FIRST_START, container["args"], {})
@@ -83,11 +83,11 @@ class Pods:
         self._publish()
 
     def wait_for_attempts(self) -> None:
-        """Reconciles, waits until each pod has tried to join, and checks that none has begun a cluster."""
+        """Reconciles, waits until each pod has tried to join, and checks that none of them bootstrapped a cluster."""
         self.reconcile()
         for pod in self.runtime.containers.values():
             wait_for(f"{pod.name} to try to join", lambda: "no endpoint can be reached" in pod.process.own_output())
-            check(not self._passes(pod.address, "livenessProbe"), f"{pod.name} has started")
+            check(not self._passes(pod.address, "livenessProbe"), f"{pod.name} started")
 
     def _start(self, name: str) -> None:
         group = str(self.spec["template"]["spec"]["securityContext"]["fsGroup"])
@@ -101,7 +101,7 @@ class Pods:
         self.runtime.start(name, arguments, variables)
 
     def _publish(self) -> None:
-        """The name of the clients' Service leads to the ready pods directly, in place of a virtual address."""
+        """Publishes DNS records. The client Service resolves directly to the ready pods instead of a virtual IP."""
         headless, records = self.spec["serviceName"], []
         for pod in self.runtime.containers.values():
             is_ready = self._passes(pod.address, "readinessProbe")
@@ -122,7 +122,7 @@ class Pods:
             return False
 
     def roll_out(self) -> None:
-        """Reconciles, and waits until all pods pass their probes."""
+        """Reconciles and waits until all pods pass their probes."""
         self.reconcile()
         for pod in self.runtime.containers.values():
             for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
@@ -130,7 +130,7 @@ class Pods:
                     f"the {probe} of {pod.name}",
                     lambda: not pod.process.is_running() or self._passes(pod.address, probe),
                 )
-                check(pod.process.is_running(), f"{pod.name} has exited")
+                check(pod.process.is_running(), f"{pod.name} exited")
         self._publish()
 
     def scale(self, replicas: int) -> None:
@@ -161,7 +161,7 @@ def test(lab: Lab, packages: Path) -> None:
                 runtime.remove(name)
             pods.roll_out()
             runtime.check_cluster()
-        check(runtime.members() == first, "the members have changed")
+        check(runtime.members() == first, "the members changed")
     with step("a pod that has lost its volume is replaced under a new id"):
         runtime.lose_volume("trimaran-0")
         pods.roll_out()
@@ -169,7 +169,7 @@ def test(lab: Lab, packages: Path) -> None:
         check(runtime.members()["trimaran-0"] != first["trimaran-0"], "it has the id of the lost member")
     with step("scaled to five, two pods join at once"):
         pods.scale(5)
-    with step("scaled to three by mistake, the cluster serves, and is whole again at five"):
+    with step("scaled to three by mistake, the cluster keeps serving, and recovers at five"):
         api.kubectl("scale", "statefulset/trimaran", "--replicas=3")
         pods.roll_out()
         running["trimaran-0"].exec("trimaran", "put", "other", "key")
@@ -185,7 +185,7 @@ def test(lab: Lab, packages: Path) -> None:
     with step("with its old volume deleted, a removed pod joins again"):
         shutil.rmtree(runtime.volume("trimaran-3"))
         pods.scale(4)
-    with step("the manifests are applied again, and pods that have all lost their volumes begin no cluster"):
+    with step("the manifests are reapplied, and pods that have all lost their volumes do not bootstrap a cluster"):
         api.kubectl("apply", "--filename", MANIFESTS)
         for name in list(running):
             runtime.lose_volume(name)

@@ -1,1 +1,1 @@
-"""The setups of `setups.py`. Their settings and steps are those of public projects; their text is our own."""
+"""The setups run by `setups.py`. They use the settings and steps of public projects, but none of their code."""

@@ -1,4 +1,4 @@
-"""The datacenters of Consul's demo compose file and of Nomad's Terraform example."""
+"""The datacenters from Consul's demo Compose file and Nomad's Terraform example."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from harness import check, fetch, step
 from .datacenter import call, install, resolve, roll
 from .hosts import Host, Mistake, Network, soon, start_all
 
-# The entry point of Consul's image puts these flags before those of the compose file.
+# The entry point of the Consul image adds these flags before those from the Compose file.
 ENTRY_POINT = "consul agent -data-dir=/consul/data -config-dir=/consul/config"
 JOIN = "-retry-join consul-server-bootstrap"
 DEMO = {
@@ -46,13 +46,13 @@ def demo(network: Network) -> None:
         host.line = f"{ENTRY_POINT} {DEMO[host.name]} -client 0.0.0.0"
         host.probes.append("consul members")
     bootstrap = hosts[2]
-    bootstrap.refuses(
+    bootstrap.rejects(
         Mistake("line", "-server ", "", "bootstrap"),
         Mistake("line", "/consul/data", "/usr/data", "/usr/data"),
         Mistake("line", "0.0.0.0", "192.0.2.1", "192.0.2.1"),
     )
     start_all(hosts)
-    with step("the published ports answer, and the entry point recognises a subcommand"):
+    with step("the published ports respond, and the entry point recognises a subcommand"):
         soon("six nodes", lambda: len(json.loads(fetch(f"http://{bootstrap.address}:8500/v1/catalog/nodes"))) == 6)
         soon("the servers in DNS", lambda: len(resolve(bootstrap, "consul.service.consul")) == 3)
         bootstrap.sh("consul --help members 2>&1 | grep 'consul members'")
@@ -70,8 +70,8 @@ def nomad(network: Network) -> None:
         host.env |= {"CONSUL_ALLOW_PRIVILEGED_PORTS": "true"}
         host.line = "consul agent -config-dir=/etc/consul.d -dns-port=53"
         host.validate = "consul validate /etc/consul.d"
-    servers[0].refuses(
-        # The example has these two.
+    servers[0].rejects(
+        # The original example uses these two unsupported settings.
         Mistake(
             NOMAD_FILE, servers[1].address, "provider=aws tag_key=ConsulAutoJoin tag_value=auto-join", "retry_join"
         ),

@@ -1,4 +1,4 @@
-"""Consul's tutorial that secures a running datacenter with ACLs, with Consul's own command."""
+"""Follows the Consul tutorial for securing a running datacenter with ACLs, using the real `consul` command."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consul_checks.tools import Consul
 from harness import check, step
 
 from .datacenter import call, install, resolve, roll
-from .hosts import CONSENT, NO_CONSENT, Host, Mistake, Network, soon, start_all
+from .hosts import INSECURE_OPT_IN, NO_OPT_IN, Host, Mistake, Network, soon, start_all
 
 ACL_FILE = "/etc/consul.d/agent.hcl"
 ACL = 'acl = {\n  enabled = true\n  default_policy = "deny"\n  enable_token_persistence = true\n}'
@@ -39,19 +39,19 @@ def start_without_acls(servers: list[Host], client: Host) -> None:
         host.line = "consul agent -config-dir=/etc/consul.d/"
         host.validate = "consul validate /etc/consul.d/"
     for host in servers:
-        host.env |= CONSENT
+        host.env |= INSECURE_OPT_IN
         host.write("/etc/consul.d/server.hcl", "server = true\nbootstrap_expect = 3")
     client.write(SERVICE_FILE, json.dumps({"service": SERVICE}))
     web_server = [*machines.enter(client.number), sys.executable, "-m", "http.server", "9002"]
     client.lab.start("dashboard", web_server, cwd=client.path("/tmp"))
-    client.refuses(
+    client.rejects(
         Mistake(SERVICE_FILE, '"port"', '"prot"', "prot"),
         Mistake(SERVICE_FILE, '"interval": "1s", ', "", "interval"),
         Mistake(SERVICE_FILE, '"timeout": "1s"', '"timeout": "soon"', "timeout"),
     )
     servers[0].write(ACL_FILE, ACL)
-    servers[0].refuses(
-        NO_CONSENT,
+    servers[0].rejects(
+        NO_OPT_IN,
         Mistake(ACL_FILE, '"deny"', '"denied"', "default_policy"),
         Mistake(ACL_FILE, "enabled", "enable", "enable"),
     )
@@ -82,14 +82,14 @@ def tutorial(network: Network) -> None:
         rules = "\n".join(f'{kind}_prefix "" {{ policy = "read" }}' for kind in ("node", "service", "query"))
         token = new_token(root, "dns", rules)
         command(servers[0], secret)("acl set-agent-token default", token)
-        # Older versions of the tutorial use this name.
+        # Older versions of the tutorial use this endpoint name.
         call(client, "agent/token/acl_token", {"Token": token}, secret)
         reader = command(client, new_token(root, "redis", 'key_prefix "redis/" { policy = "read" }'))
     roll(hosts, secret)
-    with step("the tokens have persisted and allow only what their policies say, and `encrypt` is warned of"):
+    with step("the tokens persist and only allow what their policies grant, and `encrypt` causes a warning"):
         for host in (servers[0], client):
             soon("the service in DNS", lambda host=host: resolve(host, "dashboard.service.consul") == {client.address})
-        check(not resolve(servers[1], "dashboard.service.consul"), "DNS answers without a token")
+        check(not resolve(servers[1], "dashboard.service.consul"), "DNS resolves the service without a token")
         reader.prints("kv get -recurse redis/", "redis/port:6379")
         reader.fails("kv put redis/port 1", DENIED)
         for host in hosts:

@@ -1,4 +1,4 @@
-"""The servers and a client of Consul's Helm chart with `global.tls.enabled`."""
+"""The servers and one client from the Consul Helm chart, with `global.tls.enabled`."""
 
 from __future__ import annotations
 
@@ -87,13 +87,13 @@ def chart(network: Network) -> None:
     client.line += f" -domain=consul -data-dir=/consul/data {shlex.join(flags)}"
 
     servers[0].copy(client.path("/consul/tls/client/tls.key"), "/consul/tls/other.key")
-    servers[0].refuses(
+    servers[0].rejects(
         Mistake(TLS_FILE, "server/tls.crt", "absent.crt", "absent.crt"),
         Mistake(TLS_FILE, "server/tls.key", "other.key", "other.key"),
         Mistake(TLS_FILE, "8501", "8300", "8300"),
         Mistake(EXTRA_FILE, "{}", '{"retry_join_wan": ["192.0.2.1"]}', "retry_join_wan"),
     )
-    client.refuses(
+    client.rejects(
         Mistake("line", "leave_on_terminate = true", "auto_encrypt = {tls = true}", "auto_encrypt"),
         Mistake("line", "ca/tls.crt", "absent.crt", "absent.crt"),
     )

@@ -1,4 +1,4 @@
-"""What the setups of Consul share: requests, checks of the members, and the rolling restart."""
+"""Helpers shared by the Consul setups: requests, membership checks and the rolling restart."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def install(host: Host, data: str) -> None:
 
 
 def call(host: Host, path: str, put: object = None, token: str = "") -> Any:
-    """Sends GET, or PUT with a body, from a host to its own agent."""
+    """Sends a GET request, or a PUT request with a body, from a host to its local agent."""
     words = ["curl", "-sS", "--fail-with-body", "-H", f"X-Consul-Token: {token}"]
     if "CONSUL_CACERT" in host.env:
         words += ["--cacert", host.env["CONSUL_CACERT"]]
@@ -35,7 +35,7 @@ def resolve(host: Host, name: str, port: int = 8600) -> set[str]:
 
 
 def await_members(hosts: list[Host], token: str = "") -> None:
-    """Waits until three servers vote, and `consul members` shows each host alive at its address."""
+    """Waits until there are three voters and `consul members` shows each host as alive at its address."""
 
     def alive() -> dict[str, str]:
         rows = map(str.split, hosts[-1].sh(f"CONSUL_HTTP_TOKEN={token} consul members").splitlines())
@@ -49,7 +49,7 @@ def await_members(hosts: list[Host], token: str = "") -> None:
 
 
 def roll(hosts: list[Host], token: str = "") -> None:
-    """Restarts each host as soon as the previous one has passed its probes and taken a write."""
+    """Restarts each host as soon as the previous one has passed its probes and accepted a write."""
     with step("a rolling restart keeps the data and the members"):
         await_members(hosts, token)
         call(hosts[-1], "kv/kept/before", 1, token)

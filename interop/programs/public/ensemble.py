@@ -1,4 +1,4 @@
-"""What the setups of ZooKeeper share: their file, a client, and the rolling restart."""
+"""Helpers shared by the ZooKeeper setups: configuration files, a client and the rolling restart."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .hosts import WAIT_SECONDS, Host, soon
 
 MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 ZK_SERVER = Path("/usr/share/zookeeper/bin/zkServer.sh")
-# Debian's zkEnv.sh has fixed paths. This one has the parts of Apache's that the setups depend on.
+# Debian's zkEnv.sh has hard-coded paths. This version has the parts of the Apache script that the setups need.
 ZK_ENV = """
     ZOOCFGDIR=${ZOOCFGDIR:-$ZOOBINDIR/../conf}
     if [ "$1" = --config ]; then ZOOCFGDIR=$2; shift 2; fi
@@ -25,7 +25,7 @@ ZK_ENV = """
     JAVA=$JAVA_HOME/bin/java
     CLASSPATH=/usr/share/java/zookeeper.jar
 """
-# Debian does not package Kafka. This script passes on the same variables as Kafka's.
+# Debian does not package Kafka. This script passes the same variables as Kafka's own start script.
 KAFKA_START = f"""
     #!/bin/sh
     exec "$JAVA_HOME/bin/java" $KAFKA_HEAP_OPTS -server $KAFKA_JMX_OPTS $KAFKA_LOG4J_OPTS -cp '/opt/kafka/libs/*' \\
@@ -41,7 +41,7 @@ def install(lab: Lab) -> None:
 
 
 def install_zk_server(host: Host, directory: str) -> None:
-    """Installs the real zkServer.sh, and the wrapper."""
+    """Installs the real zkServer.sh and our `java` wrapper."""
     host.copy(ZK_SERVER, f"{directory}/zkServer.sh")
     host.write(f"{directory}/zkEnv.sh", ZK_ENV)
     host.install_java_wrapper()
@@ -53,7 +53,7 @@ def install_kafka_script(host: Host, path: str) -> None:
 
 
 def properties(words: str, *lines: str) -> str:
-    """A file with a line for each word, followed by `lines`."""
+    """Returns the contents of a properties file, with one line for each word in `words`, followed by `lines`."""
     return "\n".join([*words.split(), *lines])
 
 
@@ -76,7 +76,7 @@ def acl(scheme: str, name: str) -> Any:
 
 @contextlib.contextmanager
 def connected(host: Host, **options: Any) -> Iterator[Any]:
-    """A client of one server. `options` are those of `KazooClient`."""
+    """Connects a client to one server. `options` are passed to `KazooClient`."""
     retry = {"max_tries": -1, "max_delay": 0.5}
     kazoo = importlib.import_module("kazoo.client")
     client = kazoo.KazooClient(f"{host.address}:2181", connection_retry=retry, **options)
@@ -89,7 +89,7 @@ def connected(host: Host, **options: Any) -> Iterator[Any]:
 
 
 def login(user: str, password: str) -> dict[str, Any]:
-    """The options of a client that logs in."""
+    """Returns the client options for logging in with SASL."""
     return {"sasl_options": {"mechanism": "DIGEST-MD5", "username": user, "password": password}}
 
 
@@ -109,7 +109,7 @@ def check_acls_are_skipped(client: Any) -> None:
 
 
 def roll(hosts: list[Host], restart: Callable[[Host], None] = Host.restart, **options: Any) -> None:
-    """Restarts each server as soon as the previous one has passed its probes and taken a write."""
+    """Restarts each server as soon as the previous one has passed its probes and accepted a write."""
     with step("a rolling restart keeps the data"):
         with connected(hosts[0], **options) as client:
             client.create("/kept/before", makepath=True)

@@ -1,4 +1,4 @@
-"""Hosts with a network, a name and a root directory each, so that a setup keeps its own paths, ports and names."""
+"""Hosts with their own network, hostname and root directory, so that a setup can use its original paths and ports."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ HOSTS_MAX = 6
 GATEWAY = "10.0.0.254"
 UNPRIVILEGED = 1001
 WAIT_SECONDS = 60
-# Kubernetes kills a pod that takes longer to stop.
+# Kubernetes kills a pod that takes longer than this to stop.
 GRACE_SECONDS = 30
-# The only variable that a setup may add, apart from `JAVA_HOME`.
-CONSENT = {"TRIMARAN_INSECURE": "true"}
-# The `JAVA_HOME` of the `java` wrapper, if the packages are installed under /opt.
+# The only environment variable that a setup may add, apart from `JAVA_HOME`.
+INSECURE_OPT_IN = {"TRIMARAN_INSECURE": "true"}
+# The `JAVA_HOME` for the `java` wrapper when the packages are installed under /opt.
 WRAPPER_HOME = "/opt/lib/trimaran"
 
-# The mounts exist only in the namespace of this script, so deleting the lab's directory cannot reach into them.
+# The mounts only exist in this script's namespace, so deleting the lab directory cannot delete their contents.
 BOOT = """
 hostname "$1"
 for shared in /usr /etc/alternatives /etc/ssl /etc/java-*; do
@@ -46,7 +46,10 @@ def soon(what: str, probe: Callable[[], T | None]) -> T:
 
 @dataclass
 class Mistake:
-    """A replacement in a file, in a variable (`$NAME`) or in the start line (`line`), and a word of its refusal."""
+    """A deliberate configuration error, and a word (`named`) that the resulting error message must contain.
+
+    `old` is replaced with `new` in `place`, which is a file, a variable (`$NAME`) or the command line (`line`).
+    """
 
     place: str
     old: str
@@ -54,11 +57,11 @@ class Mistake:
     named: str
 
 
-NO_CONSENT = Mistake("$TRIMARAN_INSECURE", "true", "false", "insecure")
+NO_OPT_IN = Mistake("$TRIMARAN_INSECURE", "true", "false", "insecure")
 
 
 class Network:
-    """The hosts of one setup, and their names. This process reaches them from `GATEWAY`."""
+    """The hosts of one setup and their DNS names. This process connects to them from `GATEWAY`."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -77,7 +80,7 @@ class Network:
 
 
 class Host:
-    """A machine or container with one server. With `service`, it is a pod of that headless service."""
+    """A machine or container that runs one server. If `service` is set, it is a pod in that headless service."""
 
     def __init__(self, network: Network, name: str, service: str = "", user: int = UNPRIVILEGED) -> None:
         network.hosts.append(self)
@@ -91,7 +94,7 @@ class Host:
         self.is_published = True
         self.names = [f"{name}.{service}.cluster.local", f"{name}.{service}", service, name] if service else [name]
         self.env = {"PATH": "/opt/bin:/usr/bin:/usr/sbin", "HOSTNAME": name}
-        # Shell commands. The start runs `prelude` and `line`; `validate` is a second dry run.
+        # Shell commands. Starting the server runs `prelude` and then `line`. `validate` is an additional dry run.
         self.prelude = ""
         self.line = ""
         self.validate = ""
@@ -120,7 +123,7 @@ class Host:
         return self.lab.directory / self.name / inside.lstrip("/")
 
     def mkdir(self, inside: str) -> None:
-        """Creates a directory that the host's user owns. New parents belong to root."""
+        """Creates a directory owned by the host's user. Any new parent directories are owned by root."""
         self.path(inside).mkdir(parents=True, exist_ok=True)
         os.chown(self.path(inside), self.user, self.user)
 
@@ -134,7 +137,7 @@ class Host:
         shutil.copy(source, self.path(inside))
 
     def link(self, inside: str) -> None:
-        """Puts a link to the program in the place of the original's command."""
+        """Replaces the original command with a symlink to the Trimaran binary."""
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)
         self.path(inside).symlink_to("/opt/bin/trimaran")
 
@@ -167,11 +170,11 @@ class Host:
         return run(*self._command(script), timeout=WAIT_SECONDS, stdin=subprocess.DEVNULL).strip()
 
     def fails(self, script: str, named: str) -> None:
-        """Checks that a script fails with a message that contains `named`, in any case."""
+        """Checks that a script fails with a message that contains `named`, ignoring case."""
         done = subprocess.run(self._command(script), timeout=WAIT_SECONDS, capture_output=True, text=True, input="")
         output = done.stdout + done.stderr
-        refused = done.returncode > 0 and named.lower() in output.lower()
-        check(refused, f"`{script}` should fail with `{named}`, but exited with {done.returncode}:\n{output}")
+        has_failed = done.returncode > 0 and named.lower() in output.lower()
+        check(has_failed, f"`{script}` should fail with `{named}`, but exited with {done.returncode}:\n{output}")
 
     def spawn(self, name: str, script: str) -> Process:
         return self.lab.start(name, self._command(script))
@@ -188,29 +191,29 @@ class Host:
         return found
 
     def start(self) -> None:
-        """Starts the server after its dry runs, which must pass and change no file."""
+        """Starts the server after running its dry runs, which must pass without modifying any files."""
         before = self._files()
         for script in self._dry_runs():
             self.sh(script)
         changed = before ^ self._files()
-        check(not changed, f"a dry run has changed {changed}")
+        check(not changed, f"a dry run modified {changed}")
         self.process = self.spawn(self.name, f"{self.prelude}\nexec {self.line}")
 
     def await_probes(self) -> None:
         assert self.process
         process = self.process
         soon(f"the probes of {self.name}", lambda: not process.is_running() or [self.sh(it) for it in self.probes])
-        check(process.is_running(), f"{self.name} has exited although its dry run has passed")
+        check(process.is_running(), f"{self.name} exited even though its dry run passed")
 
     def stop(self) -> None:
         assert self.process
-        check(self.process.is_running(), f"{self.name} has exited")
+        check(self.process.is_running(), f"{self.name} exited")
         self.process.child.terminate()
         status = self.process.child.wait(GRACE_SECONDS)
-        check(status == 0, f"{self.name} has exited with {status} at SIGTERM")
+        check(status == 0, f"{self.name} exited with {status} after SIGTERM")
 
     def restart(self) -> None:
-        """Restarts the server and waits for its probes. A pod returns with a new address."""
+        """Restarts the server and waits for its probes. A pod comes back with a new address."""
         self.stop()
         if self.is_pod:
             self.address = next(self.network.spare_addresses)
@@ -222,11 +225,11 @@ class Host:
         self.await_probes()
 
     def warns_of(self, setting: str) -> None:
-        """Checks that both the start and the dry run warn of a setting."""
+        """Checks that both the server and its dry run warn about a setting."""
         assert self.process
         warnings = [line for line in self.process.own_output().splitlines() if "warn" in line.lower()]
-        check(any(setting in line for line in warnings), f"the start does not warn of {setting}")
-        check(setting in self.sh(self._dry_runs()[0]), f"the dry run does not warn of {setting}")
+        check(any(setting in line for line in warnings), f"the server did not warn about {setting}")
+        check(setting in self.sh(self._dry_runs()[0]), f"the dry run did not warn about {setting}")
 
     def _read(self, place: str) -> str:
         if place == "line":
@@ -241,15 +244,16 @@ class Host:
         else:
             self.path(place).write_text(text)
 
-    def refuses(self, *mistakes: Mistake) -> None:
-        """Makes each mistake in turn. The dry runs and the start must fail, and name it."""
-        with step(f"the dry run and the start of {self.name} refuse {len(mistakes)} broken variants alike"):
+    def rejects(self, *mistakes: Mistake) -> None:
+        """Applies each mistake in turn, and checks that the dry runs and the server fail with an error that names it.
+        """
+        with step(f"the dry run and the server on {self.name} both reject {len(mistakes)} invalid configurations"):
             for mistake in mistakes:
                 correct = self._read(mistake.place)
                 check(mistake.old in correct, f"{mistake} changes nothing")
                 self._set(mistake.place, correct.replace(mistake.old, mistake.new, 1))
                 for script in [*self._dry_runs(), f"{self.prelude}\nexec {self.line}"]:
-                    # `consul validate` does not see the start line.
+                    # `consul validate` does not see the command line.
                     if script != self.validate or mistake.place != "line":
                         self.fails(script, mistake.named)
                 self._set(mistake.place, correct)

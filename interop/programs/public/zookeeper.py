@@ -1,4 +1,4 @@
-"""The ensembles of Pulsar's chart, ClickHouse's guide, and Confluent's and Bitnami's images."""
+"""The ensembles from the Pulsar chart, the ClickHouse guide, and the Confluent and Bitnami images."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from .ensemble import (
     word,
     write_id,
 )
-from .hosts import CONSENT, NO_CONSENT, WAIT_SECONDS, Host, Mistake, Network, soon, start_all
+from .hosts import INSECURE_OPT_IN, NO_OPT_IN, WAIT_SECONDS, Host, Mistake, Network, soon, start_all
 
 SASL_PROVIDER = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
 DIGEST_MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule"
@@ -90,22 +90,22 @@ def pulsar(network: Network) -> None:
     for host in hosts:
         host.write(file, properties(PULSAR, *server_lines(hosts)))
         write_id(host, "/pulsar/data/zookeeper")
-        host.env |= CONSENT | {"OPTS": " ".join(PULSAR_OPTIONS.split())}
+        host.env |= INSECURE_OPT_IN | {"OPTS": " ".join(PULSAR_OPTIONS.split())}
         host.prelude = (
             "cd /pulsar; ZK_OPTS='-Dzookeeper.4lw.commands.whitelist=* -Dzookeeper.snapshot.trust.empty=true'"
         )
         host.install_java_wrapper()
         host.line = f"$JAVA_HOME/bin/java $ZK_OPTS $OPTS -Dpulsar.log.file=zookeeper.log {MAIN} {file}"
         host.probes = ["echo ruok | nc 127.0.0.1 2181 | grep imok"]
-    hosts[0].refuses(
-        NO_CONSENT,
+    hosts[0].rejects(
+        NO_OPT_IN,
         Mistake("$OPTS", "10485760", "ten", "jute.maxbuffer"),
         Mistake(file, "sslQuorum=false", "sslQuorum=true", "ssl"),
         Mistake(file, "httpPort=8000", "httpPort=2181", "2181"),
         Mistake("/pulsar/data/zookeeper/myid", "1", "9", "server.9"),
     )
     start_all(hosts)
-    with step("a znode takes 9 MiB, all words and the metrics answer, and the AdminServer is warned of"):
+    with step("a 9 MiB znode works, all four-letter commands and metrics respond, and AdminServer causes a warning"):
         check_large_value(hosts, 9)
         check("zk_server_state" in word(hosts[0], "mntr"), "mntr is not allowed")
         check("# TYPE" in fetch(f"http://{hosts[0].address}:8000/metrics"), "there are no metrics")
@@ -123,7 +123,7 @@ def clickhouse(network: Network) -> None:
         write_id(host, "/opt/zookeeper/main/data")
         host.mkdir("/opt/zookeeper/main/logs")
         host.mkdir("/var/log/zookeeper-main")
-        host.env |= CONSENT
+        host.env |= INSECURE_OPT_IN
         host.prelude = f". {conf}/environment"
         host.line = (
             "trimaran -cp $CLASSPATH $JAVA_OPTS -Dcom.sun.management.jmxremote"
@@ -131,17 +131,17 @@ def clickhouse(network: Network) -> None:
             f" -Dzookeeper.root.logger=$ZOO_LOG4J_PROP {MAIN} $ZOOCFG"
         )
         host.probes = ["echo srvr | nc 127.0.0.1 2181 | grep -E 'Mode: (leader|follower)'"]
-    hosts[0].refuses(
-        NO_CONSENT,
+    hosts[0].rejects(
+        NO_OPT_IN,
         Mistake(f"{conf}/zoo.cfg", "zoo.cfg.dynamic", "absent.dynamic", "absent.dynamic"),
         Mistake(f"{conf}/zoo.cfg.dynamic", "participant", "voter", "server.1"),
         Mistake(f"{conf}/environment", "8388608", "8M", "jute.maxbuffer"),
     )
     start_all(hosts)
-    with step("a znode takes 7 MiB, a session lasts 60,000 s, only srvr answers, and dataLogDir is warned of"):
+    with step("a 7 MiB znode works, a session lasts 60,000 s, only srvr responds, and dataLogDir causes a warning"):
         check_large_value(hosts, 7)
         with socket.create_connection((hosts[0].address, 2181), WAIT_SECONDS) as connection:
-            check(open_session(connection, 99_000_000) == 60_000_000, "maxSessionTimeout does not hold")
+            check(open_session(connection, 99_000_000) == 60_000_000, "maxSessionTimeout is not enforced")
         check("whitelist" in word(hosts[0], "mntr"), "mntr is allowed")
         hosts[0].warns_of("dataLogDir")
     roll(hosts)
@@ -150,20 +150,20 @@ def clickhouse(network: Network) -> None:
 
 
 def exchange(connection: socket.socket, request: bytes) -> bytes:
-    """Sends a frame and returns the next one. kazoo hides a session's timeout, and lacks some error codes."""
+    """Sends a raw frame and returns the response. kazoo does not expose session timeouts or some error codes."""
     connection.sendall(struct.pack(">i", len(request)) + request)
     with connection.makefile("rb") as responses:
         return responses.read(int.from_bytes(responses.read(4), "big"))
 
 
 def open_session(connection: socket.socket, timeout_ms: int) -> int:
-    """Returns the timeout that the server grants."""
+    """Opens a session and returns the negotiated timeout."""
     response = exchange(connection, struct.pack(">iqiqi16s?", 0, 0, timeout_ms, 0, 16, bytes(16), False))
     return int(struct.unpack_from(">ii", response)[1])
 
 
 def anonymous_error(host: Host) -> int:
-    """The error code of `exists /` in a session without a login."""
+    """Returns the error code for `exists /` in an unauthenticated session."""
     with socket.create_connection((host.address, 2181), WAIT_SECONDS) as connection:
         open_session(connection, 10_000)
         response = exchange(connection, struct.pack(">iii1s?", 1, 3, 1, b"/", False))
@@ -181,7 +181,7 @@ def confluent(network: Network) -> None:
         write_id(host, "/var/lib/zookeeper/data")
         host.mkdir("/var/lib/zookeeper/log")
         install_kafka_script(host, "/opt/bin/zookeeper-server-start")
-        host.env |= CONSENT | {
+        host.env |= INSECURE_OPT_IN | {
             "ZOOKEEPER_SERVER_ID": str(host.number),
             "ZOOKEEPER_CLIENT_PORT": "2181",
             "KAFKA_JMX_OPTS": f"{jmx}=true {jmx}.authenticate=false {jmx}.ssl=false",
@@ -190,8 +190,8 @@ def confluent(network: Network) -> None:
         }
         host.line = f"zookeeper-server-start {file}"
         host.probes = ["echo ruok | nc localhost 2181 | grep imok", "echo srvr | nc localhost 2181 | grep Mode"]
-    hosts[0].refuses(
-        NO_CONSENT,
+    hosts[0].rejects(
+        NO_OPT_IN,
         Mistake("$KAFKA_OPTS", "zookeeper_jaas", "absent", "absent.conf"),
         Mistake(users, DIGEST_MODULE, "com.sun.security.auth.module.Krb5LoginModule", "Kerberos"),
         Mistake(file, "syncLimit=2", "group.1=1:2:3", "group.1"),
@@ -199,7 +199,7 @@ def confluent(network: Network) -> None:
     )
     start_all(hosts)
     roll(hosts, **login("kafka", "secret"))
-    with step("the login and the words of KAFKA_OPTS hold"):
+    with step("the SASL requirement and command whitelist from KAFKA_OPTS are enforced"):
         for host in hosts:
             check(anonymous_error(host) == SESSION_CLOSED_REQUIRE_SASL, f"{host.name} serves a client without a login")
             check("whitelist" not in word(host, "isro"), "isro is not allowed")
@@ -219,7 +219,7 @@ def bitnami(network: Network) -> None:
         write_id(host, "/bitnami/zookeeper/data")
         host.mkdir(f"{home}/logs")
         install_zk_server(host, f"{home}/bin")
-        host.env |= CONSENT | {
+        host.env |= INSECURE_OPT_IN | {
             "JVMFLAGS": "",
             "ZOO_LOG_DIR": f"{home}/logs",
             "ZOO_LOG_FILE": f"{home}/logs/zookeeper.out",
@@ -228,8 +228,8 @@ def bitnami(network: Network) -> None:
         host.line = f"{home}/bin/zkServer.sh start-foreground"
         host.probes = ["echo ruok | nc -w 5 localhost 2181 | grep imok", "zkServer.sh status | grep Mode"]
     first = hosts[0]
-    first.refuses(
-        NO_CONSENT,
+    first.rejects(
+        NO_OPT_IN,
         Mistake(file, "maxCnxns=0", "quorum.auth.enableSasl=true\nquorum.auth.serverRequireSasl=true", "quorum.auth"),
         Mistake(f"{home}/conf/java.env", "zoo_jaas", "absent", "absent.conf"),
         Mistake(users, '"second"', '"second', "zoo_jaas.conf"),
@@ -250,7 +250,7 @@ def bitnami(network: Network) -> None:
         for host in hosts:
             host.await_probes()
     roll(hosts, **login("admin", "second"))
-    with step("a client without a login cannot write, and the words of zoo.cfg hold"):
+    with step("an unauthenticated client cannot write, and the command whitelist from zoo.cfg is applied"):
         for host in hosts:
             check("whitelist" not in word(host, "mntr"), "mntr is not allowed")
             with connected(host) as client, raises("NoAuthError"):

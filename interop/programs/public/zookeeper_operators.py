@@ -1,4 +1,4 @@
-"""The ensembles of Strimzi's and Pravega's operators, which change their members with `reconfig`."""
+"""The ensembles from the Strimzi and Pravega operators, which change membership with `reconfig`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .ensemble import (
     word,
     write_id,
 )
-from .hosts import CONSENT, NO_CONSENT, Host, Mistake, Network, soon, start_all
+from .hosts import INSECURE_OPT_IN, NO_OPT_IN, Host, Mistake, Network, soon, start_all
 
 STRIMZI_FILE = "/tmp/zookeeper.properties"
 STRIMZI_SERVICE = "my-zookeeper-nodes.kafka.svc"
@@ -40,7 +40,7 @@ PRAVEGA = """
 
 
 def issue(directory: Path, name: str, common_name: str, *dns_names: str) -> None:
-    """Makes `NAME.crt` and `NAME.key`. The name `ca` is that of the issuer."""
+    """Creates `NAME.crt` and `NAME.key`. The name `ca` creates the issuing certificate."""
     command = f"openssl req -x509 -newkey rsa:2048 -nodes -sha512 -keyout {name}.key -out {name}.crt"
     if name != "ca":
         command += " -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:false"
@@ -95,7 +95,7 @@ def strimzi(network: Network) -> None:
     hosts = [Host(network, f"my-zookeeper-{index}", STRIMZI_SERVICE) for index in range(3)]
     for host in hosts:
         prepare_strimzi(host, hosts)
-    hosts[0].refuses(
+    hosts[0].rejects(
         Mistake(STRIMZI_FILE, STORE_PASSWORD, "wrong", "password"),
         Mistake(STRIMZI_FILE, "cluster.truststore", "absent", "absent.p12"),
         Mistake(STRIMZI_FILE, "cluster.keystore", "cluster.truststore", "truststore.p12"),
@@ -117,7 +117,7 @@ def strimzi(network: Network) -> None:
         with connected(hosts[0], timeout=18, **tls) as client:
             client.reconfig(None, None, ",".join(strimzi_line(host, host.names[1]) for host in hosts))
         with connected(hosts[-1], **tls) as client:
-            check(client.exists("/kept/before"), "the new pod lacks the data")
+            check(client.exists("/kept/before"), "the new pod is missing the data")
 
 
 def pravega_line(host: Host, role: str) -> str:
@@ -125,14 +125,14 @@ def pravega_line(host: Host, role: str) -> str:
 
 
 def reconfigure(through: Host, joining: str | None = None, leaving: str | None = None) -> str:
-    """Returns the new lines. Pravega's tool has this short timeout too, and a session for each change."""
+    """Returns the new server lines. Like Pravega's tool, this uses a short timeout and a new session per change."""
     with connected(through, timeout=3) as client:
         lines = client.reconfig(joining, leaving, None)[0].decode().splitlines()
         return "\n".join(line for line in lines if line.startswith("server."))
 
 
 def set_ready(host: Host, is_ready: bool) -> None:
-    """Pravega's service publishes the name of a pod only while the pod is ready."""
+    """Sets a pod's readiness. Pravega's service only publishes the name of a pod while it is ready."""
     host.is_published = is_ready
     host.network.publish()
 
@@ -144,7 +144,7 @@ def pravega_pod(network: Network, index: int) -> Host:
     host.mkdir("/data/conf")
     host.write("/data/conf/zoo.cfg", properties(PRAVEGA, PRAVEGA_WORDS, f"dynamicConfigFile={PRAVEGA_MEMBERS}"))
     install_zk_server(host, "/opt/bin")
-    host.env |= CONSENT | {"ZOOCFGDIR": "/data/conf", "ZOO_LOG_DIR": "/logs"}
+    host.env |= INSECURE_OPT_IN | {"ZOOCFGDIR": "/data/conf", "ZOO_LOG_DIR": "/logs"}
     host.mkdir("/logs")
     host.line = "zkServer.sh --config /data/conf start-foreground"
     host.probes = [
@@ -155,7 +155,7 @@ def pravega_pod(network: Network, index: int) -> Host:
 
 
 def restart_pravega(host: Host) -> None:
-    # The hook before the stop waits until no other host is connected.
+    # The pre-stop hook waits until no other host is connected.
     soon("the clients to leave", lambda: all("/127.0.0.1:" in it for it in word(host, "cons").splitlines()))
     set_ready(host, False)
     host.restart()
@@ -171,8 +171,8 @@ def pravega(network: Network) -> None:
     hosts = [pravega_pod(network, index) for index in range(3)]
     first = hosts[0]
     first.write(PRAVEGA_MEMBERS, pravega_line(first, "participant"))
-    first.refuses(
-        NO_CONSENT,
+    first.rejects(
+        NO_OPT_IN,
         Mistake("line", "/data/conf", "/data/absent", "/data/absent"),
         Mistake("/data/conf/zoo.cfg", "minSessionTimeout=4000", "minSessionTimeout=50000", "timeout"),
         Mistake("/data/myid", "1", "one", "myid"),
@@ -186,12 +186,12 @@ def pravega(network: Network) -> None:
             host.start()
             host.await_probes()
             reconfigure(first, leaving=str(host.number))
-            # The probe has this pause.
+            # The real probe script also pauses here.
             time.sleep(1)
             reconfigure(first, joining=pravega_line(host, "participant"))
             set_ready(host, True)
             soon(f"{host.name} to be a participant", lambda host=host: is_participant(host))
-    with step("ACLs are skipped, and the listed words and the metrics answer"):
+    with step("ACLs are skipped, and the whitelisted commands and the metrics respond"):
         with connected(hosts[-1]) as client:
             check_acls_are_skipped(client)
         check("zk_server_state" in word(first, "mntr"), "mntr is not allowed")

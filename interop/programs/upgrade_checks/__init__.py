@@ -1,1 +1,1 @@
-"""The parts of `upgrade.py`."""
+"""The parts of `upgrade.py`: clusters, clients, workloads and history checkers."""

@@ -1,4 +1,4 @@
-"""Two agents with their tokens, services and DNS. One keeps the old release."""
+"""Runs two agents with tokens, services and DNS. One of them stays on the old release."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import json
 from consul_checks import machines
 from harness import run, wait_for
 
-from .clients import Consul, insist
-from .cluster import Cluster, Service, refused
+from .clients import Consul, retry_call
+from .cluster import Cluster, Service, check_rejected
 from .workload import Workload
 
 HOSTS = {"staying-agent": "127.0.0.11", "moving-agent": "127.0.0.12"}
@@ -24,7 +24,7 @@ def create_token(cluster: Cluster, management: str) -> str:
 
 
 class Agents:
-    """Each agent starts with `line` and a file that has `settings` and its own."""
+    """Two agents. Each is started with `line` and a config file that combines `settings` with its own settings."""
 
     def __init__(self, cluster: Cluster, management: str, line: list[str], settings: dict[str, object]) -> None:
         token = create_token(cluster, management)
@@ -36,7 +36,7 @@ class Agents:
                 "client_addr": HOSTS[name],
                 "advertise_addr": bridge,
                 "acl": {"enabled": True, "tokens": {"agent": token, "dns": token}},
-                # Leaving would end the sessions.
+                # Leaving the cluster would invalidate the agent's sessions.
                 "leave_on_terminate": False,
             }
             file = cluster.lab.directory / f"{name}.json"
@@ -50,15 +50,15 @@ class Agents:
 
     def check_acls(self) -> None:
         for client in self.clients:
-            refused("Permission denied", lambda it=client: it.api.kv.put("forbidden", "", token="anonymous"))
+            check_rejected("Permission denied", lambda it=client: it.api.kv.put("forbidden", "", token="anonymous"))
 
     def verify(self) -> None:
-        """Both agents register a further service, and resolve it and the first one."""
+        """Registers a new service on both agents, and checks that both resolve it as well as the first service."""
         name = f"web{len(self.services)}"
         self.services.append(name)
         health = {"TTL": "24h", "Status": "passing"}
         for client in self.clients:
-            insist("a registration", lambda it=client: it.api.agent.service.register(name, check=health))
+            retry_call("a registration", lambda it=client: it.api.agent.service.register(name, check=health))
         for host in HOSTS.values():
             for service in (self.services[0], name):
                 dig = ["dig", "+short", f"@{host}", "-p8600", f"{service}.service.consul"]

@@ -1,4 +1,4 @@
-"""Gives etcdctl, kazoo and py-consul one interface: numbered keys in a folder, a watch of them, and locks."""
+"""A common interface for etcdctl, kazoo and py-consul: numbered keys in a folder, a watch on them, and locks."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from harness import Failure, Lab, check, run, wait_for
 from zookeeper_checks import kazoo_client
 
-# No session may end during the test, also while all members restart on a slow machine.
+# The session TTL. Sessions must not expire during the test, even while all members restart on a slow machine.
 SESSION_SECONDS = 40
 RETRY_SECONDS = 0.5
 CHURN_BYTES = 2_000
@@ -36,7 +36,7 @@ def install(lab: Lab) -> None:
 
 
 def repeat(name: str, action: Callable[[], object], pause_seconds: float = RETRY_SECONDS) -> None:
-    """Repeats an action in the background. Calls may fail while members stop, so errors are only logged."""
+    """Repeats an action in the background. Calls may fail while members are down, so errors are only logged."""
 
     def loop() -> None:
         while True:
@@ -59,24 +59,24 @@ class Client(Protocol):
     def put(self, folder: str, number: int, value: bytes) -> None: ...
 
     def churn(self, value: bytes) -> None:
-        """Overwrites and deletes other keys in transactions, one of which fails. The replicas' hashes check the result."""
+        """Overwrites and deletes other keys in transactions, one of which fails. Replica hashes verify the result."""
 
     def get(self, folder: str, number: int) -> bytes | None:
-        """A linearizable read, like `get_all`."""
+        """Reads a key. Like `get_all`, the read is linearizable."""
 
     def get_all(self, folder: str) -> dict[int, bytes]: ...
 
     def watch(self, folder: str) -> Callable[[], list[int]]:
-        """Opens a watch. The result returns the keys that it has reported so far, in their order."""
+        """Opens a watch. Returns a function that lists the keys reported so far, in order."""
 
     def lock(self, name: str) -> contextlib.AbstractContextManager[object]: ...
 
     def holder(self, name: str) -> str:
-        """Identifies the session that holds a lock."""
+        """Returns an identifier for the session that holds the lock."""
 
 
 class Listings:
-    """Turns the listings that a watch gets into events. A key that vanishes and returns becomes a duplicate."""
+    """Converts a watch's successive listings into events. A key that disappears and returns shows up as a duplicate."""
 
     def __init__(self) -> None:
         self.seen: list[int] = []
@@ -89,7 +89,8 @@ class Listings:
 
 
 class Etcd:
-    """Each watch and lock is one process. They use a certificate, and writes use the password in `login`."""
+    """An etcdctl client, with one process per watch and lock. Writes use the `login` password, the rest a certificate.
+    """
 
     def __init__(self, lab: Lab, name: str, flags: list[str], login: str) -> None:
         self.lab = lab
@@ -123,7 +124,7 @@ class Etcd:
         process = self.lab.start(f"{self.name}-watch", [*self.command, "watch", "--rev=1", "--prefix", f"{folder}/"])
 
         def seen() -> list[int]:
-            check(process.is_running(), f"the watch of {self.name} has ended")
+            check(process.is_running(), f"the watch of {self.name} ended")
             return [number_of(line) for line in process.output().splitlines() if line.startswith(f"{folder}/")]
 
         return seen
@@ -143,7 +144,7 @@ class Etcd:
 
 
 class ZooKeeper:
-    """One session. `options` are those of `KazooClient`."""
+    """A kazoo client with one session. `options` are passed to `KazooClient`."""
 
     def __init__(self, name: str, hosts: list[str], **options: object) -> None:
         self.name = name
@@ -163,7 +164,7 @@ class ZooKeeper:
             transaction.create("/churn/next")
             transaction.delete(deleted)
             has_failed = any(isinstance(result, Exception) for result in transaction.commit())
-            check(has_failed == (deleted == "/churn/missing"), f"the multi that deletes {deleted} has a wrong result")
+            check(has_failed == (deleted == "/churn/missing"), f"the multi that deletes {deleted} returned the wrong result")
 
     def get(self, folder: str, number: int) -> bytes | None:
         path = f"/{folder}/{number}"
@@ -171,7 +172,7 @@ class ZooKeeper:
         return self.kazoo.get(path)[0] if self.kazoo.exists(path) else None
 
     def _children(self, folder: str) -> list[str]:
-        # Without a timeout, a call waits for a connection for ever.
+        # Without a timeout, the call would wait for a connection forever.
         self.kazoo.sync_async(f"/{folder}").get(timeout=SESSION_SECONDS)
         return self.kazoo.get_children(f"/{folder}")
 
@@ -197,19 +198,19 @@ class ZooKeeper:
 
 
 class Consul:
-    """One session at an agent. It has a TTL, and depends on the agent's `serfHealth`."""
+    """A py-consul client with one session, which has a TTL and is tied to the agent's `serfHealth` check."""
 
     def __init__(self, name: str, host: str, token: str) -> None:
         self.name = name
         self.api = importlib.import_module("consul").Consul(host, 8500, token=token, consistency="consistent")
         self.api.http.session.trust_env = False
-        # The library sends no token with a transaction.
+        # py-consul does not send the token with transactions.
         self.api.http.session.headers["X-Consul-Token"] = token
-        self.session = insist("a session", lambda: self.api.session.create(ttl=SESSION_SECONDS, lock_delay=0))
+        self.session = retry_call("a session", lambda: self.api.session.create(ttl=SESSION_SECONDS, lock_delay=0))
         repeat(f"{name} renews", lambda: self.api.session.renew(self.session), pause_seconds=5)
 
     def put(self, folder: str, number: int, value: bytes) -> None:
-        check(self.api.kv.put(f"{folder}/{number}", value), "the write was refused")
+        check(self.api.kv.put(f"{folder}/{number}", value), "the write was rejected")
 
     def churn(self, value: bytes) -> None:
         text = base64.b64encode(value[:CHURN_BYTES]).decode()
@@ -221,7 +222,7 @@ class Consul:
         except Exception as error:
             check("409" in str(error), str(error))
         else:
-            raise Failure("a transaction has passed a false check")
+            raise Failure("a transaction succeeded even though its check should fail")
 
     def get(self, folder: str, number: int) -> bytes | None:
         _, entry = self.api.kv.get(f"{folder}/{number}")
@@ -237,7 +238,8 @@ class Consul:
 
         def query() -> None:
             nonlocal index
-            # It waits longer than the test does, so a missed change is not hidden by a timeout.
+            # The wait time is longer than the test's timeout, so a missed change cannot be masked by the query
+            # expiring.
             index, keys = self.api.kv.get(f"{folder}/", keys=True, index=index, wait="10m")
             listings.add(keys or [])
 
@@ -246,20 +248,20 @@ class Consul:
 
     @contextlib.contextmanager
     def lock(self, name: str) -> Iterator[None]:
-        while not insist("an attempt to lock", lambda: self.api.kv.put(name, self.name, acquire=self.session)):
+        while not retry_call("an attempt to lock", lambda: self.api.kv.put(name, self.name, acquire=self.session)):
             index, entry = self.api.kv.get(name)
             if entry and entry.get("Session"):
                 self.api.kv.get(name, index=index, wait="10s")
         yield
-        insist("the release", lambda: self.api.kv.put(name, self.name, release=self.session))
+        retry_call("the release", lambda: self.api.kv.put(name, self.name, release=self.session))
 
     def holder(self, name: str) -> str:
         _, entry = self.api.kv.get(name)
         return f"{entry.get('Session')} {entry['LockIndex']}"
 
 
-def insist(what: str, call: Callable[[], Any]) -> Any:
-    """Repeats a call only until it has a response, so a wrong response is never replaced by a later one."""
+def retry_call(what: str, call: Callable[[], Any]) -> Any:
+    """Retries a call until it gets any response, so that an incorrect response is never masked by a later one."""
 
     def attempt() -> list[Any]:
         try:

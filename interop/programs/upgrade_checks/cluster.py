@@ -1,4 +1,4 @@
-"""What the three clusters share: processes that can run either release, and the commands of an operator."""
+"""Code shared by the three clusters: processes that can run either release, and operator commands."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from harness import Lab, Process, check, run, wait_for
 
 from .workload import Workload
 
-# So small that each release has to read the other's checkpoints and segments.
+# Use small files, so that each release has to read checkpoints and segments written by the other.
 SMALL_FILES = ["--checkpoint-bytes=65536", "--segment-bytes=1048576"]
-FOUNDERS = (1, 2, 3)
+INITIAL_MEMBERS = (1, 2, 3)
 SPARE = 4
 METADATA_GROUP = 0
 DEFAULT_GROUP = 1
@@ -27,8 +27,8 @@ def address(number: int) -> str:
     return f"10.0.0.{number}"
 
 
-def refused(reason: str, call: Callable[[], object]) -> None:
-    """A call that fails for another reason, such as a timeout, is repeated. A success fails at once."""
+def check_rejected(reason: str, call: Callable[[], object]) -> None:
+    """Checks that a call fails with `reason`. Other errors, such as timeouts, are retried. Success fails the test."""
 
     def attempt() -> str:
         try:
@@ -37,12 +37,12 @@ def refused(reason: str, call: Callable[[], object]) -> None:
             check(reason in repr(error), repr(error))
             return reason
 
-    outcome = wait_for(f"the refusal `{reason}`", attempt)
+    outcome = wait_for(f"the error `{reason}`", attempt)
     check(outcome == reason, f"expected `{reason}`, got {outcome}")
 
 
 class Release:
-    """A program under both of its names. `version` is the newest cluster version that it supports."""
+    """A release's binary and its `consul` symlink. `version` is the highest cluster version that it supports."""
 
     def __init__(self, lab: Lab, name: str, program: Path, version: int) -> None:
         self.name = name
@@ -54,7 +54,7 @@ class Release:
 
 
 class Service:
-    """A server, an agent or a proxy. Its start line is the same in both releases."""
+    """A server, agent or proxy. Its command line is the same for both releases."""
 
     def __init__(self, lab: Lab, name: str, line: list[str]) -> None:
         self.lab = lab
@@ -70,11 +70,11 @@ class Service:
         self.process = self.lab.start(self.name, command, cwd=self.lab.directory)
 
     def check_running(self) -> None:
-        check(self.process.is_running(), f"{self.name} has exited:\n{self.process.own_output()[-2000:]}")
+        check(self.process.is_running(), f"{self.name} exited:\n{self.process.own_output()[-2000:]}")
 
     def stop(self) -> None:
         self.check_running()
-        check(self.process.stop() == 0, f"{self.name} has not stopped cleanly")
+        check(self.process.stop() == 0, f"{self.name} did not stop cleanly")
 
     def kill(self) -> None:
         self.check_running()
@@ -82,7 +82,7 @@ class Service:
 
 
 class Node(Service):
-    """A server on a machine of its own. `url` is its port for etcd's API, as that machine reaches it."""
+    """A server on its own machine. `url` is its etcd API endpoint, as seen from that machine."""
 
     def __init__(self, lab: Lab, name: str, line: list[str], number: int, url: str, peer_url: str) -> None:
         super().__init__(lab, name, line)
@@ -93,15 +93,15 @@ class Node(Service):
         self.data.parent.mkdir(exist_ok=True)
 
     def files_with(self, text: str) -> list[str]:
-        # The exit status says nothing, because the node deletes files meanwhile.
+        # Ignore the exit status, since the node may delete files while grep is running.
         return subprocess.run(["grep", "-rlF", text, self.data], capture_output=True, text=True).stdout.split()
 
 
 class Cluster(abc.ABC):
-    """Three members. The clients, agents and proxies run beside the machines, on the bridge."""
+    """A three-member cluster. The clients, agents and proxies run outside the machines, on the bridge network."""
 
     groups = 3
-    # The clients must change all other groups in each stage.
+    # The clients must write to all other groups during each stage.
     idle_groups = frozenset({METADATA_GROUP, DEFAULT_GROUP})
 
     def __init__(self, lab: Lab, old: Release, new: Release) -> None:
@@ -109,37 +109,37 @@ class Cluster(abc.ABC):
         self.old = old
         self.new = new
         self.certs = lab.directory / "certs"
-        # The flags of the operator's commands.
+        # The credential flags for operator commands.
         self.credentials: list[str] = []
-        # Agents and proxies that keep the old release, and those that change it ahead of the members.
+        # The agents and proxies that stay on the old release, and those that switch releases before the members do.
         self.staying: list[Service] = []
         self.moving: list[Service] = []
         for bridge in machines.BRIDGE:
             run("ip", "address", "add", f"{bridge}/24", "dev", "wire")
-        self.nodes = [self.node(number) for number in FOUNDERS]
+        self.nodes = [self.node(number) for number in INITIAL_MEMBERS]
 
     @abc.abstractmethod
     def node(self, number: int) -> Node:
-        """Configures the server of a machine."""
+        """Configures the server for a machine."""
 
     @abc.abstractmethod
-    def found(self) -> list[Workload]:
-        """Starts everything with the old release."""
+    def bootstrap(self) -> list[Workload]:
+        """Bootstraps the cluster and starts its clients, using the old release."""
 
     @abc.abstractmethod
     def successor(self, lost: Node) -> Node:
-        """Prepares the replacement of a member that has lost its disk."""
+        """Prepares a replacement for a member that has lost its disk."""
 
     @abc.abstractmethod
     def verify(self) -> None:
-        """Checks what only this cluster has, at each stage."""
+        """Checks the features that are specific to this cluster. Called at each stage."""
 
     @abc.abstractmethod
     def check_protection(self) -> None:
-        """Checks that its users, ACLs and encryption are in force, at each stage and after each restore."""
+        """Checks that users, ACLs and encryption are enforced. Called at each stage and after each restore."""
 
     def check_old_commands(self) -> None:
-        """On a member's machine, the old commands administer the new members through their socket."""
+        """Checks that the old CLI can administer the new members through their local socket."""
         check(self.nodes[0].name in self.command(self.old, "member list"), "the old command lists no members")
         self.command(self.old, "endpoint status")
         self.command(self.old, f"snapshot save {self.lab.directory}/by-old.snap")
@@ -150,7 +150,7 @@ class Cluster(abc.ABC):
         return [*own, f"--initial-cluster={peers}"]
 
     def issue(self, *certificates: str) -> None:
-        """Creates a CA and certificates, and one for the operator."""
+        """Creates a CA, the given certificates, and a client certificate for the operator."""
         for words in ("init", "client root", *certificates):
             run(self.old.trimaran, "certs", *words.split(), f"--dir={self.certs}")
         self.credentials = self.tls("root")
@@ -187,7 +187,7 @@ class Cluster(abc.ABC):
             node.check_running()
 
     def wait_until_healthy(self) -> None:
-        """Waits as the guide tells the operator to."""
+        """Waits for the cluster to become healthy, following the steps in the upgrade guide."""
         self.wait_until_ready()
         self.operate("status --wait")
 
@@ -195,7 +195,7 @@ class Cluster(abc.ABC):
         return {member["ID"] for member in json.loads(self.operate("member list -w json"))["members"]}
 
     def holds_all_shards(self) -> bool:
-        """Whether every member has a replica of every shard, and no shard still moves."""
+        """Returns true if every member has a replica of every shard and no shard is moving."""
         listing = self.operate("shard ls")
         rows = listing.splitlines()[1:]
         for row in rows:
@@ -204,7 +204,7 @@ class Cluster(abc.ABC):
         return bool(rows)
 
     def has_versions(self, version: int) -> bool:
-        """Checks that the cluster itself reports the releases which the test means to run."""
+        """Checks that the cluster reports the versions that the test expects to be running."""
         status = self.operate("upgrade status")
         check(status.startswith(f"cluster version {version}"), status)
         for node in self.nodes:

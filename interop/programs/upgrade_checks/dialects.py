@@ -1,4 +1,4 @@
-"""A cluster from `zoo.cfg`, and one under the link `consul`. Both have ACLs and no users."""
+"""One cluster configured with `zoo.cfg`, and one started through the `consul` symlink. Both have ACLs but no users."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from zookeeper_checks.kazoo_client import connected
 
 from .agents import Agents
 from .clients import ZooKeeper
-from .cluster import FOUNDERS, SMALL_FILES, SPARE, Cluster, Node, address, refused
+from .cluster import INITIAL_MEMBERS, SMALL_FILES, SPARE, Cluster, Node, address, check_rejected
 from .history import MARK
 from .workload import Workload
 
-HOSTS = [f"{address(number)}:2181" for number in FOUNDERS]
+HOSTS = [f"{address(number)}:2181" for number in INITIAL_MEMBERS]
 MANAGEMENT = "6f1c0b52-7d0e-4c55-9a43-0d8f3b6e21aa"
 
 
@@ -25,12 +25,12 @@ class ZooCfg(Cluster):
         line = ["trimaran", "server", f"--zookeeper-config={home}.cfg", "--insecure", *SMALL_FILES]
         node = Node(self.lab, name, line, number, "http://127.0.0.1:2379", f"http://{address(number)}:2888")
         settings = ["tickTime=2000", "initLimit=10", "syncLimit=5", f"dataDir={home}", "clientPort=2181"]
-        settings += [f"server.{it}={address(it)}:2888:3888" for it in FOUNDERS]
+        settings += [f"server.{it}={address(it)}:2888:3888" for it in INITIAL_MEMBERS]
         home.with_suffix(".cfg").write_text("\n".join(settings) + "\n")
         (home / "myid").write_text(f"{number}\n")
         return node
 
-    def found(self) -> list[Workload]:
+    def bootstrap(self) -> list[Workload]:
         self.start(self.old)
         acl = importlib.import_module("kazoo.security").make_digest_acl("app", "secret", all=True)
         options = {"auth_data": [("digest", "app:secret")], "default_acl": [acl]}
@@ -41,11 +41,11 @@ class ZooCfg(Cluster):
 
     def check_protection(self) -> None:
         for host in HOSTS:
-            with connected(host) as stranger:
-                refused("NoAuth", lambda it=stranger: it.get("/kazoo1"))
+            with connected(host) as anonymous:
+                check_rejected("NoAuth", lambda it=anonymous: it.get("/kazoo1"))
 
     def verify(self) -> None:
-        # This shows that the same search can fail in the encrypted cluster.
+        # Prove that the plaintext search works, since the encrypted cluster relies on it finding nothing.
         check(self.nodes[0].files_with(MARK), "the search finds no plaintext in plain files")
 
     def restore_flags(self, node: Node) -> list[str]:
@@ -55,7 +55,7 @@ class ZooCfg(Cluster):
 class ConsulLink(Cluster):
     def _settings(self, certificate: str) -> dict[str, object]:
         return {
-            "retry_join": [address(number) for number in FOUNDERS],
+            "retry_join": [address(number) for number in INITIAL_MEMBERS],
             "ca_file": f"{self.certs}/ca.crt",
             "cert_file": f"{self.certs / certificate}.crt",
             "key_file": f"{self.certs / certificate}.key",
@@ -78,8 +78,8 @@ class ConsulLink(Cluster):
         line = ["consul", "agent", "-server", "-bootstrap-expect=3", f"-config-file={file}"]
         return Node(self.lab, name, line, number, f"https://{host}:8301", f"https://{host}:8300")
 
-    def found(self) -> list[Workload]:
-        servers = [f"node server{number} {address(number)} server.dc1.consul" for number in (*FOUNDERS, SPARE)]
+    def bootstrap(self) -> list[Workload]:
+        servers = [f"node server{number} {address(number)} server.dc1.consul" for number in (*INITIAL_MEMBERS, SPARE)]
         self.issue(*servers, "node agent client.dc1.consul")
         self.start(self.old)
         self.agents = Agents(self, MANAGEMENT, ["consul", "agent"], self._settings("agent"))

@@ -1,4 +1,4 @@
-"""Judges what the clients and the replicas have reported. `test` shows each checker bad histories."""
+"""Checks the histories reported by the clients and replicas. `test` verifies that each checker rejects bad input."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ from dataclasses import dataclass, replace
 
 from harness import Failure, check
 
-# Every value begins with this, so that a search finds it in files that are not encrypted.
+# The prefix of every value, which makes it possible to search for plaintext in data files.
 MARK = "plaintext-of-"
 
 
 @dataclass
 class Hold:
-    """One turn at a lock, by the clock of this process. It begins after the grant, and ends before the release."""
+    """An interval in which a client held a lock. It starts after the lock is granted and ends before its release."""
 
     client: str
-    asked: float
+    requested: float
     began: float
     ended: float = math.inf
 
 
 @dataclass(frozen=True)
 class Replica:
-    """The state of one group at one member."""
+    """The state of one group on one member."""
 
     group: int
     index: int
@@ -35,13 +35,13 @@ class Replica:
 
 
 def value_of(number: int) -> bytes:
-    """The value of a client's write. Values of 1 KiB or more stay on disk, and have their own files."""
+    """Returns the value for a client's write. Values of 1 KiB or more are kept on disk, in separate files."""
     size = 300_000 if number % 16 == 1 else 8_000 if number % 3 == 0 else 20
     return f"{MARK}{hashlib.shake_128(str(number).encode()).hexdigest(size // 2)}".encode()
 
 
 def check_writes(acknowledged: list[int], stored: dict[int, bytes]) -> None:
-    """A write with an unknown outcome may be stored or not."""
+    """Checks that no acknowledged write was lost. A write with an unknown outcome may or may not be stored."""
     check(acknowledged, "no write was acknowledged")
     lost = [number for number in acknowledged if number not in stored]
     check(not lost, f"acknowledged writes are lost: {lost}")
@@ -50,7 +50,7 @@ def check_writes(acknowledged: list[int], stored: dict[int, bytes]) -> None:
 
 
 def check_watch(acknowledged: list[int], stored: set[int], seen: list[int]) -> None:
-    """A write with an unknown outcome may take effect after later ones, so only the others have an order."""
+    """Checks a watch's events. Only acknowledged writes must be in order, since the others may take effect late."""
     check(seen, "the watch has seen nothing")
     check(stored <= set(seen), f"the watch has gaps: {stored - set(seen)}")
     check(set(seen) <= stored, f"the watch has seen writes that are not stored: {set(seen) - stored}")
@@ -59,14 +59,14 @@ def check_watch(acknowledged: list[int], stored: set[int], seen: list[int]) -> N
 
 
 def check_exclusion(holds: list[Hold]) -> None:
-    check(holds, "nobody has held the lock")
+    check(holds, "the lock was never held")
     for first, second in itertools.pairwise(sorted(holds, key=lambda hold: hold.began)):
         check(first.ended <= second.began, f"the lock had two holders: {first} and {second}")
 
 
 def is_contended(holds: list[Hold]) -> bool:
-    """Whether a client has had to wait for another one."""
-    return any(second.asked < first.ended for first, second in itertools.pairwise(holds))
+    """Returns true if any client had to wait for another one."""
+    return any(second.requested < first.ended for first, second in itertools.pairwise(holds))
 
 
 def check_replicas(replicas: list[Replica]) -> None:
@@ -75,11 +75,11 @@ def check_replicas(replicas: list[Replica]) -> None:
 
 
 def check_written(earlier: Replica, later: Replica) -> None:
-    """Equal hashes prove nothing about an idle group, or if the hash ignores the data."""
+    """Checks that a replica changed. Matching hashes prove nothing if a group is idle or the hash ignores the data."""
     check(later.revision > earlier.revision and later.hash != earlier.hash, f"{earlier} is unchanged in {later}")
 
 
-def _refuses(reason: str, checker: Callable[..., None], *history: object) -> None:
+def _rejects(reason: str, checker: Callable[..., None], *history: object) -> None:
     try:
         checker(*history)
     except Failure as failure:
@@ -91,30 +91,30 @@ def _refuses(reason: str, checker: Callable[..., None], *history: object) -> Non
 def test() -> None:
     stored = {2: value_of(2), 4: value_of(4)}
     check_writes([2], stored)
-    _refuses("no write", check_writes, [], {})
-    _refuses("lost", check_writes, [2, 3, 4], stored)
-    _refuses("wrong values", check_writes, [2], {2: value_of(4)})
+    _rejects("no write", check_writes, [], {})
+    _rejects("lost", check_writes, [2, 3, 4], stored)
+    _rejects("wrong values", check_writes, [2], {2: value_of(4)})
 
     check_watch([1, 3], {1, 2, 3}, [1, 3, 2])
-    _refuses("nothing", check_watch, [], set(), [])
-    _refuses("gaps", check_watch, [1, 3], {1, 2, 3}, [1, 3])
-    _refuses("not stored", check_watch, [1], {1}, [1, 2])
-    _refuses("duplicates", check_watch, [1, 2], {1, 2}, [1, 1, 2])
-    _refuses("order", check_watch, [1, 2], {1, 2}, [2, 1])
+    _rejects("nothing", check_watch, [], set(), [])
+    _rejects("gaps", check_watch, [1, 3], {1, 2, 3}, [1, 3])
+    _rejects("not stored", check_watch, [1], {1}, [1, 2])
+    _rejects("duplicates", check_watch, [1, 2], {1, 2}, [1, 1, 2])
+    _rejects("order", check_watch, [1, 2], {1, 2}, [2, 1])
 
-    first = Hold("a", asked=0, began=1, ended=3)
-    second = Hold("b", asked=2, began=4, ended=5)
+    first = Hold("a", requested=0, began=1, ended=3)
+    second = Hold("b", requested=2, began=4, ended=5)
     check_exclusion([first, second])
-    _refuses("nobody", check_exclusion, [])
-    _refuses("two holders", check_exclusion, [first, replace(second, began=2)])
-    _refuses("two holders", check_exclusion, [replace(first, ended=math.inf), second])
+    _rejects("never held", check_exclusion, [])
+    _rejects("two holders", check_exclusion, [first, replace(second, began=2)])
+    _rejects("two holders", check_exclusion, [replace(first, ended=math.inf), second])
     check(is_contended([first, second]), "waiting does not count as contention")
-    check(not is_contended([first, replace(second, asked=4)]), "taking turns counts as contention")
+    check(not is_contended([first, replace(second, requested=4)]), "taking turns counts as contention")
 
     replica = Replica(group=1, index=9, revision=5, hash="aa")
     check_replicas([replica] * 3)
-    _refuses("missing", check_replicas, [replica] * 2)
-    _refuses("differ", check_replicas, [replica, replica, replace(replica, hash="ab")])
+    _rejects("missing", check_replicas, [replica] * 2)
+    _rejects("differ", check_replicas, [replica, replica, replace(replica, hash="ab")])
     check_written(replica, replace(replica, revision=6, hash="ab"))
-    _refuses("unchanged", check_written, replica, replace(replica, revision=6))
-    _refuses("unchanged", check_written, replica, replace(replica, hash="ab"))
+    _rejects("unchanged", check_written, replica, replace(replica, revision=6))
+    _rejects("unchanged", check_written, replica, replace(replica, hash="ab"))

@@ -1,4 +1,4 @@
-"""A cluster from native flags: three APIs and protocols, shards, encryption, TLS, users, agents and proxies."""
+"""A cluster configured with native flags: three APIs and protocols, shards, encryption, TLS, users, agents, proxies."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from harness import Failure, check, free_port, run, wait_for
 
 from .agents import Agents
 from .clients import Etcd, ZooKeeper
-from .cluster import FOUNDERS, METADATA_GROUP, SMALL_FILES, SPARE, Cluster, Node, Service, address, refused
+from .cluster import INITIAL_MEMBERS, METADATA_GROUP, SMALL_FILES, SPARE, Cluster, Node, Service, address, check_rejected
 from .history import MARK
 from .workload import Workload
 
-MACHINES = (*FOUNDERS, SPARE)
+MACHINES = (*INITIAL_MEMBERS, SPARE)
 ENDPOINTS = ",".join(f"{address(number)}:2379" for number in MACHINES)
 LOGIN = "app:battery-staple"
 ENCRYPTION = "--encryption-key-file=master.key"
@@ -27,7 +27,7 @@ SETUP = [
     f"user add {LOGIN}",
     "user grant-role app app",
 ]
-# Each command, and what it must print.
+# Maps each command to its expected output.
 OLD_COMMANDS = {
     "status --wait": "healthy",
     "member list": "n4",
@@ -64,17 +64,17 @@ def serving(name: str, prefix: str = "") -> list[str]:
 class Native(Cluster):
     groups = 6
     idle_groups = frozenset({METADATA_GROUP})
-    # The revision of `default` at the previous stage. Every watch has passed it.
+    # The revision of `default` at the previous stage, which every watch has already passed.
     earlier_revision = 0
 
     def node(self, number: int) -> Node:
         name = f"n{number}"
         host = address(number)
-        founders = ",".join(f"n{it}=https://{address(it)}:2380" for it in FOUNDERS)
+        peers = ",".join(f"n{it}=https://{address(it)}:2380" for it in INITIAL_MEMBERS)
         flags = [
             f"--name={name}",
             f"--data-dir={self.lab.directory / name}/trimaran",
-            f"--initial-cluster={founders}" if number in FOUNDERS else f"--join={address(1)}:2379,{address(3)}:2379",
+            f"--initial-cluster={peers}" if number in INITIAL_MEMBERS else f"--join={address(1)}:2379,{address(3)}:2379",
             f"--listen-client-urls=https://{host}:2379",
             f"--listen-peer-urls=https://{host}:2380",
             f"--listen-zookeeper-urls=tls://{host}:2281",
@@ -91,7 +91,7 @@ class Native(Cluster):
         line = ["trimaran", "server", *flags]
         return Node(self.lab, name, line, number, f"https://{host}:2379", f"https://{host}:2380")
 
-    def found(self) -> list[Workload]:
+    def bootstrap(self) -> list[Workload]:
         nodes = [f"node n{number} {address(number)}" for number in MACHINES]
         self.issue(*nodes, "node front 127.0.0.1", "client proxy", "client agent", "client app")
         run(self.old.trimaran, "encryption", "keygen", self.lab.directory / "master.key")
@@ -119,7 +119,7 @@ class Native(Cluster):
         return Etcd(self.lab, name, [f"--endpoints={endpoints}", *self.tls("app")], LOGIN)
 
     def _proxy(self, name: str, keyspace: str, group: list[Service]) -> Etcd:
-        """Starts a proxy, and returns a client of it."""
+        """Starts a proxy and returns a client that connects to it."""
         listen = f"127.0.0.1:{free_port()}"
         flags = [f"--listen={listen}", f"--endpoints={ENDPOINTS}", f"--keyspace={keyspace}"]
         group.append(Service(self.lab, name, ["trimaran", "proxy", *flags, *serving("front"), *self.tls("proxy")]))
@@ -150,18 +150,18 @@ class Native(Cluster):
     def check_protection(self) -> None:
         self.agents.check_acls()
         for node in self.nodes:
-            refused("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
+            check_rejected("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
             check(not node.files_with(MARK), f"{node.name} has plaintext on its disk")
 
     def check_old_commands(self) -> None:
         for words, expected in OLD_COMMANDS.items():
             output = self.command(self.old, words)
-            check(expected in output, f"the old `{words}` prints no `{expected}`:\n{output}")
+            check(expected in output, f"the old `{words}` did not print `{expected}`:\n{output}")
         self.command(self.old, f"snapshot save {self.lab.directory}/by-old.snap")
         try:
             check(json.loads(self.command(self.old, "doctor -w json")), "the old `doctor` prints nothing")
         except Failure as failure:
-            # Its findings depend on the machine, such as a slow disk.
+            # `doctor` may report problems with the test machine, such as a slow disk.
             check("exited with 5:" in str(failure), str(failure))
 
     def restore_flags(self, node: Node) -> list[str]:

@@ -1,7 +1,7 @@
-"""Hashes each member's own state of a group.
+"""Hashes each member's local state for a group.
 
-`HashKV` serves neither several shards nor the other APIs. But each member can stream a backup of its replica, and equal
-states give equal chunks. `docs/internals/formats.md` has the format.
+`HashKV` does not support multiple shards or the other APIs. Instead, each member streams a backup of its replica, since
+identical states produce identical chunks. See `docs/internals/formats.md` for the format.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _read_varint(message: io.BytesIO) -> int:
 
 
 def _blobs(frames: io.BytesIO) -> bytes:
-    """Joins the field 3 of a gRPC stream of `SnapshotResponse`."""
+    """Concatenates the `blob` fields (field 3) of a gRPC stream of `SnapshotResponse` messages."""
     blobs = []
     while prefix := frames.read(5):
         message = io.BytesIO(frames.read(int.from_bytes(prefix[1:], "big")))
@@ -72,7 +72,7 @@ def _fetch(cluster: Cluster, node: Node, group: int) -> Replica:
 
 
 def agreed(cluster: Cluster, group: int) -> Replica:
-    """Tries again only while the log positions differ. Different states at one position fail at once."""
+    """Returns the state that all replicas agree on. Retries while their log positions differ, but not their states."""
 
     def at_one_index() -> list[Replica]:
         with ThreadPoolExecutor() as pool:

@@ -1,4 +1,4 @@
-"""The stages of the upgrade, which are the same for every cluster, and the checks after each of them."""
+"""The upgrade stages, which are the same for every cluster, and the checks that run after each stage."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from pathlib import Path
 from harness import check, run, step, wait_for
 
 from . import history, replicas
-from .cluster import Cluster, Node, Release, refused
+from .cluster import Cluster, Node, Release, check_rejected
 from .workload import Writer
 
 
 @dataclass
 class Backup:
-    """A file, and the writes that were acknowledged before it was saved."""
+    """A backup file, and the writes that were acknowledged before it was saved."""
 
     file: Path
     acknowledged: dict[Writer, list[int]]
@@ -27,14 +27,14 @@ class Scenario:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.version = cluster.old.version
-        self.workloads = cluster.found()
+        self.workloads = cluster.bootstrap()
         self.progress()
         self.first_backup = self.save(cluster.old, "first")
-        # A backup has every group.
+        # A backup contains every group.
         self.states = replicas.read_backup(self.first_backup.file.read_bytes())
 
     def progress(self) -> None:
-        """Waits until every client has written, read, got an event and held the lock once more."""
+        """Waits until every client has completed another write, read, watch event and lock acquisition."""
         goals = {}
         for workload in self.workloads:
             goals |= workload.goals()
@@ -44,7 +44,7 @@ class Scenario:
 
     @contextlib.contextmanager
     def stage(self, claim: str) -> Iterator[None]:
-        """The clients work before, during and after the block. They then pause for the checks."""
+        """Runs a stage. The clients are active before, during and after the block, and then pause for the checks."""
         with step(claim):
             self.progress()
             yield
@@ -60,7 +60,7 @@ class Scenario:
             self.compare_replicas()
 
     def compare_replicas(self) -> None:
-        # A member without a replica would pass on that of another member.
+        # A member without a replica would forward another member's backup.
         wait_for("all members to hold all shards", self.cluster.holds_all_shards)
         before = self.states
         self.states = [replicas.agreed(self.cluster, state.group) for state in before]
@@ -76,7 +76,7 @@ class Scenario:
                 node.kill()
             else:
                 node.stop()
-            # Now each write needs both other members, whatever their releases, and this one has to catch up.
+            # Every write now needs both remaining members, whichever release they run, and this member falls behind.
             self.progress()
             node.start(release)
 
@@ -95,7 +95,7 @@ class Scenario:
 
     def replace(self, lost: Node) -> None:
         cluster = self.cluster
-        with self.stage(f"{lost.name} loses its disk among mixed releases, and a node of the new one replaces it"):
+        with self.stage(f"{lost.name} loses its disk in a mixed-version cluster, and a new-release node replaces it"):
             before = cluster.member_ids()
             lost.kill()
             shutil.rmtree(lost.data.parent)
@@ -104,7 +104,7 @@ class Scenario:
             cluster.nodes[cluster.nodes.index(lost)] = successor
             successor.start(cluster.new)
             cluster.wait_until_healthy()
-            wait_for("one new id in place of an old one", lambda: len(before ^ cluster.member_ids()) == 2)
+            wait_for("the old member ID to be replaced", lambda: len(before ^ cluster.member_ids()) == 2)
 
     def save(self, release: Release, name: str) -> Backup:
         acknowledged = {writer: writer.acknowledged.copy() for it in self.workloads for writer in it.writers}
@@ -113,7 +113,7 @@ class Scenario:
         return backup
 
     def restore(self, backup: Backup, bump: int) -> None:
-        """Replaces the cluster by one of the new release. The clients, agents and proxies stay."""
+        """Restores the backup into a new-release cluster. The clients, agents and proxies keep running."""
         cluster = self.cluster
         for node in cluster.nodes:
             node.kill()
@@ -131,7 +131,7 @@ class Scenario:
 
 
 def forward_back_forward(scenario: Scenario) -> None:
-    """Each release starts on what the other has left, both after SIGTERM and after SIGKILL."""
+    """Checks that each release can start from the other's data, after both SIGTERM and SIGKILL."""
     cluster = scenario.cluster
     nodes = cluster.nodes
     scenario.move_agents_and_proxies(cluster.new)
@@ -141,8 +141,8 @@ def forward_back_forward(scenario: Scenario) -> None:
     for node in nodes:
         scenario.switch(node, cluster.old, kill=node is not nodes[1])
     scenario.switch(nodes[0], cluster.new, kill=True)
-    with scenario.stage("`upgrade finish` is refused; kill -9 of all members, and so of all leaders, while mixed"):
-        refused(nodes[2].name, lambda: cluster.operate("upgrade finish"))
+    with scenario.stage("`upgrade finish` is rejected; kill -9 of all members in a mixed-version cluster"):
+        check_rejected(nodes[2].name, lambda: cluster.operate("upgrade finish"))
         scenario.kill_all()
     scenario.replace(nodes[1])
     scenario.switch(nodes[2], cluster.new, kill=False)
@@ -154,7 +154,7 @@ def test(cluster: Cluster) -> None:
     forward_back_forward(scenario)
     with scenario.stage("the old commands work with the new members"):
         cluster.check_old_commands()
-    with scenario.stage("`upgrade finish`, and at once kill -9 of all members"):
+    with scenario.stage("`upgrade finish`, immediately followed by kill -9 of all members"):
         cluster.operate("upgrade finish")
         scenario.version = cluster.new.version
         scenario.kill_all()
@@ -166,8 +166,8 @@ def test(cluster: Cluster) -> None:
         last_backup = scenario.save(cluster.old, "last")
     scenario.move_agents_and_proxies(cluster.new)
     for workload in scenario.workloads:
-        with step(f"{workload.keyspace}: {workload.summary()}; only now the rival gets the kept lock"):
-            workload.hand_over()
+        with step(f"{workload.keyspace}: {workload.summary()}; the rival only gets the lock once it is released"):
+            workload.release_kept_lock()
     with step("the new release restores the backup from after the upgrade"):
         scenario.restore(last_backup, bump=10**9)
     with step("the new release restores the backup of the old cluster"):

@@ -1,4 +1,5 @@
-"""Two clients of one keyspace write, watch each other and contend for a lock. One holds another lock throughout."""
+"""Two clients in one keyspace write, watch each other and contend for a lock. One also holds a second lock throughout.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +13,16 @@ from functools import partial
 from harness import check, wait_for
 
 from . import history
-from .clients import Client, insist, repeat
+from .clients import Client, retry_call, repeat
 from .history import Hold
 
 PAUSE_SECONDS = 2.0
-# Longer than the pause, so that the other client asks meanwhile.
+# Longer than the pause, so that the other client requests the lock while it is held.
 HOLD_SECONDS = 2.5
 
 
 class Writer:
-    """One client writes numbered keys, each in a single attempt. Another one reads each of them, and watches all."""
+    """One client writes numbered keys without retrying. A second client reads each key back and watches all of them."""
 
     def __init__(self, client: Client, reader: Client) -> None:
         self.client = client
@@ -43,11 +44,11 @@ class Writer:
         self.churned = number
 
     def has_passed(self, number: int) -> bool:
-        """Whether a later write was acknowledged, read and seen by the watch, and later transactions have run."""
+        """Returns true once a later write has been acknowledged, read and watched, and later transactions have run."""
         return self.churned > number and any(later > number and later in self.read_back for later in self.seen())
 
     def stored(self) -> dict[int, bytes]:
-        return insist(f"the keys of {self.folder}", lambda: self.reader.get_all(self.folder))
+        return retry_call(f"the keys of {self.folder}", lambda: self.reader.get_all(self.folder))
 
     def verify(self) -> None:
         history.check_writes(list(self.read_back), self.read_back)
@@ -58,7 +59,7 @@ class Writer:
 
 
 class Lock:
-    """Records who has held a lock, and when."""
+    """Records which client held a lock at which times."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -66,9 +67,9 @@ class Lock:
 
     @contextlib.contextmanager
     def held_by(self, client: Client) -> Iterator[None]:
-        asked = time.monotonic()
+        requested = time.monotonic()
         with client.lock(self.name):
-            hold = Hold(client.name, asked, time.monotonic())
+            hold = Hold(client.name, requested, time.monotonic())
             self.holds.append(hold)
             yield
             hold.ended = time.monotonic()
@@ -83,7 +84,8 @@ class Lock:
 
 
 class Workload:
-    """It begins paused. Sessions, watches, the kept lock and its rival go on during a pause."""
+    """A workload, which starts out paused. Sessions, watches, the long-held lock and its rival stay active when paused.
+    """
 
     def __init__(self, keyspace: str, first: Client, second: Client) -> None:
         self.keyspace = keyspace
@@ -106,7 +108,7 @@ class Workload:
             self._kept.take_turn(self._rival)
 
     def _holder(self) -> str:
-        return insist(f"the holder in {self.keyspace}", lambda: self._rival.holder(self._kept.name))
+        return retry_call(f"the holder in {self.keyspace}", lambda: self._rival.holder(self._kept.name))
 
     def _start(self, name: str, action: Callable[[], None]) -> None:
         busy = threading.Lock()
@@ -120,7 +122,7 @@ class Workload:
         repeat(name, act, PAUSE_SECONDS)
 
     def goals(self) -> dict[str, Callable[[], bool]]:
-        """What becomes true when each client has made progress from now on."""
+        """Returns named conditions that become true once each client has made further progress."""
         goals = {f"a write of {it.folder}": partial(it.has_passed, it.attempts) for it in self.writers}
         goals[f"turns at the lock in {self.keyspace}"] = partial(self._contended.has_changed_hands, time.monotonic())
         return goals
@@ -131,11 +133,11 @@ class Workload:
         for writer in self.writers:
             writer.verify()
         history.check_exclusion(self._contended.holds)
-        check(self._holder() == self._keeper, f"{self._keeper} has lost its lock in {self.keyspace}")
+        check(self._holder() == self._keeper, f"{self._keeper} lost its lock in {self.keyspace}")
         history.check_exclusion(self._kept.holds)
 
-    def hand_over(self) -> None:
-        """Releases the kept lock, to show that nothing else has stopped the rival."""
+    def release_kept_lock(self) -> None:
+        """Releases the long-held lock, to prove that it was the only thing blocking the rival."""
         self._keeping.close()
         wait_for(f"{self._rival.name} to get the lock", lambda: len(self._kept.holds) > 1)
         history.check_exclusion(self._kept.holds)

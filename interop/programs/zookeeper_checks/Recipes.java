@@ -1,4 +1,4 @@
-// Runs Curator's recipes with two clients. `Ensemble.run_client` in servers.py explains the arguments.
+// Runs the Curator recipes with two clients. See `Ensemble.run_client` in servers.py for the arguments.
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
@@ -51,7 +51,7 @@ public class Recipes {
         return client;
     }
 
-    /** The client shuffles its hosts, so this connects again until it is at the first one. */
+    /** The client shuffles its host list, so reconnect until it picks the first host. */
     static CuratorFramework connectToFirst(String hosts) throws Exception {
         while (true) {
             var client = connect(hosts);

@@ -1,1 +1,1 @@
-"""The parts of `zookeeper.py`: one module for each client, and the servers that they run against."""
+"""The checks run by `zookeeper.py`, with one module for each client, plus the servers they run against."""

@@ -1,4 +1,4 @@
-"""Sends the same random requests to two servers, and lists the differences in their responses and events."""
+"""Sends the same random requests to two servers, and reports any differences in their responses and events."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WRITES = ("create", "delete", "setData", "setACL", "multi")
 
 
 class Side:
-    """Two sessions on one of the compared servers. Every new connection goes to the next port."""
+    """Two sessions on one of the compared servers. New connections cycle through the given ports."""
 
     def __init__(self, ports: list[int], root: str) -> None:
         self.ports, self.names = itertools.cycle(ports), Names()
@@ -27,10 +27,10 @@ class Side:
         check(self.run(0, ("create2", root, "", OPEN, 0))["error"] == 0, f"cannot create {root}")
 
     def run(self, caller: int, request: Request) -> Response:
-        """Returns the response together with the events that the request has caused in each session."""
+        """Sends a request, and returns the response along with the events that it triggered in each session."""
         try:
             response = self.call(caller, request)
-            # The caller's events must precede the response. The other session may be on a node that lags.
+            # The caller must receive its events before the response. The other session may be on a lagging node.
             response["events_before_response"] = len(self.sessions[caller].events)
             for session in self.sessions:
                 session.call("sync", "/")
@@ -39,7 +39,7 @@ class Side:
         self.zxid_after_step.append(self.sessions[caller].last_zxid)
         for number, session in enumerate(self.sessions):
             events, session.events = session.events, []
-            # ZooKeeper deletes the ephemerals of a session in the order of a hash table.
+            # ZooKeeper deletes a session's ephemeral nodes in hash table order.
             response[f"events{number}"] = sorted(events, key=str) if request[0] == "close" else events
         return response
 
@@ -47,7 +47,7 @@ class Side:
         session, name = self.sessions[caller], request[0]
         if name.startswith("setWatches"):
             session.connect(next(self.ports))
-            # A deliberate difference: ZooKeeper reports missed changes even of znodes that the caller may not read.
+            # An intentional difference: ZooKeeper reports missed changes even for znodes that the caller cannot read.
             is_readable = lambda path: session.call("exists", path, False)["error"] != NO_AUTH
             watches = [list(filter(is_readable, paths)) for paths in request[2:]]
             return session.call(name, self.zxid_after_step[-1 - request[1] :][0], *watches)
@@ -65,7 +65,7 @@ class Side:
 
 
 def differences(ours: Any, theirs: Any, field: str = "") -> Iterator[str]:
-    """Names the fields that differ, with the values if they are error codes."""
+    """Yields the names of the fields that differ, including their values if they are error codes."""
     if isinstance(ours, dict) and isinstance(theirs, dict):
         for key in ["error"] if ours.get("error") != theirs.get("error") else {**ours, **theirs}:
             yield from differences(ours.get(key), theirs.get(key), f"{field}.{key}".rstrip("01"))
@@ -85,7 +85,7 @@ def has_failed(response: Response) -> bool:
 
 
 def compare_sequence(seed: int, our_ports: list[int], their_ports: list[int]) -> Iterator[tuple[str, str]]:
-    """Yields the kind and the description of each difference. Ends early when the two trees have diverged."""
+    """Yields the kind and description of each difference. Stops early once the two trees have diverged."""
     generator = Generator(seed)
     sides = [Side(ports, generator.root) for ports in (our_ports, their_ports)]
     for number in range(STEPS):

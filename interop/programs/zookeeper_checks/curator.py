@@ -1,4 +1,4 @@
-"""Runs Curator's recipes, which are in `Recipes.java`, and kills the leader while a lock is held."""
+"""Runs the Curator recipes in `Recipes.java`, and kills the leader while a lock is held."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ from .tools import java
 
 
 def test(ensemble: Ensemble) -> None:
-    with step("Curator: the recipes work, and a lock and a cache outlive the leader"):
+    with step("Curator: the recipes work, and a lock and a cache survive a failover"):
         ensemble.run_client("curator", java(ensemble.lab, "curator", Path(__file__).with_name("Recipes.java")))

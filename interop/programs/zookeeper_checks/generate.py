@@ -1,4 +1,4 @@
-"""Generates random requests on a small tree, so that they often meet existing znodes, versions and watches."""
+"""Generates random requests over a small tree, so that they often hit existing znodes, versions and watches."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ IDS = [
 INVALID_IDS = [("world", "nobody"), ("digest", "alice"), ("ip", "localhost"), ("ip", "10.0.0.0/33"), ("unknown", "x")]
 ILLEGAL_SUFFIXES = ["/", "//a", "/.", "/..", "/a/", "/a/../b", "/a\0", "/\x01", "/\x7f", "/\ue000", "/\ufff0"]
 CONTAINER, TTL, TTL_SEQUENTIAL = 4, 5, 6
-# No znode expires during a run.
+# Long enough that no znode expires during a run.
 TTL_MS = 3_600_000
 
 WEIGHTS = {
@@ -55,7 +55,7 @@ IN_MULTI = ["create", "create2", "createContainer", "createTTL", "delete", "setD
 
 
 class Generator(random.Random):
-    """The requests of one sequence, all below `root`. The caller appends the paths that were created to `created`."""
+    """Generates the requests for one sequence, all under `root`. The caller appends created paths to `created`."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -94,7 +94,7 @@ class Generator(random.Random):
     def create_fields(self, name: str) -> tuple[Any, ...]:
         path, data, acl = self.path(existing=0.05), self.data(), self.acl(is_open=0.75)
         if name == "createContainer":
-            # It never gets a child, because the time at which an emptied container is deleted is not defined.
+            # Containers never get children, because it is unspecified when an empty container is deleted.
             return f"{path}/container", data, acl, CONTAINER
         if name == "createTTL":
             ttl_ms = self.choice([0, -1, 1 << 40]) if self.chance(0.1) else TTL_MS
@@ -131,7 +131,7 @@ class Generator(random.Random):
             case "checkWatches" | "removeWatches":
                 return self.watched_path(), self.randint(1, 5)
             case "setWatches" | "setWatches2":
-                # In place of the zxid stands the number of steps since the session saw it.
+                # Instead of a zxid, the first field is the number of steps since the session saw that zxid.
                 lists = 3 if name == "setWatches" else 5
                 paths = (sorted({self.legal_path() for _ in range(self.randrange(3))}) for _ in range(lists))
                 return self.randrange(20), *paths

@@ -1,4 +1,4 @@
-"""Runs go-zookeeper by the program in `go`, and kills the leader while a lock is held."""
+"""Runs the go-zookeeper test in `go`, and kills the leader while a lock is held."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ from .servers import Ensemble
 def test(ensemble: Ensemble) -> None:
     program = ensemble.lab.installed / "go-client"
     run("go", "build", "-buildvcs=false", "-o", program, ".", cwd=Path(__file__).with_name("go"))
-    with step("go-zookeeper: operations work, and a lock and a watch outlive the leader"):
+    with step("go-zookeeper: operations work, and a lock and a watch survive a failover"):
         ensemble.run_client("go", [program])

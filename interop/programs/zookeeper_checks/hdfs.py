@@ -1,4 +1,4 @@
-"""Runs two HDFS name nodes with automatic failover, while the active one and our leader are killed."""
+"""Runs two HDFS NameNodes with automatic failover, while the active NameNode and our leader are killed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PROXY_PROVIDER = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverPr
 
 
 class Side:
-    """A name node and its failover controller."""
+    """A NameNode and its failover controller."""
 
     def __init__(self, ensemble: Ensemble, name: str) -> None:
         self.lab, self.name, self.home = ensemble.lab, name, ensemble.lab.directory / f"hdfs-{name}"
@@ -40,7 +40,7 @@ class Side:
         return java(self.lab, "hdfs", "--add-opens=java.base/java.lang=ALL-UNNAMED", *arguments, classes=self.home)
 
     def start(self) -> None:
-        """Starts the processes that are not running."""
+        """Starts any processes that are not running."""
         for role, main in {"namenode": NAME_NODE, "controller": CONTROLLER}.items():
             if main not in self.processes:
                 self.processes[main] = self.lab.start(f"hdfs-{self.name}-{role}", self.command(main))
@@ -76,7 +76,7 @@ def shared_settings(ensemble: Ensemble, sides: list[Side]) -> dict[str, object]:
 
 
 def start(sides: list[Side]) -> list[Side]:
-    """Returns the active side and the standby."""
+    """Starts both sides, and returns the active one followed by the standby."""
     for side in sides:
         side.start()
     wait_for("an active name node and a standby", lambda: sorted(map(Side.state, sides)) == ["active", "standby"])

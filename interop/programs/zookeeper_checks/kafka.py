@@ -24,7 +24,7 @@ log4j.appender.stderr.layout.ConversionPattern=%d %p %m (%c)%n
 
 
 class Kafka:
-    """Three brokers that keep their metadata below `/NAME`."""
+    """Three brokers that store their metadata under `/NAME`."""
 
     def __init__(self, ensemble: Ensemble, name: str, uses_sasl: bool) -> None:
         self.ensemble, self.lab, self.name, self.uses_sasl = ensemble, ensemble.lab, name, uses_sasl
@@ -57,15 +57,15 @@ class Kafka:
         return file
 
     def start(self) -> None:
-        """Starts the brokers that are not running, and waits until all have registered."""
+        """Starts any brokers that are not running, and waits until all have registered."""
         login = [f"-Djava.security.auth.login.config={self.home}/client.jaas"] if self.uses_sasl else []
         for broker in self.addresses.keys() - self.brokers.keys():
             command = java(self.lab, "kafka", *login, "kafka.Kafka", self.configure(broker), classes=self.home)
             self.brokers[broker] = self.lab.start(f"{self.name}{broker}", command)
-        wait_for("three brokers", lambda: len(self.ask("getChildren", "/brokers/ids", False).get("names", [])) == 3)
+        wait_for("three brokers", lambda: len(self.request("getChildren", "/brokers/ids", False).get("names", [])) == 3)
 
-    def ask(self, operation: str, path: str, *fields: object) -> Response:
-        """Sends one request in a session of its own, which has not logged in."""
+    def request(self, operation: str, path: str, *fields: object) -> Response:
+        """Sends one request in a new, unauthenticated session."""
         session = Session(self.ensemble.ports[self.ensemble.leader()], Names())
         with session.socket:
             response = session.call(operation, f"/{self.name}{path}", *fields)
@@ -73,8 +73,8 @@ class Kafka:
         return response
 
     def read(self, path: str) -> Response:
-        """The JSON in a znode, or nothing if the znode does not exist."""
-        return dict(json.loads(self.ask("getData", path, False).get("data", "{}")))
+        """Returns the JSON stored in a znode, or an empty dict if the znode does not exist."""
+        return dict(json.loads(self.request("getData", path, False).get("data", "{}")))
 
     def controller(self) -> int | None:
         return self.read("/controller").get("brokerid")
@@ -107,7 +107,7 @@ class Kafka:
 @contextmanager
 def running(ensemble: Ensemble, name: str, uses_sasl: bool) -> Iterator[Kafka]:
     kafka = Kafka(ensemble, name, uses_sasl)
-    with step(f"{name}: three brokers start, create a topic and take records"):
+    with step(f"{name}: three brokers start, create a topic and accept records"):
         kafka.start()
         kafka.topics("--create --topic events --partitions 3 --replication-factor 3")
         kafka.wait_for_replicas()
@@ -124,7 +124,7 @@ def survive_leader(kafka: Kafka) -> None:
         with kafka.ensemble.leader_killed():
             kafka.topics("--create --topic second --partitions 2 --replication-factor 3")
             kafka.produce()
-        check(list(map(kafka.read, registrations)) == before, "a broker has registered again")
+        check(list(map(kafka.read, registrations)) == before, "a broker registered again")
 
 
 def test(ensemble: Ensemble) -> None:
@@ -149,7 +149,7 @@ def test_with_sasl(ensemble: Ensemble) -> None:
     with running(ensemble, "kafka-sasl", uses_sasl=True) as kafka:
         survive_leader(kafka)
         with step("kafka-sasl: only the brokers may change their znodes, and every record is consumed"):
-            acl = kafka.ask("getACL", "/brokers/topics/second").get("acl")
+            acl = kafka.request("getACL", "/brokers/topics/second").get("acl")
             check(acl == [(1, "world", "anyone"), (31, "sasl", SASL_USER)], f"the ACL is {acl}")
-            check(kafka.ask("setData", "/controller", "", -1)["error"] == NO_AUTH, "anybody may write")
+            check(kafka.request("setData", "/controller", "", -1)["error"] == NO_AUTH, "an unauthenticated client can write")
             kafka.consume()

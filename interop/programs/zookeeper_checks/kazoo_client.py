@@ -1,4 +1,4 @@
-"""Runs kazoo, the Python client: operations, watches, recipes, pipelining, and a session that outlives the leader."""
+"""Tests the kazoo Python client: operations, watches, recipes, pipelining, and a session that survives a failover."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def install(lab: Lab) -> None:
 
 @contextlib.contextmanager
 def connected(hosts: str) -> Iterator[Any]:
-    """A client that tries the hosts in their order."""
+    """Connects a client that tries the hosts in the given order."""
     kazoo = importlib.import_module("kazoo.client")
     client = kazoo.KazooClient(hosts, timeout=TIMEOUT_SECONDS, randomize_hosts=False)
     client.start(60)
@@ -53,7 +53,7 @@ def raises(name: str) -> Iterator[None]:
 def operate(client: Any, other: Any) -> None:
     check(client.server_version() >= (3, 9), "the server's version is below 3.9")
     client.create("/a/b", b"one", makepath=True)
-    check(client.set("/a/b", b"two", version=0).version == 1, "the version has not risen")
+    check(client.set("/a/b", b"two", version=0).version == 1, "the version was not incremented")
     with raises("BadVersionError"):
         client.set("/a/b", b"three", version=0)
     with raises("NotEmptyError"):
@@ -93,12 +93,12 @@ def lock(client: Any, other: Any) -> None:
     with first:
         check(not second.acquire(blocking=False), "two clients hold the lock")
         check(second.contenders() == ["first"], "wrong contenders")
-    check(second.acquire(timeout=30), "the lock has not passed on")
+    check(second.acquire(timeout=30), "the lock was not acquired after its release")
     second.release()
 
 
 def pipeline(client: Any, path: str) -> None:
-    """Each write expects the version of the one before it, and each read must see exactly that write."""
+    """Pipelines writes and reads. Each write expects the previous version, and each read must see the latest write."""
     client.create(path)
     pending = [(client.set_async(path, b"%d" % it, version=it), client.get_async(path)) for it in range(PIPELINED)]
     for number, (write, read) in enumerate(pending):
@@ -112,15 +112,15 @@ def survive_leader(ensemble: Ensemble) -> None:
         holder.DataWatch("/news", lambda data, _: seen.append(data))
         holder.Lock("/lock", "holder").acquire(timeout=30)
         with ensemble.leader_killed():
-            # A session that was not resumed has expired after this time.
+            # Wait long enough for the session to expire if it was not resumed.
             time.sleep(TIMEOUT_SECONDS * 1.5)
-            check(holder.client_id == session, "the session has changed")
-            check(other.Lock("/lock").contenders() == ["holder"], "the lock is lost")
+            check(holder.client_id == session, "the session changed")
+            check(other.Lock("/lock").contenders() == ["holder"], "the lock was lost")
             other.create("/news", b"new")
             wait_for("the watch to fire", lambda: b"new" in seen, 30)
             pipeline(holder, "/pipeline-after")
         holder.stop()
-        check(other.Lock("/lock").acquire(timeout=30), "the lock has outlived its session")
+        check(other.Lock("/lock").acquire(timeout=30), "the lock outlived its session")
 
 
 def test(ensemble: Ensemble) -> None:
@@ -130,7 +130,7 @@ def test(ensemble: Ensemble) -> None:
         with step("kazoo: operations, ACLs, watches and locks"):
             for scenario in (operate, watch, lock):
                 scenario(at_follower, at_leader)
-        with step("kazoo: pipelined requests take effect in their order"):
+        with step("kazoo: pipelined requests take effect in order"):
             pipeline(at_leader, "/pipeline-leader")
             pipeline(at_follower, "/pipeline-follower")
     with step("kazoo, leader killed: a session keeps its lock and its watch"):

@@ -1,4 +1,4 @@
-"""Grows and shrinks an ensemble in ZooKeeper's two ways, while kazoo holds a session and writes."""
+"""Grows and shrinks an ensemble with rolling restarts and `reconfig`, while kazoo holds a session and writes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SETTINGS = f"tickTime=2000\nreconfigEnabled=true\nDigestAuthenticationProvider.s
 
 
 class Server(Member):
-    """Runs from a `zoo.cfg`."""
+    """A member that is configured with a `zoo.cfg` file."""
 
     def __init__(self, lab: Lab, number: int) -> None:
         super().__init__(lab, f"grown{number}")
@@ -41,7 +41,7 @@ class Server(Member):
 
 @contextlib.contextmanager
 def writing(client: Any) -> Iterator[None]:
-    """Creates znodes during the block. Afterwards all that were acknowledged must exist, and the session too."""
+    """Creates znodes during the block. Afterwards, all acknowledged znodes and the session must still exist."""
     session, created, is_done = client.client_id[0], [], threading.Event()
 
     def write() -> None:
@@ -58,7 +58,7 @@ def writing(client: Any) -> Iterator[None]:
     writer.join()
     kept = {f"/written/{name}" for name in client.retry(client.get_children, "/written")}
     check(created and kept.issuperset(created), f"{len(set(created) - kept)} of {len(created)} znodes are lost")
-    check(client.client_id[0] == session, "the session has expired")
+    check(client.client_id[0] == session, "the session expired")
 
 
 def listed(client: Any) -> list[str]:
@@ -74,7 +74,7 @@ def test(ours: Ensemble) -> None:
         server.restart(first)
     first[0].wait()
     with kazoo_client.connected(",".join(f"127.0.0.1:{it.port}" for it in servers)) as client:
-        with step("members: three servers grow to five by new lines and a rolling restart"), writing(client):
+        with step("members: three servers grow to five with new server lines and a rolling restart"), writing(client):
             for server in five[3:]:
                 server.restart(five)
             for server in first:

@@ -1,4 +1,4 @@
-"""Moves a Kafka cluster from three real ZooKeepers to this server and back, by the steps of docs/zookeeper/move.md."""
+"""Migrates Kafka from a real three-server ZooKeeper ensemble to Trimaran and back, following docs/zookeeper/move.md."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .servers import SUPER_USER, Ensemble, digest, mode, report, start_real_zook
 from .tools import java
 from .wire import Frame, Names, Request, Session
 
-# Small logs and frequent snapshots, which are then written while Kafka writes. ZooKeeper deletes nothing by itself.
+# Use small logs and frequent snapshots, so that snapshots are taken while Kafka writes. Automatic cleanup is disabled.
 SETTINGS = f"""tickTime=2000
 initLimit=30
 syncLimit=15
@@ -25,7 +25,7 @@ authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
 DigestAuthenticationProvider.superDigest={digest(SUPER_USER)}
 """
 NO_CLEANING = "-Dznode.container.checkIntervalMs=86400000"
-# What Kafka does not use.
+# Requests for the features that Kafka does not use.
 REQUESTS = [
     ("create", "/other", None, OPEN, 0),
     ("create", "/other/s-", "", OPEN, 2),
@@ -42,7 +42,7 @@ REQUESTS = [
     ("createContainer", "/expiring/unused", "", OPEN, 4),
     ("multi", [("create", "/expiring/container/child", "", OPEN, 0), ("delete", "/expiring/container/child", -1)]),
 ]
-# What Trimaran gets before the way back. The TTL outlasts the test.
+# Requests sent to Trimaran before migrating back. The TTL is longer than the test.
 LATER_REQUESTS = [
     ("create", "/other/s-", "later", [(1, "x509", "CN=reader"), (31, "digest", digest("user:password"))], 2),
     ("setData", "/other", "later", -1),
@@ -53,7 +53,7 @@ LATER_REQUESTS = [
 
 
 class Machine(Member):
-    """Runs ZooKeeper from a `zoo.cfg`, and between the import and the export Trimaran from the same file."""
+    """Runs ZooKeeper from a `zoo.cfg`. Between the import and the export, it runs Trimaran from the same file."""
 
     def __init__(self, lab: Lab, number: int) -> None:
         super().__init__(lab, f"zk{number}")
@@ -79,13 +79,13 @@ class Machine(Member):
         return bool(mode(self.port))
 
     def import_data(self) -> str:
-        """Returns the id of the new cluster."""
+        """Imports the ZooKeeper data and returns the ID of the new cluster."""
         output = run(self.lab.trimaran, "import", "--zookeeper-config", self.configuration)
         self.is_imported = True
         return output.split()[-1]
 
     def export_data(self) -> str:
-        """Returns the hash of the snapshot."""
+        """Exports the data to ZooKeeper and returns the hash of the snapshot."""
         output = run(self.lab.trimaran, "export", "--zookeeper-config", self.configuration)
         self.is_imported = False
         return output.split()[-1]
@@ -97,7 +97,7 @@ class ExactFrame(Frame):
 
 
 class Administrator(Session):
-    """A session of the super user, whose responses have every field of a `Stat` as it was sent."""
+    """A superuser session whose responses include every `Stat` field unmodified."""
 
     def __init__(self, port: int, last_zxid: int = 0) -> None:
         super().__init__(port, Names(), last_zxid)
@@ -108,14 +108,14 @@ class Administrator(Session):
         return ExactFrame(super().receive().getvalue(), self.names)
 
     def tree(self) -> dict[str, Any]:
-        """The data, ACL and `Stat` of each znode. Closes the session."""
+        """Returns the data, ACL and `Stat` of every znode, and closes the session."""
         znodes, paths = {}, ["/"]
         for path in paths:
             znodes[path] = self.call("getData", path, False) | self.call("getACL", path)
             check(znodes[path]["error"] == 0, f"cannot read {path}")
             children = (f"{path.rstrip('/')}/{name}" for name in self.call("getChildren", path, False)["names"])
             paths.extend(it for it in children if it not in ("/expiring", "/zookeeper/config"))
-        # The list of members keeps only its ACL.
+        # Only the ACL of the membership znode is preserved by a migration.
         znodes["/zookeeper/config"] = self.call("getACL", "/zookeeper/config") | {"stat": None}
         self.call("close")
         return znodes
@@ -132,26 +132,26 @@ def real_ensemble(lab: Lab) -> tuple[Ensemble, list[Machine]]:
     return ensemble, machines
 
 
-def refused(command: list[str | Path], why: str) -> None:
+def check_fails(command: list[str | Path], why: str) -> None:
     try:
         run(*command, timeout=120)
     except Failure as failure:
-        check(why in str(failure), f"it has failed for another reason: {failure}")
+        check(why in str(failure), f"the command failed for a different reason: {failure}")
     else:
-        raise Failure(f"{command} has succeeded")
+        raise Failure(f"{command} unexpectedly succeeded")
 
 
 class Stop:
-    """Stops the brokers, sends the last requests, and keeps the tree that the servers then have."""
+    """Stops the brokers, sends the final requests, and records the resulting tree."""
 
     def __init__(self, machines: list[Machine], cluster: kafka.Kafka, requests: list[Request]) -> None:
         while cluster.brokers:
             cluster.brokers.popitem()[1].stop()
         self.session = Administrator(machines[0].port)
         for request in requests:
-            check(self.session.call(*request)["error"] == 0, f"{request} has failed")
+            check(self.session.call(*request)["error"] == 0, f"{request} failed")
         self.tree = self.session.tree()
-        # A known difference: here the usage of a quota is computed when it is read, and its `dataLength` is not.
+        # A known difference: we compute quota usage on read, but do not update the `dataLength` to match.
         usage = self.tree["/zookeeper/quota/other/zookeeper_stats"]
         usage["stat"] = (*usage["stat"][:8], len(usage["data"]), *usage["stat"][9:])
         wait_for("equal zxids", lambda: len({report(it.port, "Zxid") for it in machines}) == 1)
@@ -170,9 +170,9 @@ def move(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka, requ
         stop = Stop(machines, cluster, requests)
     with step("move: ZooKeeper stops, each member is imported, and Trimaran starts from the same zoo.cfg"):
         for machine in machines:
-            check(machine.process and machine.process.stop(), "ZooKeeper did not end by its signal")
+            check(machine.process and machine.process.stop(), "ZooKeeper did not exit because of the signal")
         clusters = {machine.import_data() for machine in machines}
-        check(len(clusters) == 1, f"the imports have made the clusters {clusters}")
+        check(len(clusters) == 1, f"the imports created different clusters: {clusters}")
         ensemble.start()
     with step(f"move: each member has the data, ACL and Stat of all {len(stop.tree)} znodes, and higher zxids"):
         for machine in machines:
@@ -188,7 +188,7 @@ def check_standalone(lab: Lab, backup: Path, stop: Stop) -> None:
     stop.compare(port)
     session = Administrator(port)
     created = session.call("create", "/other/s-", "", OPEN, 2)
-    check(created.get("path") == "/other/s-0000000005", f"the sequence goes on with {created}")
+    check(created.get("path") == "/other/s-0000000005", f"unexpected sequential znode: {created}")
     session.call("delete", "/other/container/child", -1)
     wait_for("the container's deletion", lambda: session.call("exists", "/other/container", False)["error"])
     check(session.call("create", "/other/ttl/child", "", OPEN, 0)["error"] == 0, "the znode with a TTL is lost")
@@ -202,10 +202,11 @@ def move_back(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka)
         run(lab.trimaran, "--endpoints", machines[0].url, "snapshot", "save", backup)
         for machine in machines:
             check(machine.process and machine.process.stop() == 0, "Trimaran did not end cleanly")
-        # 3 is its code for a log among the snapshots, which the note is. Without that, it fails at the fence.
-        refused(machines[0].zookeeper(), "exited with 3")
+        # ZooKeeper exits with 3 if it finds a log file among the snapshots, and our README file looks like one. Once
+        # that file is removed, it fails on the fence file instead.
+        check_fails(machines[0].zookeeper(), "exited with 3")
         (machines[0].data / "data/version-2/log.README").unlink()
-        refused(machines[0].zookeeper(), "exited with 1")
+        check_fails(machines[0].zookeeper(), "exited with 1")
     with step("back: a standalone ZooKeeper starts from the export of a backup, with the same tree"):
         check_standalone(lab, backup, stop)
     with step(f"back: each member is exported, and ZooKeeper has the data, ACL and Stat of {len(stop.tree)} znodes"):
@@ -222,7 +223,7 @@ def move_back(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka)
         check("second" in cluster.topics("--list"), "the topic that was created on Trimaran is missing")
     with step("back: Trimaran refuses to start on its outdated directory"):
         with ensemble.leader_killed():
-            refused(next(it for it in machines if not it.is_running()).trimaran(), "has appeared since")
+            check_fails(next(it for it in machines if not it.is_running()).trimaran(), "has appeared since")
 
 
 def test(ours: Ensemble) -> None:

@@ -1,4 +1,4 @@
-"""Starts our cluster with its ZooKeeper listeners, and a real ZooKeeper to compare it with."""
+"""Starts a Trimaran cluster with ZooKeeper listeners, and a real ZooKeeper to compare against."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ SASL_USER, SASL_PASSWORD = "kafka", "kafka-secret"
 
 
 def digest(credentials: str) -> str:
-    """The id of `user:password` in the ACL scheme `digest`."""
+    """Returns the ID for `user:password` in the `digest` ACL scheme."""
     hashed = base64.b64encode(hashlib.sha1(credentials.encode()).digest()).decode()
     return f"{credentials.partition(':')[0]}:{hashed}"
 
 
 def report(port: int, field: str) -> str:
-    """A field of what `srvr` reports, or nothing if the server does not serve requests."""
+    """Returns a field from the `srvr` output, or an empty string if the server is not serving requests."""
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
         connection.sendall(b"srvr")
         return connection.makefile().read().partition(f"{field}: ")[2].partition("\n")[0]
@@ -34,7 +34,7 @@ def mode(port: int) -> str:
 
 
 def start_real_zookeeper(lab: Lab, name: str, *java_flags: str) -> tuple[Process, int]:
-    """Starts a standalone ZooKeeper, and returns it with its port."""
+    """Starts a standalone ZooKeeper server, and returns its process and port."""
     port = free_port()
     configuration = lab.directory / f"{name}.cfg"
     configuration.write_text(
@@ -49,7 +49,7 @@ def start_real_zookeeper(lab: Lab, name: str, *java_flags: str) -> tuple[Process
 
 
 class Ensemble:
-    """Three members that serve ZooKeeper's clients."""
+    """Three members that serve the ZooKeeper API."""
 
     def __init__(self, lab: Lab) -> None:
         users = lab.directory / "users.jaas"
@@ -68,33 +68,33 @@ class Ensemble:
         return f"127.0.0.1:{self.ports[member]}"
 
     def start(self) -> None:
-        """Starts the members that are not running, and waits until all serve requests."""
+        """Starts any members that are not running, and waits until all serve requests."""
         self.cluster.start()
         for member, port in self.ports.items():
-            wait_for(f"{member.name} to serve ZooKeeper's clients", lambda port=port: mode(port))
+            wait_for(f"{member.name} to serve the ZooKeeper API", lambda port=port: mode(port))
         self.leader()
 
     def leader(self) -> Member:
-        """The leader of the keyspace `zookeeper`, which may differ from the leader of etcd's keyspace."""
+        """Returns the leader of the `zookeeper` keyspace, which may differ from the leader of the etcd keyspace."""
         leaders = lambda: [it for it in self.cluster.running() if mode(self.ports[it]) == "leader"]
         return wait_for("a leader", leaders)[0]
 
     def hosts_from_leader(self) -> str:
-        """All addresses, that of the leader first."""
+        """Returns all addresses, starting with the leader's."""
         leader = self.leader()
         return ",".join(map(self.address, sorted(self.ports, key=lambda member: member is not leader)))
 
     @contextlib.contextmanager
     def leader_killed(self) -> Iterator[None]:
-        """Sends SIGKILL to the leader, and starts it again after the block."""
+        """Kills the leader with SIGKILL, and restarts it after the block."""
         self.leader().kill()
         yield
         self.start()
 
     def run_client(self, name: str, command: Command) -> None:
-        """Runs a program with two more arguments: the addresses, the leader's first, and the path of a file.
+        """Runs a client with two additional arguments: the server addresses (leader first) and a file path.
 
-        When the program prints "kill the leader", this method does so and creates the file.
+        When the client prints "kill the leader", this method kills the leader and creates the file.
         """
         killed = self.lab.directory / f"{name}.leader-killed"
         client = self.lab.start(name, [*command, self.hosts_from_leader(), killed])
@@ -102,4 +102,4 @@ class Ensemble:
         with self.leader_killed():
             killed.touch()
             wait_for(f"{name} to end", lambda: not client.is_running())
-        check(client.child.returncode == 0, f"{name} has failed:\n{client.output()[-4000:]}")
+        check(client.child.returncode == 0, f"{name} failed:\n{client.output()[-4000:]}")

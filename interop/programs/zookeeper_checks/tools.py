@@ -1,4 +1,4 @@
-"""Installs Java programs from Maven, and builds the commands that run them."""
+"""Installs Java applications from Maven, and builds the commands to run them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ARTIFACTS = {
     ],
     "curator": ["org.apache.curator:curator-recipes:5.9.0", "org.apache.curator:curator-x-discovery:5.9.0"],
     "hdfs": [
-        # Maven would choose a version that lacks classes which Hadoop uses.
+        # Pin this version, since Maven would otherwise pick one that is missing classes needed by Hadoop.
         "com.fasterxml.jackson.core:jackson-core:2.12.7",
         "org.apache.hadoop:hadoop-common:3.4.1",
         "org.apache.hadoop:hadoop-hdfs:3.4.1",
@@ -34,7 +34,7 @@ SMALL_JVM = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
 def jars(installed: Path, program: str) -> Path:
-    """Returns the directory with the jars of a program, after downloading them if it does not exist."""
+    """Returns the directory that contains an application's jars, downloading them first if necessary."""
     home = installed / program
     if not (home / "lib").exists():
         harness.apt_install({"default-jdk-headless": "javac", "maven": "mvn"})
@@ -52,6 +52,6 @@ def jars(installed: Path, program: str) -> Path:
 
 
 def java(lab: Lab, program: str, *arguments: str | Path, classes: Path | None = None) -> list[str | Path]:
-    """The command that runs Java with the jars of a program, and with the directory `classes` before them."""
+    """Returns a `java` command with an application's jars on the class path, preceded by `classes` if given."""
     path = f"{jars(lab.installed, program)}/*"
     return ["java", *SMALL_JVM, "-cp", f"{classes}:{path}" if classes else path, *arguments]

@@ -1,7 +1,7 @@
-"""A blocking client of ZooKeeper's protocol that validates nothing, so that it can send what libraries refuse.
+"""A blocking ZooKeeper protocol client. It does no validation, so it can send requests that libraries would reject.
 
-A request is a tuple of an operation's name and its fields. A response is a dictionary that can be compared with
-that of another server: it has no times, a zxid is its rank among those seen, and a session id is a serial number.
+A request is a tuple of the operation name and its fields. A response is a dictionary that can be compared across
+servers: timestamps are omitted, zxids are replaced by their rank, and session IDs by a serial number.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from harness import check, wait_for
 Request = tuple[Any, ...]
 Response = dict[str, Any]
 
-# The opcode, the types of the request's fields, and the response's fields.
+# Maps each operation to its opcode, request field types and response fields.
 OPERATIONS = {
     "create": (1, "string string acl int", "path"),
     "delete": (2, "string int", ""),
@@ -73,7 +73,7 @@ def encode_fields(request: Request) -> bytes:
 
 
 class Names:
-    """Replaces the zxids and session ids of one server by values that do not depend on the server."""
+    """Maps a server's zxids and session IDs to server-independent values."""
 
     def __init__(self) -> None:
         self.zxids: list[int] = []
@@ -91,7 +91,7 @@ class Names:
 
 
 class Frame(io.BytesIO):
-    """A received frame. The methods that `OPERATIONS` names each read one field."""
+    """A received frame. Each response field in `OPERATIONS` is read by the method of the same name."""
 
     def __init__(self, payload: bytes, names: Names) -> None:
         super().__init__(payload)
@@ -115,7 +115,7 @@ class Frame(io.BytesIO):
         return sorted(str(self.string()) for _ in range(self.number()))
 
     def acl(self) -> list[Any]:
-        # Sorted, because ZooKeeper expands the scheme `auth` in the order of a hash table.
+        # Sort the entries, because ZooKeeper expands the `auth` scheme in hash table order.
         return sorted((self.number(), self.string(), self.string()) for _ in range(self.number()))
 
     def identities(self) -> list[Any]:
@@ -136,7 +136,7 @@ class Frame(io.BytesIO):
 
 
 class Session:
-    """A session, with the events that it has received."""
+    """A session and the events it has received."""
 
     def __init__(self, port: int, names: Names, last_zxid: int = 0) -> None:
         self.names = names
@@ -147,7 +147,7 @@ class Session:
         names.sessions.append(self.id)
 
     def connect(self, port: int) -> None:
-        """Drops the connection and resumes the session. Tries again while the server is behind the session."""
+        """Reconnects and resumes the session, retrying while the server lags behind the session's last zxid."""
 
         def handshake() -> Frame:
             self.socket.close()
@@ -168,12 +168,12 @@ class Session:
         received = b""
         while len(received) < length:
             if not (more := self.socket.recv(length - len(received))):
-                raise ConnectionError("the server has closed the connection")
+                raise ConnectionError("connection closed by the server")
             received += more
         return received
 
     def call(self, *request: Any) -> Response:
-        """Returns the response. The events that precede it are appended to `events`."""
+        """Sends a request and returns the response. Any events received before it are appended to `events`."""
         self.xid += 1
         xid, opcode = AUTH_XID if request[0] == "auth" else self.xid, OPERATIONS[request[0]][0]
         self.send(struct.pack(">ii", xid, opcode) + encode_fields(request))
@@ -181,8 +181,8 @@ class Session:
             event = {"type": frame.number(), "state": frame.number(), "path": frame.string()}
             self.events.append(event | {"zxid": self.names.zxid(header[1])})
         echoed, zxid, error = header
-        check(echoed == xid, f"{request} has xid {xid}, and its response {echoed}")
-        check(zxid <= 0 or zxid >= self.last_zxid, f"{request}: the zxid falls from {self.last_zxid} to {zxid}")
+        check(echoed == xid, f"{request} has xid {xid}, but its response has xid {echoed}")
+        check(zxid <= 0 or zxid >= self.last_zxid, f"{request}: the zxid decreased from {self.last_zxid} to {zxid}")
         self.last_zxid = max(self.last_zxid, zxid)
         response = {"error": error} | ({} if error else frame.fields(opcode))
         return response | ({"surplus": surplus} if (surplus := frame.read()) else {})

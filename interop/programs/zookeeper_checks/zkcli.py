@@ -1,4 +1,4 @@
-"""Runs ZooKeeper's command line client with commands on its standard input."""
+"""Runs the ZooKeeper command-line client, passing commands on standard input."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from harness import Lab, check, step
 from .servers import Ensemble, digest
 from .tools import java
 
-# Each command, with a text that it must print.
+# Pairs of a command and a string that its output must contain.
 SCRIPT = [
     ("create /cli one", "Created /cli"),
     ("create -s /cli/s- x", "Created /cli/s-0000000000"),
@@ -46,7 +46,7 @@ SCRIPT = [
 
 
 def run_commands(lab: Lab, hosts: str, *commands: str) -> str:
-    """Returns standard output and standard error, where the client prints some of its results."""
+    """Returns the combined stdout and stderr, since the client prints some results to stderr."""
     client = java(lab, "zookeeper", "org.apache.zookeeper.ZooKeeperMain", "-server", hosts)
     script = "\n".join([*commands, "quit\n"])
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The timeout for any wait. It is generous enough for very slow machines.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster of background processes, which is stopped when dropped.
 pub struct Cluster {
@@ -58,13 +58,13 @@ impl Cluster {
     /// fails.
     pub fn dev(&self, words: &[&str]) -> String {
         let done = self.command(words).output().expect("failed to run trimaran");
-        let said = String::from_utf8_lossy(&done.stdout).into_owned();
+        let output = String::from_utf8_lossy(&done.stdout).into_owned();
         assert!(
             done.status.success(),
-            "{words:?}: {said}{}",
+            "{words:?}: {output}{}",
             String::from_utf8_lossy(&done.stderr)
         );
-        said
+        output
     }
 
     fn try_dev(&self, words: &[&str]) {
@@ -105,7 +105,7 @@ impl Drop for Cluster {
 
 /// Polls `holds` until it returns true. Panics on timeout, using `what` to describe the condition.
 pub async fn wait_until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !holds().await {
         assert!(Instant::now() < until, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -114,6 +114,6 @@ pub async fn wait_until<F: Future<Output = bool>>(what: &str, mut holds: impl Fn
 
 /// Awaits a future and returns its output. Panics on timeout.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let answer = tokio::time::timeout(PATIENCE, future).await;
+    let answer = tokio::time::timeout(TIMEOUT, future).await;
     answer.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the stores in this folder, with keytool 17 and OpenSSL 3. Their keys protect nothing.
+# Generates the key stores in this directory, using keytool 17 and OpenSSL 3. The keys are only used for testing.
 set -eu
 cd "$(dirname "$0")"
 rm -f ./*.p12 ./*.jks

@@ -1,6 +1,6 @@
-// Uses locks, semaphores, transactions and watch plans of Consul's Go client, with its default of no retries.
+// Tests locks, semaphores, transactions and watch plans with the Consul Go client, which does not retry by default.
 //
-// It prints "kill the leader" when all are in use, and goes on when the file in its argument exists.
+// Once all of them are active, it prints "kill the leader" and waits until the file named by its argument exists.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// A scenario sets something up before the leader is killed, and returns what checks it afterwards.
+// A scenario runs its setup before the leader is killed, and returns a function that checks the outcome afterwards.
 type scenario func(*api.Client) (after func())
 
 func main() {
@@ -47,7 +47,7 @@ func must[T any](value T, err error) T {
 
 func waitFor(what string, holds func() bool) {
 	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
-		check(time.Now().Before(deadline), "waited in vain for %s", what)
+		check(time.Now().Before(deadline), "timed out waiting for %s", what)
 	}
 }
 
@@ -60,7 +60,7 @@ func isClosed(channel <-chan struct{}) bool {
 	}
 }
 
-// Lets a contender wait in the background, and returns a channel that is closed when it has succeeded.
+// Starts a contender in the background, and returns a channel that is closed once it has acquired the lock or slot.
 func contend(acquire func(<-chan struct{}) (<-chan struct{}, error)) <-chan struct{} {
 	acquired := make(chan struct{})
 	go func() {
@@ -100,7 +100,7 @@ func semaphore(client *api.Client) func() {
 	}
 }
 
-// Three workers take turns to increment a key under a lock, so that calls are in flight when the leader dies.
+// Three workers increment a key under a lock, so that requests are in flight when the leader dies.
 func counter(client *api.Client) func() {
 	var increments atomic.Int64
 	var done atomic.Bool
@@ -139,7 +139,7 @@ func increment(client *api.Client) {
 	must(lock.Lock(nil))
 	value, index := readCounter(client)
 	next := &api.KVTxnOp{Verb: api.KVCAS, Key: "go/counter", Value: fmt.Append(nil, value+1), Index: index}
-	// The second transaction has an outdated index.
+	// The second transaction uses a stale index and must fail.
 	for _, expected := range []bool{true, false} {
 		committed, response, _, err := client.Txn().Txn(api.TxnOps{{KV: next}}, nil)
 		succeed(err)

@@ -1,4 +1,4 @@
-// Runs one watch plan of each type that concerns keys, the catalog, health or events.
+// Runs one watch plan of each type that covers keys, the catalog, health checks or events.
 package main
 
 import (
@@ -23,7 +23,7 @@ var plans = []map[string]any{
 	{"type": "event", "name": "go"},
 }
 
-// A plan retries after an error and only logs it, so every line of its log is a failure.
+// A plan logs errors and retries instead of returning them, so any log output counts as a failure.
 type failingLog struct{}
 
 func (failingLog) Write(line []byte) (int, error) {
@@ -31,7 +31,7 @@ func (failingLog) Write(line []byte) (int, error) {
 	return 0, nil
 }
 
-// Starts a plan, and returns where its latest result is kept as JSON.
+// Starts a plan, and returns a value that always holds its latest result as JSON.
 func start(client *api.Client, parameters map[string]any) *atomic.Value {
 	var latest atomic.Value
 	latest.Store("")
@@ -42,7 +42,7 @@ func start(client *api.Client, parameters map[string]any) *atomic.Value {
 	return &latest
 }
 
-// Puts a word into the result of every plan.
+// Makes changes that cause word to appear in the result of every plan.
 func publish(client *api.Client, word string) {
 	must(client.KV().Put(&api.KVPair{Key: "go/watched/key", Value: []byte(word)}, nil))
 	service := api.AgentServiceRegistration{Name: "go", Tags: []string{word}, Check: &api.AgentServiceCheck{TTL: "1h"}}

@@ -1,4 +1,4 @@
-// Runs go-zookeeper with two sessions. `Ensemble.run_client` in ../servers.py explains the arguments.
+// Tests go-zookeeper with two sessions. See `Ensemble.run_client` in ../servers.py for the arguments.
 package main
 
 import (
@@ -66,12 +66,12 @@ func outliveLeader(client, other *zk.Conn, killed string) {
 	for _, err := os.Stat(killed); err != nil; _, err = os.Stat(killed) {
 		time.Sleep(100 * time.Millisecond)
 	}
-	// A session that was not resumed has expired after this time.
+	// Wait long enough for the session to expire if it was not resumed.
 	time.Sleep(sessionTimeout * 3 / 2)
 	check(client.SessionID() == session, "the session has changed")
 	must(other.Set("/go", []byte("two"), 1))
 	expect(changes, zk.EventNodeDataChanged)
-	// The client must have logged in again.
+	// This only succeeds if the client authenticated again after reconnecting.
 	must(client.Set("/go/ttl", nil, 0))
 	check(lock.Unlock() == nil, "the lock is lost")
 	check(zk.NewLock(other, "/go/lock", open).Lock() == nil, "the lock has not passed on")
@@ -79,7 +79,7 @@ func outliveLeader(client, other *zk.Conn, killed string) {
 
 func main() {
 	hosts := strings.Split(os.Args[1], ",")
-	// The client shuffles its hosts, so it connects again until it is at the leader.
+	// The client shuffles its host list, so reconnect until it picks the leader.
 	client := connect(hosts)
 	for must(client.Sync("/")); client.Server() != hosts[0]; must(client.Sync("/")) {
 		client.Close()

@@ -138,7 +138,7 @@ def dead_node(target: Target, tab: Tab) -> None:
             own.sees("6 shards")
         with step("the dev page survives the loss of all nodes and restarts them, and both pages recover"):
             tab.page.reload()
-            tab.sees("No node is running")
+            tab.sees("No member is running")
             for name in NODES:
                 tab.click(f"Start {name}")
                 tab.sees_no("Down", state(name))

@@ -202,7 +202,7 @@ fn first_disk_error_fails_all_later_operations() {
     let mut disk = RealDisk::open(&place("sticky")).unwrap();
     assert_eq!(disk.perform(create("a", 10)), DiskDone::Synced);
     let first = disk.perform(write("b", 0, &[b"x"]));
-    assert!(matches!(&first, DiskDone::Failed(error) if error.what == "write b at 0"));
+    assert!(matches!(&first, DiskDone::Failed(error) if error.what == "write b at offset 0"));
     assert_eq!(disk.perform(write("a", 0, &[b"x"])), first);
     assert_eq!(disk.perform(DiskOp::LIST), first);
 }

@@ -89,5 +89,5 @@ fn a_chain_larger_than_32_kb_is_rejected() {
         issue("chain-large", &chain)
     };
     assert_eq!(verdicts(&padded(15_500)), [Ok(()), Ok(())]);
-    assert_refused(&padded(15_800), "32000 bytes");
+    assert_refused(&padded(15_800), "4 and 32000");
 }

@@ -54,7 +54,7 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
         (
             json!({ "HTTP": format!("http://{silent}/"), "Timeout": "100ms" }),
             "critical",
-            "no answer",
+            "no response",
         ),
         (json!({ "HTTP": "file://x/etc/passwd" }), "critical", "must begin with"),
         (json!({ "TCP": format!("localhost:{}", silent.port()) }), "passing", "Success"),

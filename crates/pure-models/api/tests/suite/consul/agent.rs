@@ -461,7 +461,7 @@ fn one_token_can_use_only_half_of_the_check_capacity_of_an_agent() {
         (0..share).for_each(|number| assert_eq!(register(secret, number), "200 "));
         assert_eq!(register(secret, 0), "200 ", "it takes no more than before");
         if secret == "a" {
-            assert_eq!(register(secret, share), "507 One token");
+            assert_eq!(register(secret, share), "507 A single ");
         }
     }
     assert_eq!([register("c", 0), register("", 0)], ["507 An agent ", "507 An agent "]);

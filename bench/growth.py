@@ -110,7 +110,7 @@ def free_port():
 def start_all(program, directory, stack):
     """Starts all processes. Returns the workload function for each API, and the metrics port of each process."""
 
-    def start(line):
+    def launch(line):
         process = subprocess.Popen([program, *line.split()], cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         stack.callback(process.wait)
         stack.callback(process.terminate)
@@ -127,7 +127,7 @@ def start_all(program, directory, stack):
                 ("Consul", "n1"): f"--listen-consul-urls=http://127.0.0.1:{free_port()}",
             }
             # Use small checkpoints and a small cache, so that memory usage reaches a steady state quickly.
-            start(
+            launch(
                 f"server --name={name} --data-dir={api}-{name} --listen-client-urls=http://127.0.0.1:{port} "
                 f"--listen-peer-urls={url} --initial-cluster={members} --checkpoint-bytes=1048576 --cache-bytes=1048576 "
                 + extra.get((api, name), "")
@@ -135,8 +135,8 @@ def start_all(program, directory, stack):
     proxy = observed["etcd, proxy"] = free_port()
     agent = observed["Consul, agent"] = free_port()
     dns = free_port()
-    start(f"proxy --listen=127.0.0.1:{proxy} --endpoints=127.0.0.1:{observed['etcd, n1']}")
-    start(
+    launch(f"proxy --listen=127.0.0.1:{proxy} --endpoints=127.0.0.1:{observed['etcd, n1']}")
+    launch(
         f"agent --name=host --data-dir=agent --join=127.0.0.1:{observed['Consul, n1']} "
         f"--listen-consul-urls=http://127.0.0.1:{agent} --listen-dns-urls=dns://127.0.0.1:{dns}"
     )
@@ -166,7 +166,7 @@ def main(program, minutes="20", rate="20", *apis):
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         work, observed = start_all(Path(program).resolve(), directory, stack)
         for api in apis or work:
-            threading.Thread(target=repeat, args=(api, work[api]), daemon=True).start()
+            threading.Thread(target=repeat, args=(api, work[api]), daemon=True).launch()
         while time.monotonic() < end:
             time.sleep(5)
             for name, port in observed.items():

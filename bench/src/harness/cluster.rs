@@ -437,12 +437,12 @@ impl Node {
         // Use HTTP/1.0 so that the response is not chunked and the server closes the connection
         // afterwards.
         let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", self.endpoint);
-        Ok(sum_metric(&ask(&self.endpoint, &request)?, name))
+        Ok(sum_metric(&query(&self.endpoint, &request)?, name))
     }
 }
 
 /// Sends a raw request and reads the response until the server closes the connection.
-pub(crate) fn ask(address: &str, request: &str) -> Result<String> {
+pub(crate) fn query(address: &str, request: &str) -> Result<String> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.write_all(request.as_bytes())?;
@@ -536,14 +536,14 @@ pub(super) fn address(port: u16) -> String {
 
 /// Returns true if this process is running inside the virtual network created by
 /// `tests/machines.sh`.
-pub(crate) fn is_among_machines() -> bool {
+pub(crate) fn is_in_test_network() -> bool {
     std::env::var_os("MACHINES").is_some()
 }
 
 /// Returns the IP address that the servers listen on. Inside `tests/machines.sh`, this is an
 /// address that the other machines can reach.
 pub(crate) fn host() -> &'static str {
-    if is_among_machines() { "10.0.0.251" } else { "127.0.0.1" }
+    if is_in_test_network() { "10.0.0.251" } else { "127.0.0.1" }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Starts a three-server Consul cluster that is tuned for speed, and finds its leader.
 
-use super::cluster::{Cluster, NODES, Node, address, ask, free_ports, host};
+use super::cluster::{Cluster, NODES, Node, address, free_ports, host, query};
 use super::setup::Setup;
 use serde_json::json;
 use std::fs;
@@ -60,7 +60,7 @@ pub(crate) fn start(setup: &Setup, raft_multiplier: u8) -> Result<Cluster> {
 pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
     let leads = |node: &&Node| {
         let request = "GET /v1/status/leader HTTP/1.0\r\n\r\n";
-        let response = node.listeners.first().and_then(|http| ask(http, request).ok());
+        let response = node.listeners.first().and_then(|http| query(http, request).ok());
         response.is_some_and(|it| it.contains(&format!("\"{}\"", node.endpoint)))
     };
     Ok(cluster.nodes.iter().find(leads).ok_or("no leader found")?)

@@ -1,6 +1,6 @@
 //! Starts a ZooKeeper ensemble that is tuned for a small machine, and finds its leader.
 
-use super::cluster::{Cluster, NODES, Node, Ports, address, ask, free_ports};
+use super::cluster::{Cluster, NODES, Node, Ports, address, free_ports, query};
 use super::setup::Setup;
 use crate::load::plain::zookeeper::SESSION_TIMEOUT_MS;
 use std::fs;
@@ -84,7 +84,7 @@ pub(crate) fn version(setup: &Setup) -> Result<String> {
 
 pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
     let leads =
-        |node: &&Node| ask(&node.endpoint, "srvr").is_ok_and(|it| it.contains("Mode: leader"));
+        |node: &&Node| query(&node.endpoint, "srvr").is_ok_and(|it| it.contains("Mode: leader"));
     Ok(cluster.nodes.iter().find(leads).ok_or("no leader found")?)
 }
 

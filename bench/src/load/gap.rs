@@ -55,10 +55,10 @@ pub(crate) fn longest_pause(endpoint: &str, work: impl FnOnce() -> Result) -> Re
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let _context = runtime.enter();
     let mut writer = Writer::new(vec![connect(endpoint)?], put);
-    let silent = || format!("no write succeeded within {OUTAGE_MAX:?}");
+    let unresponsive = || format!("no write succeeded within {OUTAGE_MAX:?}");
     let start = Instant::now();
     let first = runtime.block_on(writer.next_success(start, start + OUTAGE_MAX));
-    let mut last = first.ok_or_else(silent)?;
+    let mut last = first.ok_or_else(unresponsive)?;
     let (ended, end) = tokio::sync::watch::channel(None);
     let pauses = runtime.spawn(async move {
         let mut longest = Duration::ZERO;
@@ -71,7 +71,7 @@ pub(crate) fn longest_pause(endpoint: &str, work: impl FnOnce() -> Result) -> Re
     });
     work()?;
     ended.send_replace(Some(Instant::now() + AFTERMATH));
-    Ok(runtime.block_on(pauses)?.ok_or_else(silent)?)
+    Ok(runtime.block_on(pauses)?.ok_or_else(unresponsive)?)
 }
 
 fn connect(endpoint: &str) -> Result<Client> {

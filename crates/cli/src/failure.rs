@@ -57,10 +57,10 @@ impl Failure {
         Self::new(4, text)
     }
 
-    /// Creates an error for an etcd or Consul command that Trimaran does not implement. `remedy`
+    /// Creates an error for an etcd or Consul command that Trimaran does not implement. `hint`
     /// suggests an alternative.
-    pub(crate) fn unsupported(command: &str, remedy: &str) -> Self {
-        Self::feature(format!("`{command}` is not supported by Trimaran\n  try: {remedy}"))
+    pub(crate) fn unsupported(command: &str, hint: &str) -> Self {
+        Self::feature(format!("`{command}` is not supported by Trimaran\n  try: {hint}"))
     }
 
     /// Creates an error for an unhealthy cluster. The caller has already printed the details.

@@ -84,8 +84,8 @@ fn as_etcd(words: &[OsString]) -> Result<(), Failure> {
 }
 
 fn as_consul(words: &[OsString]) -> Result<(), Failure> {
-    let asks_for_help = words.iter().any(|it| it == "-h" || it == "-help" || it == "--help");
-    let Some((first, rest)) = words.split_first().filter(|_| !asks_for_help) else {
+    let requests_help = words.iter().any(|it| it == "-h" || it == "-help" || it == "--help");
+    let Some((first, rest)) = words.split_first().filter(|_| !requests_help) else {
         return output::write(help::CONSUL);
     };
     match &*first.to_string_lossy() {

@@ -114,6 +114,6 @@ pub async fn wait_until<F: Future<Output = bool>>(what: &str, mut holds: impl Fn
 
 /// Awaits a future and returns its output. Panics on timeout.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let answer = tokio::time::timeout(TIMEOUT, future).await;
-    answer.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+    let response = tokio::time::timeout(TIMEOUT, future).await;
+    response.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }

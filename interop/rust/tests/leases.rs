@@ -19,16 +19,16 @@ async fn lease_is_granted_renewed_inspected_revoked_and_expires() {
         let options = PutOptions::new().with_lease(77);
         client.put(key, "v", Some(options)).await.expect("put");
     }
-    let (mut keeper, mut answers) = client.lease_keep_alive(77).await.expect("keep alive");
+    let (mut keeper, mut responses) = client.lease_keep_alive(77).await.expect("keep alive");
     keeper.keep_alive().await.expect("send request");
-    let answer = soon("a renewal", answers.message()).await.expect("receive").expect("response");
-    assert_eq!((answer.id(), answer.ttl()), (77, 60));
-    let told = client.lease_time_to_live(77, Some(LeaseTimeToLiveOptions::new().with_keys())).await;
-    let told = told.expect("time to live");
-    let mut keys = told.keys().to_vec();
+    let response = soon("a renewal", responses.message()).await.expect("receive").expect("response");
+    assert_eq!((response.id(), response.ttl()), (77, 60));
+    let time_to_live = client.lease_time_to_live(77, Some(LeaseTimeToLiveOptions::new().with_keys())).await;
+    let time_to_live = time_to_live.expect("time to live");
+    let mut keys = time_to_live.keys().to_vec();
     keys.sort();
-    assert_eq!((told.granted_ttl(), keys), (60, vec![b"a".to_vec(), b"b".to_vec()]));
-    assert!((1..=60).contains(&told.ttl()));
+    assert_eq!((time_to_live.granted_ttl(), keys), (60, vec![b"a".to_vec(), b"b".to_vec()]));
+    assert!((1..=60).contains(&time_to_live.ttl()));
     let leases = client.leases().await.expect("list");
     assert_eq!(leases.leases().iter().map(|lease| lease.id()).collect::<Vec<_>>(), [77]);
     client.lease_revoke(77).await.expect("revoke");
@@ -36,8 +36,8 @@ async fn lease_is_granted_renewed_inspected_revoked_and_expires() {
     assert_eq!(left.count(), 0, "revoking a lease should delete its keys");
     let gone = client.lease_time_to_live(77, None).await.expect("time to live");
     assert_eq!((gone.ttl(), gone.granted_ttl()), (-1, 0));
-    let refused = client.lease_revoke(77).await.expect_err("request should fail");
-    assert!(refused.to_string().contains("requested lease not found"), "{refused}");
+    let rejected = client.lease_revoke(77).await.expect_err("request should fail");
+    assert!(rejected.to_string().contains("requested lease not found"), "{rejected}");
 
     let short = client.lease_grant(1, None).await.expect("grant").id();
     let options = PutOptions::new().with_lease(short);
@@ -47,8 +47,8 @@ async fn lease_is_granted_renewed_inspected_revoked_and_expires() {
     let mut watch = client.watch("short", Some(options)).await.expect("watch");
     let end = async {
         loop {
-            let answer = watch.message().await.expect("receive").expect("stream should stay open");
-            if let Some(event) = answer.events().first() {
+            let response = watch.message().await.expect("receive").expect("stream should stay open");
+            if let Some(event) = response.events().first() {
                 return event.event_type();
             }
         }
@@ -63,21 +63,21 @@ async fn lease_is_granted_renewed_inspected_revoked_and_expires() {
 /// Joins the lock queue and returns the creation revision of the caller's key. This follows the
 /// recipe used by the etcd clients, where the key with the lowest creation revision under the
 /// prefix owns the lock.
-async fn ask_for_the_lock(client: &mut Client, lease: i64) -> i64 {
+async fn request_lock(client: &mut Client, lease: i64) -> i64 {
     let key = format!("lock/{lease:x}");
     let put = TxnOp::put(key.clone(), "", Some(PutOptions::new().with_lease(lease)));
     let free = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
     let txn = Txn::new().when([free]).and_then([put]).or_else([TxnOp::get(key.clone(), None)]);
     client.txn(txn).await.expect("txn");
-    let answer = client.get(key, None).await.expect("get");
-    answer.kvs().first().expect("key should exist").create_revision()
+    let response = client.get(key, None).await.expect("get");
+    response.kvs().first().expect("key should exist").create_revision()
 }
 
 async fn owner(client: &mut Client) -> i64 {
     let oldest = GetOptions::new().with_prefix().with_limit(1);
     let oldest = oldest.with_sort(SortTarget::Create, SortOrder::Ascend);
-    let answer = client.get("lock/", Some(oldest)).await.expect("get");
-    answer.kvs().first().map_or(0, |kv| kv.create_revision())
+    let response = client.get("lock/", Some(oldest)).await.expect("get");
+    response.kvs().first().map_or(0, |kv| kv.create_revision())
 }
 
 #[tokio::test]
@@ -88,9 +88,9 @@ async fn lock_built_from_leases_passes_on_in_order_across_a_node_crash() {
     let mut tickets = Vec::new();
     for _ in 0..3 {
         let lease = client.lease_grant(60, None).await.expect("grant").id();
-        let ticket = ask_for_the_lock(&mut client, lease).await;
+        let ticket = request_lock(&mut client, lease).await;
         assert_eq!(
-            ask_for_the_lock(&mut client, lease).await,
+            request_lock(&mut client, lease).await,
             ticket,
             "requesting the lock again should keep the queue position"
         );

@@ -66,12 +66,12 @@ fn waiting(client: &Client, lease: i64) -> JoinHandle<Result<Vec<u8>, Error>> {
 /// Returns the number of clients in the queue for `name`, including the current holder.
 async fn queued(client: &Client, name: &str) -> i64 {
     let all = GetOptions::new().with_prefix().with_count_only();
-    client.clone().get(format!("{name}/"), Some(all)).await.map_or(-1, |answer| answer.count())
+    client.clone().get(format!("{name}/"), Some(all)).await.map_or(-1, |response| response.count())
 }
 
 /// Returns the gRPC status code and message of a failed request.
-fn refused<T: std::fmt::Debug>(answer: Result<T, Error>) -> (i32, String) {
-    match answer {
+fn rejected<T: std::fmt::Debug>(response: Result<T, Error>) -> (i32, String) {
+    match response {
         Err(Error::GRpcStatus(status)) => (status.code() as i32, status.message().to_owned()),
         other => panic!("{other:?}"),
     }
@@ -108,13 +108,13 @@ async fn locks(mut client: Client) {
     let short = client.lock("job", None).await.expect("lock");
     let kv = client.get(short.key(), None).await.expect("get");
     let lent = kv.kvs().first().expect("key should exist").lease();
-    let told = client.lease_time_to_live(lent, None).await.expect("time to live");
-    assert_eq!(told.granted_ttl(), 60);
+    let time_to_live = client.lease_time_to_live(lent, None).await.expect("time to live");
+    assert_eq!(time_to_live.granted_ttl(), 60);
     client.unlock(short.key()).await.expect("unlock");
 
-    let nobodys = refused(lock(&client, "job", 12345).await);
-    assert_eq!(nobodys, (2, "etcdserver: requested lease not found".into()));
-    assert_eq!(refused(client.unlock("").await).0, 2);
+    let unknown_lease = rejected(lock(&client, "job", 12345).await);
+    assert_eq!(unknown_lease, (2, "etcdserver: requested lease not found".into()));
+    assert_eq!(rejected(client.unlock("").await).0, 2);
 
     // A client's lease is revoked while it is waiting for the lock.
     let first = lock(&client, "job", one).await.expect("lock");
@@ -123,27 +123,27 @@ async fn locks(mut client: Client) {
     client.lease_revoke(two).await.expect("revoke");
     client.unlock(first).await.expect("unlock");
     let second = soon("the second client", second).await.expect("task panicked");
-    assert_eq!(refused(second), (2, "mutex: session is expired".into()));
+    assert_eq!(rejected(second), (2, "mutex: session is expired".into()));
     assert_eq!(queued(&client, "job").await, 0);
 }
 
 async fn campaign(client: &Client, value: &str, lease: i64) -> LeaderKey {
-    let answer = client.clone().campaign("boss", value, lease).await.expect("campaign");
-    answer.leader().expect("leader key").clone()
+    let response = client.clone().campaign("boss", value, lease).await.expect("campaign");
+    response.leader().expect("leader key").clone()
 }
 
 /// Returns the key and value of the next leader update on the stream.
 async fn seen(stream: &mut ObserveStream) -> (String, String) {
-    let answer = soon("a leader update", stream.message())
+    let response = soon("a leader update", stream.message())
         .await
         .expect("receive")
         .expect("stream should stay open");
-    let kv = answer.kv().expect("key-value pair");
+    let kv = response.kv().expect("key-value pair");
     (kv.key_str().expect("valid UTF-8").into(), kv.value_str().expect("valid UTF-8").into())
 }
 
 async fn elections(mut client: Client) {
-    assert_eq!(refused(client.leader("boss").await), (2, "election: no leader".into()));
+    assert_eq!(rejected(client.leader("boss").await), (2, "election: no leader".into()));
     // etcd does not respond to an observe request until there is a leader, so run it in the
     // background.
     let observing = {
@@ -185,13 +185,13 @@ async fn elections(mut client: Client) {
     assert!(second.rev() > first.rev());
     assert_eq!(seen(&mut stream).await, (bert, "bert".into()));
 
-    let past = refused(client.proclaim("anna 4", says(&first)).await);
+    let past = rejected(client.proclaim("anna 4", says(&first)).await);
     assert_eq!(past, (2, "election: not leader".into()));
     let missing = (2, "\"leader\" field must be provided".to_owned());
-    assert_eq!(refused(client.proclaim("x", None).await), missing);
-    assert_eq!(refused(client.resign(None).await), missing);
+    assert_eq!(rejected(client.proclaim("x", None).await), missing);
+    assert_eq!(rejected(client.resign(None).await), missing);
     client.resign(resigns(&second)).await.expect("resign");
-    assert_eq!(refused(client.leader("boss").await), (2, "election: no leader".into()));
+    assert_eq!(rejected(client.leader("boss").await), (2, "election: no leader".into()));
 }
 
 /// Probes the differences listed in docs/etcd/differences.md. Returns:
@@ -205,7 +205,7 @@ async fn differences(mut client: Client) -> (bool, i64, bool) {
     campaign(&client, "anna", one).await;
     let first = campaign(&client, "anna", one).await;
     let leader = client.leader("boss").await.expect("leader");
-    let said = leader.kv().expect("key-value pair").version();
+    let version = leader.kv().expect("key-value pair").version();
 
     let second = {
         let mut client = client.clone();
@@ -225,5 +225,5 @@ async fn differences(mut client: Client) -> (bool, i64, bool) {
         .await;
     let stays = client.leases().await.expect("list").leases().len() > before;
     client.unlock(held).await.expect("unlock");
-    (leads, said, stays)
+    (leads, version, stays)
 }

@@ -11,8 +11,8 @@ async fn member_list_status_hash_and_alarms_work_with_etcd_client() {
     // Wait for every member to publish its client URL.
     wait_until("all members have a client URL", async || {
         let members = client.clone().member_list().await;
-        let told = |one: &etcd_client::Member| one.client_urls().len() == 1;
-        members.is_ok_and(|all| all.members().iter().filter(|one| told(one)).count() == 3)
+        let has_client_url = |one: &etcd_client::Member| one.client_urls().len() == 1;
+        members.is_ok_and(|all| all.members().iter().filter(|one| has_client_url(one)).count() == 3)
     })
     .await;
     let members = client.member_list().await.expect("list");
@@ -43,8 +43,8 @@ async fn member_list_status_hash_and_alarms_work_with_etcd_client() {
 
     let raised = client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await;
     assert_eq!(raised.expect("activate alarm").alarms().len(), 1);
-    let refused = client.put("k", "w", None).await.expect_err("put should fail during an alarm");
-    assert!(refused.to_string().contains("database space exceeded"), "{refused}");
+    let rejected = client.put("k", "w", None).await.expect_err("put should fail during an alarm");
+    assert!(rejected.to_string().contains("database space exceeded"), "{rejected}");
     let all = client.alarm(AlarmAction::Get, AlarmType::None, None).await.expect("alarms");
     let alarm = all.alarms().first().expect("alarm should be active");
     assert_eq!(alarm.alarm(), AlarmType::Nospace);

@@ -5,7 +5,7 @@ use interop::{Cluster, soon};
 
 /// Formats each event as `+key@revision` for a put or `-key@revision` for a delete, followed by the
 /// previous value if it was requested.
-fn told(answer: &WatchResponse) -> Vec<String> {
+fn describe_events(response: &WatchResponse) -> Vec<String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let event = |event: &etcd_client::Event| {
         let kv = event.kv().expect("key-value pair");
@@ -13,19 +13,19 @@ fn told(answer: &WatchResponse) -> Vec<String> {
         let before = event.prev_kv().map(|kv| format!(" was {}", text(kv.value())));
         format!("{sign}{}@{}{}", text(kv.key()), kv.mod_revision(), before.unwrap_or_default())
     };
-    answer.events().iter().map(event).collect()
+    response.events().iter().map(event).collect()
 }
 
 async fn next(stream: &mut WatchStream) -> WatchResponse {
-    let answer = soon("a watch response", stream.message()).await.expect("receive");
-    answer.expect("stream should stay open")
+    let response = soon("a watch response", stream.message()).await.expect("receive");
+    response.expect("stream should stay open")
 }
 
 /// Collects at least `count` events, which may span several responses.
 async fn events(stream: &mut WatchStream, count: usize) -> Vec<String> {
     let mut all = Vec::new();
     while all.len() < count {
-        all.extend(told(&next(stream).await));
+        all.extend(describe_events(&next(stream).await));
     }
     all
 }
@@ -42,7 +42,7 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     let options = WatchOptions::new().with_prefix().with_start_revision(2).with_prev_key();
     let mut stream = client.watch("p/", Some(options)).await.expect("watch");
     let first = next(&mut stream).await;
-    assert!(first.created() && told(&first).is_empty());
+    assert!(first.created() && describe_events(&first).is_empty());
     assert_eq!(events(&mut stream, 3).await, ["+p/a@2", "+p/b@4", "-p/a@5 was 1"]);
     client.put("p/b", "3", None).await.expect("put");
     assert_eq!(events(&mut stream, 1).await, ["+p/b@6 was 2"]);
@@ -52,18 +52,18 @@ async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     let options = WatchOptions::new().with_start_revision(2).with_filters([none]).with_watch_id(7);
     stream.watch("p/a", Some(options)).await.expect("watch");
     let created = next(&mut stream).await;
-    let answer = next(&mut stream).await;
-    assert_eq!((created.created(), created.watch_id(), answer.watch_id()), (true, 7, 7));
-    assert_eq!(told(&answer), ["+p/a@2"]);
+    let response = next(&mut stream).await;
+    assert_eq!((created.created(), created.watch_id(), response.watch_id()), (true, 7, 7));
+    assert_eq!(describe_events(&response), ["+p/a@2"]);
     let none = WatchFilterType::NoPut;
     let options = WatchOptions::new().with_start_revision(2).with_filters([none]).with_watch_id(8);
     stream.watch("p/a", Some(options)).await.expect("watch");
     assert!(next(&mut stream).await.created());
-    assert_eq!(told(&next(&mut stream).await), ["-p/a@5"]);
+    assert_eq!(describe_events(&next(&mut stream).await), ["-p/a@5"]);
 
     stream.request_progress().await.expect("send request");
     let progress = next(&mut stream).await;
-    assert_eq!((progress.watch_id(), told(&progress).len()), (-1, 0));
+    assert_eq!((progress.watch_id(), describe_events(&progress).len()), (-1, 0));
     assert_eq!(progress.header().map(|header| header.revision()), Some(6));
     stream.cancel(7).await.expect("send request");
     let canceled = next(&mut stream).await;

@@ -212,7 +212,7 @@ impl Runner {
         let mut world = self.world(page.needs_machines());
         world.current_dir(&home).env("HOME", &home).env("CLIENT_JVMFLAGS", JAVA_FLAGS);
         let transcript = record(world, &page.examples, &home.with_extension("log"), LIMIT)?;
-        judge(&page.examples, &transcript)?;
+        check_transcript(&page.examples, &transcript)?;
         Ok(fs::remove_dir_all(&home)?)
     }
 }
@@ -302,7 +302,7 @@ fn record(
 
 /// Returns an error for the first command that failed or printed unexpected output. The error
 /// starts with the command's line number.
-fn judge(examples: &[Example], transcript: &Transcript) -> Result<(), String> {
+fn check_transcript(examples: &[Example], transcript: &Transcript) -> Result<(), String> {
     let parts: Vec<&str> = transcript.printed.split(MARK).skip(1).collect();
     for (index, example) in examples.iter().enumerate() {
         let printed = parts.get(index).copied().unwrap_or(&transcript.printed);
@@ -364,7 +364,9 @@ fn fits(line: &str, pieces: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Example, LIMIT, Page, compare, extract, judge, record, require_tools, script};
+    use super::{
+        Example, LIMIT, Page, check_transcript, compare, extract, record, require_tools, script,
+    };
     use std::process::Command;
     use std::time::Duration;
 
@@ -419,7 +421,7 @@ mod tests {
         let examples = extract(page);
         let transcript = record(Command::new("env"), &examples, &log, limit).unwrap();
         std::fs::remove_file(&log).unwrap();
-        judge(&examples, &transcript)
+        check_transcript(&examples, &transcript)
     }
 
     #[test]

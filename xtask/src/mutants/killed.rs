@@ -58,8 +58,8 @@ impl Killed {
     /// Returns the mutants to run in the simulator: those it has killed before, and those that no
     /// other test has killed. If `names` is not empty, only those mutants are considered.
     pub(crate) fn for_simulator(&self, names: &[&str]) -> Vec<&str> {
-        let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
-        let dies = |name: &str| self.seeds.lines().any(|line| is_of(line, name));
+        let is_dead = |name: &str| self.kills.lines().any(|line| starts_with_name(line, name));
+        let dies = |name: &str| self.seeds.lines().any(|line| starts_with_name(line, name));
         let mut all = mutants(&self.source);
         all.retain(|name| names.is_empty() || names.contains(name));
         all.retain(|name| dies(name) || !is_dead(name));
@@ -75,11 +75,11 @@ impl Killed {
     fn new_seeds(&self) -> String {
         let head = self.seeds.lines().filter(|line| line.starts_with('#')).map(ToString::to_string);
         let all = mutants(&self.source).into_iter().filter_map(|name| {
-            let now = self.kills.lines().filter(|line| is_of(line, name));
+            let now = self.kills.lines().filter(|line| starts_with_name(line, name));
             let now = now
                 .filter_map(|line| line.split_once('\t')?.1.strip_prefix(SEED_PREFIX))
                 .next_back();
-            let before = self.seeds.lines().find(|line| is_of(line, name));
+            let before = self.seeds.lines().find(|line| starts_with_name(line, name));
             now.map(|run| format!("{name} {run}")).or(before.map(ToString::to_string))
         });
         head.chain(all).map(|line| line + "\n").collect()
@@ -101,7 +101,7 @@ impl Killed {
 }
 
 /// Returns true if the first word of `line` is `name`.
-fn is_of(line: &str, name: &str) -> bool {
+fn starts_with_name(line: &str, name: &str) -> bool {
     line.split_whitespace().next() == Some(name)
 }
 

@@ -37,7 +37,7 @@ const fn paxos(name: &'static str) -> TargetedMutant {
 }
 
 /// A mutant killed by the tests for members that restart with a wiped disk.
-const fn emptied(name: &'static str) -> TargetedMutant {
+const fn wiped(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/emptied.rs", protocol: "" }
 }
 
@@ -185,8 +185,8 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         protocol: "",
     },
     returns("NewReplicaVotesAsOld"),
-    emptied("LiveTwinReplaced"),
-    emptied("EmptyMembersFoundAgain"),
+    wiped("LiveTwinReplaced"),
+    wiped("EmptyMembersFoundAgain"),
     moves("BootstrapFromStaleMetadata"),
     moves("LeaderFollowsStalePlacement"),
     moves("MoveReportedBeforeCommit"),

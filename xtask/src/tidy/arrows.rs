@@ -267,7 +267,7 @@ const NARROW: &[(&str, &str, &[&str], &str)] = &[
 ];
 
 /// Sibling modules that must not import each other, as `(crate, modules, reason)`.
-const SIDEWAYS: &[(&str, &[&str], &str)] = &[
+const INDEPENDENT_MODULES: &[(&str, &[&str], &str)] = &[
     (
         "consensus",
         &["raft", "paxos", "zab"],
@@ -282,7 +282,7 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
 
 /// The external crates that the pure crates and the simulator may depend on. A pure crate that is
 /// not listed may only depend on `bytes`. Other unlisted crates are unrestricted.
-const OUTSIDE: &[(&str, &[&str])] = &[
+const EXTERNAL_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
     ("consensus", &["bytes", "thiserror"]),
     ("placement", &[]),
@@ -327,7 +327,7 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
              have a decision record in docs/decisions";
         return vec![error(format!("`{from}`: {message}"))];
     };
-    let refused = package.dependencies.iter().filter_map(|dependency| {
+    let rejected = package.dependencies.iter().filter_map(|dependency| {
         let to = dependency.name.as_str();
         if dependency.ours {
             let excused = dependency.kind == DependencyKind::Dev
@@ -340,7 +340,7 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
         };
         (!may_link(package, to, dependency.kind)).then(message)
     });
-    refused.map(error).collect()
+    rejected.map(error).collect()
 }
 
 /// Checks that no crate depends on a crate in a higher group, even in tests.
@@ -377,7 +377,8 @@ fn group(package: &Package) -> Option<usize> {
 }
 
 fn may_link(from: &Package, to: &str, kind: DependencyKind) -> bool {
-    let Some(linked) = row(OUTSIDE, &from.name).or(is_pure(&from.manifest).then_some(&["bytes"]))
+    let Some(linked) =
+        row(EXTERNAL_DEPENDENCIES, &from.name).or(is_pure(&from.manifest).then_some(&["bytes"]))
     else {
         return true;
     };
@@ -421,7 +422,7 @@ fn begins(path: &str, part: &str) -> bool {
 
 fn sideways(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let home = source.module.first().copied().unwrap_or_default();
-    let row = SIDEWAYS.iter().find(|(crate_name, folders, _)| {
+    let row = INDEPENDENT_MODULES.iter().find(|(crate_name, folders, _)| {
         *crate_name == source.crate_name && folders.contains(&home)
     });
     let Some((_, folders, why)) = row else { return Vec::new() };
@@ -449,7 +450,7 @@ mod tests {
         Package { name: name.into(), manifest, dependencies, enables: Vec::new() }
     }
 
-    fn refused(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
+    fn rejected(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
         let group = if from == "server" { "io-host" } else { "pure-core" };
         !manifest(&package(group, from, vec![Dependency { name: to.into(), kind, ours }]))
             .is_empty()
@@ -469,22 +470,22 @@ mod tests {
 
     #[test]
     fn crates_import_only_allowed_dependencies() {
-        assert!(!refused("node", "consensus", DependencyKind::Normal, true));
-        assert!(refused("consensus", "journal", DependencyKind::Normal, true));
-        assert!(refused("consensus", "journal", DependencyKind::Dev, true));
-        assert!(refused("server", "sim", DependencyKind::Dev, true));
-        assert!(refused("sim", "server", DependencyKind::Normal, true));
-        assert!(refused("cupboard", "base", DependencyKind::Normal, true));
+        assert!(!rejected("node", "consensus", DependencyKind::Normal, true));
+        assert!(rejected("consensus", "journal", DependencyKind::Normal, true));
+        assert!(rejected("consensus", "journal", DependencyKind::Dev, true));
+        assert!(rejected("server", "sim", DependencyKind::Dev, true));
+        assert!(rejected("sim", "server", DependencyKind::Normal, true));
+        assert!(rejected("cupboard", "base", DependencyKind::Normal, true));
     }
 
     #[test]
     fn pure_crates_link_few_external_crates() {
-        assert!(refused("etcd", "imbl", DependencyKind::Normal, false));
-        assert!(refused("etcd", "tokio", DependencyKind::Normal, false));
-        assert!(!refused("etcd", "proptest", DependencyKind::Dev, false));
-        assert!(refused("api", "protox", DependencyKind::Build, false));
-        assert!(refused("sim", "tokio", DependencyKind::Normal, false));
-        assert!(!refused("server", "tokio", DependencyKind::Normal, false));
+        assert!(rejected("etcd", "imbl", DependencyKind::Normal, false));
+        assert!(rejected("etcd", "tokio", DependencyKind::Normal, false));
+        assert!(!rejected("etcd", "proptest", DependencyKind::Dev, false));
+        assert!(rejected("api", "protox", DependencyKind::Build, false));
+        assert!(rejected("sim", "tokio", DependencyKind::Normal, false));
+        assert!(!rejected("server", "tokio", DependencyKind::Normal, false));
     }
 
     fn messages(path: &str, text: &str) -> Vec<String> {

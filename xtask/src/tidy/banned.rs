@@ -39,8 +39,8 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
             report(token.line, format!("`{}` is banned here: {reason}", token.text));
         }
         for (at, token) in file.code.tokens.iter().enumerate() {
-            if let Some(remedy) = file.code.tokens.get(at..).and_then(packed_tuple) {
-                report(token.line, remedy.into());
+            if let Some(hint) = file.code.tokens.get(at..).and_then(packed_tuple) {
+                report(token.line, hint.into());
             }
         }
     }

@@ -22,12 +22,12 @@ use xtask::Result;
 const RAMP: Duration = Duration::from_secs(20);
 
 /// A set of simulated agents, which run until this is dropped.
-pub(crate) struct Crowd {
+pub(crate) struct SimulatedAgents {
     failure: Arc<OnceLock<String>>,
     _running: oneshot::Sender<()>,
 }
 
-impl Crowd {
+impl SimulatedAgents {
     /// Starts `count` agents, spread across the given local server addresses.
     pub(crate) fn start(servers: Vec<String>, count: u32) -> Self {
         let failure = Arc::new(OnceLock::new());

@@ -135,16 +135,16 @@ impl Connection {
         if self.input.len() < self.filled + READ_BYTES {
             self.input.resize(2 * self.filled + READ_BYTES, 0);
         }
-        let mut room = ReadBuf::new(self.input.get_mut(self.filled..).unwrap_or_default());
+        let mut capacity = ReadBuf::new(self.input.get_mut(self.filled..).unwrap_or_default());
         poll_fn(|cx| match &mut self.socket {
-            Socket::Tcp(socket) => Pin::new(socket).poll_read(cx, &mut room),
-            Socket::Udp(socket) => socket.poll_recv(cx, &mut room),
+            Socket::Tcp(socket) => Pin::new(socket).poll_read(cx, &mut capacity),
+            Socket::Udp(socket) => socket.poll_recv(cx, &mut capacity),
         })
         .await?;
-        if room.filled().is_empty() {
+        if capacity.filled().is_empty() {
             return Err("connection closed by the server".into());
         }
-        self.filled += room.filled().len();
+        self.filled += capacity.filled().len();
         Ok(())
     }
 }

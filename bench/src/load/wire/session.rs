@@ -70,8 +70,8 @@ impl Session {
     }
 
     pub(crate) fn ready(&self) -> bool {
-        let room = u32::try_from(self.calls.len()).is_ok_and(|open| open < self.server.calls);
-        room && !self.going_away && self.calls.next().is_some()
+        let capacity = u32::try_from(self.calls.len()).is_ok_and(|open| open < self.server.calls);
+        capacity && !self.going_away && self.calls.next().is_some()
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {

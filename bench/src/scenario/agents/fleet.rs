@@ -1,6 +1,6 @@
 //! Runs the servers and agents of one system, and injects faults into them.
 
-use crate::harness::cluster::{Cluster, Node, System, ask, client};
+use crate::harness::cluster::{Cluster, Node, System, client, query};
 use crate::harness::consul::{self, FOR_LOAD};
 use crate::harness::setup::{Setup, Subject};
 use crate::load::plain::dns;
@@ -133,7 +133,7 @@ impl Fleet {
         let body = json!({ "Name": name }).to_string();
         let head = "PUT /v1/agent/service/register HTTP/1.0";
         let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        ask(&format!("{}:8500", ip(VICTIM)), &request)?;
+        query(&format!("{}:8500", ip(VICTIM)), &request)?;
         let is_listed = || get(&http, "/v1/catalog/services").ok()?.get(&name).map(drop);
         self.agents.wait("list a new service", is_listed)?;
         match self.subject {
@@ -152,7 +152,7 @@ pub(super) fn start_servers(setup: &Setup) -> Result<Cluster> {
 
 /// Sends a GET request and parses the response body as JSON.
 pub(super) fn get(address: &str, path: &str) -> Result<Value> {
-    let response = ask(address, &format!("GET {path} HTTP/1.0\r\n\r\n"))?;
+    let response = query(address, &format!("GET {path} HTTP/1.0\r\n\r\n"))?;
     let (_, body) = response.split_once("\r\n\r\n").ok_or("response has no body")?;
     Ok(serde_json::from_str(body).map_err(|_| format!("{path}: {response:.300}"))?)
 }

@@ -3,7 +3,7 @@
 use super::fleet::{get, start_servers};
 use crate::harness::cluster::{Node, memory};
 use crate::harness::setup::Setup;
-use crate::load::plain::agents::Crowd;
+use crate::load::plain::agents::SimulatedAgents;
 use crate::load::stats::cpu;
 
 use std::thread::sleep;
@@ -18,7 +18,7 @@ pub(super) fn measure(setup: &Setup, count: u32) -> Result {
     let servers = start_servers(setup)?;
     let http = servers.nodes.first().ok_or("no servers are running")?.address(0);
     let alive = || get(&http, "/v1/health/state/passing");
-    let crowd = Crowd::start(servers.endpoints(), count);
+    let crowd = SimulatedAgents::start(servers.endpoints(), count);
     let expected = count as usize + servers.nodes.len();
     let before = servers.wait("register every agent", || {
         sleep(Duration::from_secs(1));

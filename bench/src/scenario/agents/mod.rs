@@ -46,8 +46,8 @@ pub(crate) struct Args {
 type Figures = Vec<(&'static str, f64)>;
 
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
-    if !cluster::is_among_machines() {
-        return run_among_machines(setup);
+    if !cluster::is_in_test_network() {
+        return run_in_test_network(setup);
     }
     shell::run(&[], &format!("ip address add {}/24 dev wire", cluster::host()))?;
     let mut columns = Vec::new();
@@ -74,7 +74,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
 
 /// Re-executes this command inside `tests/machines.sh`. The binaries are built and installed first,
 /// because that environment has no internet access.
-fn run_among_machines(setup: &Setup) -> Result {
+fn run_in_test_network(setup: &Setup) -> Result {
     let mut command = Command::new(shell::root().join("tests/machines.sh"));
     command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
     shell::execute(command.args(setup.missing_for_consul()?))

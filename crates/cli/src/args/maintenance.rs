@@ -43,12 +43,12 @@ pub(crate) struct DoctorArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Read all values, and list the keys whose values cannot be read from any member
-    #[arg(long, conflicts_with_all = ["data_dir", "start_line"])]
+    #[arg(long, conflicts_with_all = ["data_dir", "command_line"])]
     pub(crate) lost_keys: bool,
     /// Validate a Trimaran, etcd, ZooKeeper or Consul server command line with a dry run, instead
     /// of checking a cluster
     #[arg(last = true, value_name = "COMMAND_LINE", conflicts_with = "data_dir")]
-    pub(crate) start_line: Vec<std::ffi::OsString>,
+    pub(crate) command_line: Vec<std::ffi::OsString>,
 }
 
 /// Arguments of `endpoint`.

@@ -181,7 +181,7 @@ impl ClientContext {
                 let mut only = only.clone();
                 only.endpoints = vec![only.url()];
                 self.endpoints = vec![only.url()];
-                return self.go_through(vec![only]).map(|()| String::new());
+                return self.route_through(vec![only]).map(|()| String::new());
             }
             // If the user chose the endpoints, do not suggest trusted nodes. They would have
             // matched if they served one of those endpoints.
@@ -196,7 +196,7 @@ impl ClientContext {
             saves_login || node.is_only_way()
         });
         if !nodes.is_empty() {
-            self.go_through(nodes)?;
+            self.route_through(nodes)?;
         }
         Ok(String::new())
     }
@@ -207,7 +207,7 @@ impl ClientContext {
         !matches!(dialled, Ok(Err(why)) if why.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 
-    fn go_through(&mut self, nodes: Vec<LocalNode>) -> Result<(), Failure> {
+    fn route_through(&mut self, nodes: Vec<LocalNode>) -> Result<(), Failure> {
         // Try local nodes first. A request that is tunneled to another member would lose its
         // response if the local member were removed.
         let mut endpoints = self.endpoints.clone();
@@ -351,7 +351,7 @@ fn credentials(options: &ClientOptions) -> Result<Option<Credentials>, Failure> 
     let (name, password) = match (options.given("password"), user.split_once(':')) {
         (Some(password), _) => (user, password.to_owned()),
         (None, Some((name, password))) => (name, password.to_owned()),
-        (None, None) => (user, password::ask("Password: ")?),
+        (None, None) => (user, password::query("Password: ")?),
     };
     Ok(Some(Credentials::User { name: name.to_owned(), password }))
 }

@@ -37,7 +37,7 @@ pub(crate) enum Stdin {
 /// Returns true if the command should look for a local node's administration socket.
 pub(crate) fn is_administrative(command: &RootCommand) -> bool {
     match command {
-        RootCommand::Doctor(args) => args.data_dir.is_none() && args.start_line.is_empty(),
+        RootCommand::Doctor(args) => args.data_dir.is_none() && args.command_line.is_empty(),
         RootCommand::Snapshot(command) => {
             matches!(command, SnapshotCommand::Save(_) | SnapshotCommand::Schedule(_))
         }

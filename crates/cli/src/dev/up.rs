@@ -119,13 +119,13 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
 /// reject it, but only after it had been saved in the state file.
 fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: Option<&str>) -> Result<(), Failure> {
     let with = args.more.iter().filter_map(|flag| flag.strip_prefix("protocol="));
-    let mut asked = args.protocol.as_deref().into_iter().chain(with);
-    if let Some(unknown) = asked.clone().find(|name| ProtocolKind::named(name).is_none()) {
+    let mut requested = args.protocol.as_deref().into_iter().chain(with);
+    if let Some(unknown) = requested.clone().find(|name| ProtocolKind::named(name).is_none()) {
         return Err(Failure::arguments(format!(
             "unknown protocol {unknown:?}\n  try: raft, paxos or zab"
         )));
     }
-    let Some(kept) = kept.filter(|kept| asked.any(|name| name != *kept)) else { return Ok(()) };
+    let Some(kept) = kept.filter(|kept| requested.any(|name| name != *kept)) else { return Ok(()) };
     Err(Failure::arguments(format!(
         "{} already contains a cluster that uses {kept}\n  \
          try: omit the protocol, run `{}` first, or choose another directory with --dir",
@@ -147,7 +147,7 @@ fn wait_for_orphans(known: &DevState) {
 /// Returns the nodes of an existing cluster, which keeps its members and ports across restarts.
 fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMember>, Failure> {
     let count = known.nodes.len();
-    if args.nodes.is_some_and(|asked| asked != count) {
+    if args.nodes.is_some_and(|requested| requested != count) {
         return Err(Failure::arguments(format!(
             "{} already contains a cluster of {}\n  \
              try: omit -n and run `{}` for each additional member, run `{}` first, or choose \

@@ -27,7 +27,7 @@ const SYSTEM_USER_MAX: u32 = 999;
 
 /// Maximum number of sockets to query concurrently. Any user can create sockets, and each query
 /// uses a file descriptor.
-const ASKED_AT_ONCE_MAX: usize = 256;
+const REQUESTED_AT_ONCE_MAX: usize = 256;
 
 /// Separates a member's URL from its ID. Code that dials the URL directly treats the suffix as a
 /// path and ignores it.
@@ -106,19 +106,19 @@ pub(crate) async fn search(
     let local = join_all(endpoints.iter().map(|it| timeout(time_limit, LocalEndpoint::of(it))));
     let local = Vec::from_iter(local.await.into_iter().flatten().flatten());
     let Some(first) = local.first() else { return Vec::new() };
-    let nodes = ask_listed(&local, trust, time_limit).await;
+    let nodes = query_listed(&local, trust, time_limit).await;
     // A node that is still loading its data has bound its ports but has not created its socket yet.
     // Wait for it and retry.
     if nodes.iter().all(|it| it.endpoints.is_empty())
         && let Ok(Ok(())) = timeout(time_limit, first.wait_until_served()).await
     {
-        return ask_listed(&local, trust, time_limit).await;
+        return query_listed(&local, trust, time_limit).await;
     }
     nodes
 }
 
 /// Queries the sockets listed by the kernel until every endpoint has been matched to a node.
-async fn ask_listed(
+async fn query_listed(
     local: &[LocalEndpoint<'_>],
     trust: SocketTrust,
     time_limit: Duration,
@@ -127,18 +127,18 @@ async fn ask_listed(
     let table = std::fs::read("/proc/net/unix").unwrap_or_default();
     let table = String::from_utf8_lossy(&table);
     let mut listed = table.lines().filter_map(ListedSocket::parse);
-    let mut asked = FuturesUnordered::new();
+    let mut requested = FuturesUnordered::new();
     let mut unclaimed = local.len();
     // Stop as soon as all endpoints are matched, so that a hung node from another cluster does not
     // delay the command.
     while unclaimed > 0 {
-        while asked.len() < ASKED_AT_ONCE_MAX
+        while requested.len() < REQUESTED_AT_ONCE_MAX
             && let Some(socket) = listed.next()
         {
-            asked.push(socket.ask(trust, time_limit));
+            requested.push(socket.query(trust, time_limit));
         }
-        let Some(answer) = asked.next().await else { break };
-        let Some(mut node) = answer else { continue };
+        let Some(response) = requested.next().await else { break };
+        let Some(mut node) = response else { continue };
         // The kernel does not escape socket names, so a name containing a newline can forge a
         // duplicate entry.
         if nodes.iter().any(|it| it.path == node.path) {
@@ -182,7 +182,7 @@ impl ListedSocket {
 
     /// Queries the socket. Returns `None` if the connection fails, or if the path now refers to a
     /// different socket.
-    async fn ask(self, trust: SocketTrust, time_limit: Duration) -> Option<LocalNode> {
+    async fn query(self, trust: SocketTrust, time_limit: Duration) -> Option<LocalNode> {
         // Resolve the path, because a path under `/proc/PID` is only valid while that process
         // exists.
         let path = self.path.canonicalize().ok().filter(|it| admin_socket::has_path(it))?;
@@ -191,8 +191,8 @@ impl ListedSocket {
         let is_trusted = trust.covers(user, &path);
         let mut description: Option<NodeDescription> = None;
         if is_trusted {
-            let answer = admin_socket::ask(&mut socket, &Preamble::Describe);
-            description = timeout(time_limit, answer).await.ok().and_then(Result::ok);
+            let response = admin_socket::query(&mut socket, &Preamble::Describe);
+            description = timeout(time_limit, response).await.ok().and_then(Result::ok);
         }
         if description.as_ref().is_some_and(|it| it.inode != self.inode) {
             return None;
@@ -294,7 +294,7 @@ impl SocketRoute {
         let preamble = id.map_or_else(|| Preamble::Address(address.into()), Preamble::Member);
         for node in &self.0 {
             if let Ok(mut socket) = node.connect().await
-                && admin_socket::ask(&mut socket, &preamble).await.unwrap_or(false)
+                && admin_socket::query(&mut socket, &preamble).await.unwrap_or(false)
             {
                 return Ok(Some(socket));
             }

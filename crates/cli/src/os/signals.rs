@@ -46,7 +46,7 @@ impl Stop {
     }
 
     /// Waits for the next signal.
-    pub(crate) async fn asked(&mut self) {
+    pub(crate) async fn requested(&mut self) {
         self.next().await;
     }
 

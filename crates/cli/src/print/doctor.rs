@@ -14,8 +14,8 @@ const LISTENER_TITLES: [&str; 7] =
 /// Formats the report: two lines per finding, followed by the listeners and a summary line.
 pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
-        let Finding { severity, problem, impact, remedy } = finding.clone();
-        [severity.word().to_owned(), (*check).to_owned(), problem, impact, remedy]
+        let Finding { severity, problem, impact, hint } = finding.clone();
+        [severity.word().to_owned(), (*check).to_owned(), problem, impact, hint]
     };
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     let listeners = report.exposure.as_ref().map(|it| exposure(format, it)).unwrap_or_default();
@@ -23,8 +23,8 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
         Format::Lines(Lines::Json) => json(report, &Table::new(TITLES, rows)).line(),
         Format::Lines(Lines::Simple) => {
             let mut out = String::new();
-            for [severity, _, problem, impact, remedy] in &rows {
-                let _ = writeln!(out, "{severity:<8} {problem}: {impact}\n         try: {remedy}");
+            for [severity, _, problem, impact, hint] in &rows {
+                let _ = writeln!(out, "{severity:<8} {problem}: {impact}\n         try: {hint}");
             }
             let gap = if rows.is_empty() { "" } else { "\n" };
             format!("{out}{gap}{listeners}{}\n", report.summary()).into_bytes()
@@ -116,9 +116,9 @@ mod tests {
     use diagnosis::doctor::finding::Severity;
 
     fn found(severity: Severity) -> (&'static str, Finding) {
-        let [problem, impact, remedy] =
+        let [problem, impact, hint] =
             ["n3 is silent", "it \"hurts\"", "start it"].map(String::from);
-        ("members", Finding { severity, problem, impact, remedy })
+        ("members", Finding { severity, problem, impact, hint })
     }
 
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {

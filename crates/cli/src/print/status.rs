@@ -237,7 +237,7 @@ mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
-            liveness: Liveness::Silent,
+            liveness: Liveness::Unresponsive,
         };
         ClusterHealth::new((1..=3).map(node).collect(), "zab", None)
     }
@@ -262,8 +262,8 @@ mod tests {
             rows.contains(&vec!["n2", "n2:2379", "voter", "up", "active", "-", "-", "1"]),
             "{status}"
         );
-        let silent = ["n3", "n3:2379", "voter", "down", "active", "-", "-", "-"];
-        assert!(rows.contains(&silent.to_vec()), "{status}");
+        let unresponsive = ["n3", "n3:2379", "voter", "down", "active", "-", "-", "-"];
+        assert!(rows.contains(&unresponsive.to_vec()), "{status}");
         assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }
 

@@ -273,7 +273,7 @@ impl Process {
     async fn supervise(&mut self, mut signals: Signals) -> Result<(), Failure> {
         let on_terminate = self.options.leaves_on_terminate();
         let on_interrupt = self.options.leaves_on_interrupt();
-        let (leaves, asker) = loop {
+        let (leaves, requester) = loop {
             tokio::select! {
                 _ = signals.terminate.recv() => break (on_terminate, None),
                 _ = signals.interrupt.recv() => break (on_interrupt, None),
@@ -293,7 +293,7 @@ impl Process {
                  failed: {why}"
             )
         });
-        if let Some(done) = asker {
+        if let Some(done) = requester {
             _ = done.send(outcome.clone().err());
             return outcome.map_err(Failure::connection);
         }

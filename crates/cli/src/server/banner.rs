@@ -7,7 +7,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     let members = match config.initial_cluster.len() {
         _ if data_dir::has_node(&config.data_dir) => "restarting from existing data".to_owned(),
         0 => "joining or bootstrapping a cluster".to_owned(),
-        _ if config.policy.permission != startup::MayFound::Listed => {
+        _ if config.policy.permission != startup::BootstrapMode::Listed => {
             "joining a cluster".to_owned()
         }
         1 => "single-member cluster".to_owned(),
@@ -81,8 +81,8 @@ fn secured(config: &ServerConfig) -> &'static str {
     // Ignore local Consul listeners, since clients on the same host commonly connect without TLS.
     let consul = config.consul.listen.iter().filter(|it| !it.address.is_local());
     let clients = clients.into_iter().flatten().chain(consul).all(|it| it.secure);
-    let asks = config.verifies_clients() && config.verifies_consul_clients();
-    match (clients && peers, asks) {
+    let requests = config.verifies_clients() && config.verifies_consul_clients();
+    match (clients && peers, requests) {
         (false, _) if clients => "TLS for clients, but not between members.",
         (true, true) => "TLS with client and peer certificates.",
         // The node cannot tell whether authentication is enabled until it has contacted the

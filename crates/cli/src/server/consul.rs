@@ -162,8 +162,8 @@ pub(crate) fn validate(words: &[OsString]) -> Result<(), Failure> {
     if args.quiet {
         return Ok(());
     }
-    for Objection { setting, why, remedy } in notices.warnings {
-        _ = writeln!(std::io::stderr(), "Warning: {setting}: {why}\n  try: {remedy}");
+    for Objection { setting, why, hint } in notices.warnings {
+        _ = writeln!(std::io::stderr(), "Warning: {setting}: {why}\n  try: {hint}");
     }
     output::write("Configuration is valid!\n")
 }

@@ -6,7 +6,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use std::time::Duration;
 
 /// How often to check that the watched process is still alive.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for the node to shut down gracefully.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,7 +29,7 @@ pub(super) fn die_with(guardian: &str) -> Result<(), Failure> {
 
 fn watch(process: Process) {
     while process.alive() {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     let _ = kill_process(getpid(), Signal::TERM);
     std::thread::sleep(TIMEOUT);

@@ -160,8 +160,8 @@ impl JoinClient {
         }
         // A closed cluster has no users, so suggesting a password would not help.
         SeedOutcome::Denied(if self.addresses.own.is_some() || why.has_cause(Cause::Closed) {
-            let remedy = startup::admission_remedy(&self.config.initial_advertise_peer_urls);
-            format!("{why}\n  try: {remedy}; then restart this server")
+            let hint = startup::admission_hint(&self.config.initial_advertise_peer_urls);
+            format!("{why}\n  try: {hint}; then restart this server")
         } else {
             format!(
                 "{why}\n  try: pass the cluster's current root password with --root-password-file"

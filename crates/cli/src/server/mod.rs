@@ -41,8 +41,10 @@ fn prepare(program: Program, args: &ServerArgs) -> Result<PreparedNode, Failure>
     let notices = settings.notices();
     let mut resolved = match (notices.check(), flags::resolve(&settings)) {
         (Ok(()), resolved) => resolved.map_err(Failure::arguments)?,
-        (Err(refusals), Ok(_)) => return Err(Failure::feature(refusals)),
-        (Err(refusals), Err(why)) => return Err(Failure::feature(format!("{refusals}\n{why}"))),
+        (Err(rejections), Ok(_)) => return Err(Failure::feature(rejections)),
+        (Err(rejections), Err(why)) => {
+            return Err(Failure::feature(format!("{rejections}\n{why}")));
+        }
     };
     let config = &mut resolved.config;
     config.notices.extend(notices);
@@ -66,7 +68,7 @@ pub(crate) fn replaced_zookeeper_script() -> Failure {
 }
 
 fn parse(words: &[OsString]) -> Result<ServerArgs, Failure> {
-    flags::refuse_etcd_command(words).map_err(Failure::feature)?;
+    flags::reject_etcd_command(words).map_err(Failure::feature)?;
     help::parse(&flags::with_two_dashes(&flags::with_jvm_options(words)))
 }
 
@@ -79,7 +81,7 @@ pub(crate) fn run<R>(
     let program = Program::current();
     let args = parse(words)?;
     let PreparedNode { resolved, log, verdict } =
-        prepare(program, &args).inspect_err(|why| log_refusal(program, &args, why))?;
+        prepare(program, &args).inspect_err(|why| log_rejection(program, &args, why))?;
     let Resolved { config, join, validity } = resolved;
     if args.own_session {
         // This only fails if the process is already a session leader, which is fine.
@@ -107,7 +109,7 @@ pub(crate) fn run<R>(
 
 /// Writes a startup error to the log files of a node configured by `zoo.cfg`, because Debian's init
 /// script discards stderr.
-fn log_refusal(program: Program, args: &ServerArgs, failure: &Failure) {
+fn log_rejection(program: Program, args: &ServerArgs, failure: &Failure) {
     if let Some(settings) = Settings::for_zookeeper_log(program, args, &env::ProcessEnv)
         && let Ok(mut log) = LogSettings::resolve(&settings, &mut treatment::Notices::default())
     {

@@ -61,7 +61,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         let scheme = if config.client_tls.is_some() { "https" } else { "http" };
         // A closed stdout must not stop the proxy.
         let _ = writeln!(io::stdout(), "proxy is listening on {scheme}://{address}");
-        proxy.serve(Box::pin(stop.asked())).await;
+        proxy.serve(Box::pin(stop.requested())).await;
         Ok(())
     })
 }

@@ -9,15 +9,15 @@ use super::{
 use crate::failure::{Failure, FailureText};
 use crate::help;
 use config::ServerConfig;
-use diagnosis::doctor::start_line::StartLineFacts;
+use diagnosis::doctor::command_line::DryRunFacts;
 use flags::env::ProcessEnv;
 use flags::{Program, Settings};
 use server::Listeners;
 use std::ffi::OsString;
-use tls::{Refused, Security, Target};
+use tls::{Rejected, Security, Target};
 use treatment::Notices;
 
-const NO_START_LINE: &str = "this command line does not start a server\n  \
+const NOT_A_SERVER_COMMAND: &str = "this command line does not start a server\n  \
      try: start it with `trimaran server`, `trimaran agent`, `trimaran proxy`, `etcd`, `java` \
      or `consul agent`, and set any environment variables before `trimaran doctor`";
 
@@ -26,15 +26,15 @@ const NO_START_LINE: &str = "this command line does not start a server\n  \
 pub(crate) fn collect_facts(
     words: &[OsString],
     client: Option<&Security>,
-) -> Result<StartLineFacts, Failure> {
+) -> Result<DryRunFacts, Failure> {
     let Some((path, rest)) = words.split_first() else {
-        return Err(Failure::arguments(NO_START_LINE));
+        return Err(Failure::arguments(NOT_A_SERVER_COMMAND));
     };
     let first = path.to_string_lossy();
     let (program, words) = if first.starts_with('-') {
         return try_node(Program::Trimaran, words, client);
     } else if first.contains('=') {
-        return Err(Failure::arguments(NO_START_LINE));
+        return Err(Failure::arguments(NOT_A_SERVER_COMMAND));
     } else if ["server", "agent", "proxy"].contains(&&*first) {
         (Program::Trimaran, words)
     } else {
@@ -56,42 +56,42 @@ pub(crate) fn collect_facts(
             Ok(PreparedConsul::Server { server, .. }) => Ok(of_node(&server.config, client)),
             Err(failure) => failed(failure),
         },
-        _ => Err(Failure::arguments(NO_START_LINE)),
+        _ => Err(Failure::arguments(NOT_A_SERVER_COMMAND)),
     }
 }
 
-fn passed(notices: Notices) -> StartLineFacts {
-    StartLineFacts { notices: Some(notices), ..StartLineFacts::default() }
+fn passed(notices: Notices) -> DryRunFacts {
+    DryRunFacts { notices: Some(notices), ..DryRunFacts::default() }
 }
 
 /// Records a startup failure. Usage errors and help text are passed through, so that they print as
 /// in a real startup.
-fn failed(failure: Failure) -> Result<StartLineFacts, Failure> {
+fn failed(failure: Failure) -> Result<DryRunFacts, Failure> {
     match failure.text {
-        FailureText::Plain(failure) => Ok(StartLineFacts { failure, ..StartLineFacts::default() }),
+        FailureText::Plain(failure) => Ok(DryRunFacts { failure, ..DryRunFacts::default() }),
         FailureText::Clap(_) | FailureText::Reported => Err(failure),
     }
 }
 
-fn try_proxy(words: &[OsString]) -> Result<StartLineFacts, Failure> {
+fn try_proxy(words: &[OsString]) -> Result<DryRunFacts, Failure> {
     let proxy = proxy::prepare(&help::parse(words)?)?;
     let occupied = Vec::from_iter(proxy.is_occupied.then(|| proxy.address.to_string()));
-    Ok(StartLineFacts { occupied, ..passed(Notices::default()) })
+    Ok(DryRunFacts { occupied, ..passed(Notices::default()) })
 }
 
 fn try_node(
     program: Program,
     words: &[OsString],
     client: Option<&Security>,
-) -> Result<StartLineFacts, Failure> {
+) -> Result<DryRunFacts, Failure> {
     match parse(words).and_then(|args| prepare(program, &args)) {
         Ok(PreparedNode { resolved, verdict: Ok(()), .. }) => Ok(of_node(&resolved.config, client)),
         Ok(PreparedNode { resolved, verdict: Err(failure), .. }) => {
-            Ok(StartLineFacts { notices: Some(resolved.config.notices), ..failed(failure)? })
+            Ok(DryRunFacts { notices: Some(resolved.config.notices), ..failed(failure)? })
         }
         Err(failure) => {
             let mut facts = failed(failure)?;
-            if let Some(config) = despite_refusals(program, words) {
+            if let Some(config) = despite_rejections(program, words) {
                 add_handshakes(&mut facts, &config, client);
             }
             Ok(facts)
@@ -99,13 +99,13 @@ fn try_node(
     }
 }
 
-fn of_agent(agent: PreparedAgent) -> StartLineFacts {
+fn of_agent(agent: PreparedAgent) -> DryRunFacts {
     let occupied = agent.occupied.iter().map(ToString::to_string).collect();
-    StartLineFacts { occupied, ..passed(agent.options.config.notices) }
+    DryRunFacts { occupied, ..passed(agent.options.config.notices) }
 }
 
 /// Collects the results for a node that would start successfully.
-fn of_node(config: &ServerConfig, client: Option<&Security>) -> StartLineFacts {
+fn of_node(config: &ServerConfig, client: Option<&Security>) -> DryRunFacts {
     let mut facts = passed(config.notices.clone());
     facts.occupied.extend(Listeners::occupied(config).iter().flatten().map(ToString::to_string));
     if data_dir::holder(&config.data_dir).is_some() {
@@ -117,14 +117,14 @@ fn of_node(config: &ServerConfig, client: Option<&Security>) -> StartLineFacts {
 
 /// Resolves the configuration while ignoring unsupported flags and insecure listeners. Those errors
 /// must not hide the need to reissue certificates, which takes longer to fix.
-fn despite_refusals(program: Program, words: &[OsString]) -> Option<ServerConfig> {
+fn despite_rejections(program: Program, words: &[OsString]) -> Option<ServerConfig> {
     let mut args = parse(words).ok()?;
     args.set("insecure", Some("true".into()));
     let settings = Settings::for_program(program, &args, &ProcessEnv).ok()?;
     flags::resolve(&settings).ok().map(|it| it.config)
 }
 
-fn add_handshakes(facts: &mut StartLineFacts, config: &ServerConfig, client: Option<&Security>) {
+fn add_handshakes(facts: &mut DryRunFacts, config: &ServerConfig, client: Option<&Security>) {
     if let Ok(config) = auto_tls::without_pending(config) {
         facts.peers = Some(Vec::from_iter(server::rehearse_peers(&config).err()));
         facts.clients = try_client(&config, client);
@@ -139,13 +139,13 @@ fn try_client(config: &ServerConfig, client: Option<&Security>) -> Option<Vec<St
     let server = Security::new(options.clone()).ok()?;
     let file = options.files.own.as_ref()?.certificate.display();
     let urls = config.advertise_client_urls.iter().map(|url| Target::new(url));
-    let refusals = urls.filter(Target::is_secure).filter_map(|url| {
+    let rejections = urls.filter(Target::is_secure).filter_map(|url| {
         Some(match tls::rehearse(client, &server, url.host()).err()? {
-            Refused::Server(why) => format!("{file}: {why}"),
-            Refused::Client(why) => format!("the --cert client certificate: {why}"),
+            Rejected::Server(why) => format!("{file}: {why}"),
+            Rejected::Client(why) => format!("the --cert client certificate: {why}"),
         })
     });
-    let mut refusals: Vec<String> = refusals.collect();
-    refusals.dedup();
-    Some(refusals)
+    let mut rejections: Vec<String> = rejections.collect();
+    rejections.dedup();
+    Some(rejections)
 }

@@ -56,7 +56,7 @@ pub(super) fn serve(
             let Some(server) = server else {
                 notify(&[NotifyState::Status("discovering the cluster")]);
                 return tokio::select! {
-                    () = stop.asked() => {}
+                    () = stop.requested() => {}
                     ((), never) = async { tokio::join!(feed_watchdog(async || true), std::future::pending::<Infallible>()) } => match never {},
                 };
             };
@@ -71,7 +71,7 @@ pub(super) fn serve(
                         leave(server, kept, &mut stop).await;
                     }
                 }
-                () = server.leave_asked() => tracing::info!("stopping at a client's request; this server remains a member"),
+                () = server.leave_requested() => tracing::info!("stopping at a client's request; this server remains a member"),
                 (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), extend_start(server), explain_wait(server, &data_dir)) } => match never {},
             }
             notify(&[NotifyState::Stopping, NotifyState::Status("transferring leadership")]);
@@ -92,7 +92,7 @@ async fn leave(server: &Server, kept: usize, stop: &mut Stop) {
     notify(&[NotifyState::Stopping, NotifyState::Status("leaving the cluster")]);
     tokio::select! {
         () = server.leave(kept) => {}
-        () = stop.asked() => {}
+        () = stop.requested() => {}
     }
 }
 

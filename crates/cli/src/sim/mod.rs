@@ -25,7 +25,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::slice;
 
-const BROKEN: &str = "the simulation failed; see the report above";
+const FAILURE_MESSAGE: &str = "the simulation failed; see the report above";
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     match help::parse::<SimArgs>(words)?.command {
@@ -107,7 +107,7 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     } else {
         print(&RunSummary(&report).to_string())?;
     }
-    if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
+    if report.passed() { Ok(()) } else { Err(Failure::error(FAILURE_MESSAGE)) }
 }
 
 /// Runs one seed under several protocols, and prints the comparison.
@@ -133,7 +133,7 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
         print(&side_by_side.to_string())?;
         note!("{spent}");
     }
-    if side_by_side.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
+    if side_by_side.passed() { Ok(()) } else { Err(Failure::error(FAILURE_MESSAGE)) }
 }
 
 fn many(args: &RunArgs) -> Result<(), Failure> {
@@ -153,14 +153,14 @@ fn many(args: &RunArgs) -> Result<(), Failure> {
         print(&report.to_string())?;
         note!("{spent}");
     }
-    if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
+    if report.passed() { Ok(()) } else { Err(Failure::error(FAILURE_MESSAGE)) }
 }
 
 fn replay(args: &ReplayArgs) -> Result<(), Failure> {
     let keep = Capture { timeline: true, ..Capture::default() };
     let report = sim::run(options(args.seed, args.scenario.as_deref(), &args.world, keep)?);
     print(&trace::render(&report, args.all))?;
-    if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
+    if report.passed() { Ok(()) } else { Err(Failure::error(FAILURE_MESSAGE)) }
 }
 
 fn list() -> Result<(), Failure> {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 pub(super) struct CpuTimer(Duration);
 
 /// The work done by a simulation, and the CPU time that it took.
-pub(super) struct Spent {
+pub(super) struct CpuCost {
     operations: u64,
     /// The number of operations that got a definite result from the state machine.
     ok: u64,
@@ -29,12 +29,12 @@ impl CpuTimer {
         Self(cpu())
     }
 
-    pub(super) fn spent(&self, counts: &Counts) -> Spent {
+    pub(super) fn spent(&self, counts: &Counts) -> CpuCost {
         let operations = counts.operations();
         let steps = counts.steps;
         let ok = counts.ok;
         let faults = counts.faults();
-        Spent { operations, ok, steps, faults, cpu: cpu().saturating_sub(self.0) }
+        CpuCost { operations, ok, steps, faults, cpu: cpu().saturating_sub(self.0) }
     }
 }
 
@@ -46,7 +46,7 @@ fn cpu() -> Duration {
     Duration::new(s.unwrap_or(0), ns.unwrap_or(0))
 }
 
-impl Spent {
+impl CpuCost {
     fn rate(&self, count: u64) -> f64 {
         count as f64 / self.cpu.as_secs_f64().max(1e-6)
     }
@@ -64,7 +64,7 @@ impl Spent {
     }
 }
 
-impl fmt::Display for Spent {
+impl fmt::Display for CpuCost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { operations, ok, steps, faults, cpu } = self;
         write!(

@@ -6,7 +6,7 @@ use crate::consul::{CONSUL, node, served};
 use crate::harness::agent::Agent;
 use crate::harness::consul::{Response, dns_code};
 use crate::harness::proxy::proxy;
-use crate::harness::{Cluster, PATIENCE, Running, directory, run, send, text, wait_until};
+use crate::harness::{Cluster, Running, TIMEOUT, directory, run, send, text, wait_until};
 use crate::machines::play;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -93,7 +93,7 @@ fn node_check(at: &str, node: &str) -> Value {
 }
 
 #[track_caller]
-fn assert_refused(response: &Response, status: u16, part: &str) {
+fn assert_rejected(response: &Response, status: u16, part: &str) {
     assert!(response.status == status && response.body.contains(part), "{response:?}");
 }
 
@@ -136,7 +136,7 @@ fn a_reload_applies_new_files_and_rejects_an_invalid_one_with_its_line_number() 
         agent.write(&path, content);
         agent.signal(Signal::HUP);
         agent.wait_until_logged(&place);
-        assert_refused(&agent.call("PUT /v1/agent/reload", ""), 500, &place);
+        assert_rejected(&agent.call("PUT /v1/agent/reload", ""), 500, &place);
         assert_eq!(agent.services(), ["old", "web"], "{file}");
         fs::remove_file(agent.path(&path)).unwrap();
     }
@@ -154,15 +154,15 @@ fn script_checks_need_a_flag_and_are_always_rejected_over_http() {
     let server = Server::start("agent-scripts", &[]);
     let mut agent = Agent::new("agent-scripts", &server.at);
     agent.write("conf/web.hcl", SCRIPT);
-    let refusal = agent.refusal();
-    assert!(refusal.contains("web.hcl:1: Scripts are disabled"), "{refusal}");
+    let rejection = agent.rejection();
+    assert!(rejection.contains("web.hcl:1: Scripts are disabled"), "{rejection}");
 
     // Write access to a service file must not be enough to enable scripts with a reload.
     agent.write("conf/web.hcl", "");
     agent.start();
     agent.wait_until_heard();
     agent.write("conf/web.hcl", &format!("{SCRIPT}\nenable_local_script_checks = true"));
-    assert_refused(&agent.call("PUT /v1/agent/reload", ""), 500, "Scripts are disabled");
+    assert_rejected(&agent.call("PUT /v1/agent/reload", ""), 500, "Scripts are disabled");
 
     agent.stop(Signal::TERM);
     agent.start();
@@ -173,7 +173,7 @@ fn script_checks_need_a_flag_and_are_always_rejected_over_http() {
             let service = json!({ "Name": "db", "Checks": [check] });
             for (path, body) in [("agent/check/register", &check), (REGISTER, &service)] {
                 let response = served(at, &format!("PUT /v1/{path}"), &body.to_string());
-                assert_refused(&response, 403, "Scripts are disabled");
+                assert_rejected(&response, 403, "Scripts are disabled");
             }
         }
     }
@@ -283,15 +283,15 @@ fn a_paused_host_is_removed_from_dns_then_loses_its_lock_and_recovers_when_resum
     wait_until("the service is in DNS", || other.count_instances("web") == 1);
 
     agent.signal(Signal::STOP);
-    let mut silent = Value::Null;
+    let mut unresponsive = Value::Null;
     wait_until("the host is critical", || {
-        silent = node_check(&server.at, "h1");
-        silent["Status"] == "critical"
+        unresponsive = node_check(&server.at, "h1");
+        unresponsive["Status"] == "critical"
     });
     wait_until("the service has left DNS", || other.count_instances("web") == 0);
     wait_until("the lock is free", || lock_holder(&server.at).is_null());
     let released = server.get("kv/lock")[0]["ModifyIndex"].as_u64();
-    assert!(silent["ModifyIndex"].as_u64() < released, "{silent} {released:?}");
+    assert!(unresponsive["ModifyIndex"].as_u64() < released, "{unresponsive} {released:?}");
 
     agent.signal(Signal::CONT);
     wait_until("the service is back", || other.count_instances("web") == 1);
@@ -327,7 +327,7 @@ fn an_agent_creates_no_session_for_its_host_until_the_servers_accept_it() {
     let _first = Agent::up("agent-unaccepted", &server.at);
     let mut second = Agent::new("agent-unaccepted-second", &server.at);
     second.start();
-    assert_refused(&second.call("PUT /v1/session/create", ""), 500, "in use by another agent");
+    assert_rejected(&second.call("PUT /v1/session/create", ""), 500, "in use by another agent");
     second.put("session/create", r#"{"Node":"n1"}"#);
 }
 
@@ -337,8 +337,8 @@ fn a_second_agent_with_the_same_directory_does_not_start() {
     first.start();
     let mut second = Agent::new("agent-directory-second", "127.0.0.1:1");
     second.add_flags(&["--name=h2", "--data-dir", text(&first.path("data"))]);
-    let refusal = second.refusal();
-    assert!(refusal.contains("data: another agent is using this directory"), "{refusal}");
+    let rejection = second.rejection();
+    assert!(rejection.contains("data: another agent is using this directory"), "{rejection}");
     first.stop(Signal::KILL);
     second.start();
 }
@@ -360,8 +360,8 @@ fn a_damaged_file_in_the_data_directory_is_reported_and_left_unchanged() {
         flipped[good.len() / 2] ^= 0x80;
         for damaged in [&flipped[..], &good[..good.len() - 1]] {
             fs::write(&path, damaged).unwrap();
-            let refusal = agent.refusal();
-            assert!(refusal.contains(name) && refusal.contains("try: remove"), "{refusal}");
+            let rejection = agent.rejection();
+            assert!(rejection.contains(name) && rejection.contains("try: remove"), "{rejection}");
             assert_eq!(fs::read(&path).unwrap(), damaged);
         }
         fs::write(&path, good).unwrap();
@@ -386,7 +386,7 @@ fn an_empty_file_is_quarantined_unless_it_holds_the_node_id() {
         assert_eq!(fs::read_to_string(agent.path("data/registry.emptied")).unwrap(), content);
     }
     agent.write("data/node-id", "");
-    assert!(agent.refusal().contains("node-id: expected a UUID"));
+    assert!(agent.rejection().contains("node-id: expected a UUID"));
 }
 
 #[test]
@@ -399,21 +399,21 @@ fn a_full_data_directory_rejects_registrations_but_allows_deregistration() {
     };
     fs::create_dir(agent.path("data")).unwrap();
     fill(&agent, "node-id");
-    let refusal = agent.refusal();
-    assert!(refusal.contains("node-id: No space left"), "{refusal}");
+    let rejection = agent.rejection();
+    assert!(rejection.contains("node-id: No space left"), "{rejection}");
 
     agent.start();
     agent.wait_until_heard();
     agent.put(REGISTER, WEB);
     fill(&agent, "registry");
     let response = agent.call(&format!("PUT /v1/{REGISTER}"), r#"{"Name":"db"}"#);
-    assert_refused(&response, 507, "nothing was registered");
+    assert_rejected(&response, 507, "nothing was registered");
     agent.wait_until_logged("No space left");
     assert_eq!(agent.services(), ["web"]);
 
     fill(&agent, "registry");
     let response = agent.call("PUT /v1/agent/service/deregister/web", "");
-    assert_refused(&response, 507, "will be lost when the agent restarts");
+    assert_rejected(&response, 507, "will be lost when the agent restarts");
     server.wait_for_services("h1", &[]);
     agent.put(REGISTER, r#"{"Name":"db"}"#);
     server.wait_for_services("h1", &["db"]);
@@ -425,7 +425,7 @@ fn a_join_from_another_host_is_rejected_without_acls() {
     let agent = Agent::up("agent-remote-join", &server.at);
     for query in ["", "?token=invented"] {
         let join = format!("PUT /v1/agent/join/127.0.0.1:1{query}");
-        assert_refused(
+        assert_rejected(
             &agent.call_with("trimaran-via: 1\r\n", &join, ""),
             403,
             "requires an ACL token",
@@ -450,8 +450,8 @@ fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
     agent.wait_until_heard();
     wait_until("both have run", || {
         let checks = agent.get("agent/checks");
-        let refusal = checks["forwarded"]["Output"].as_str().unwrap();
-        checks["own"]["Status"] == "passing" && refusal.contains("may not reach 127.0.0.1")
+        let rejection = checks["forwarded"]["Output"].as_str().unwrap();
+        checks["own"]["Status"] == "passing" && rejection.contains("may not reach 127.0.0.1")
     });
 }
 
@@ -487,7 +487,7 @@ fn without_servers_dns_serves_cached_responses_and_fails_for_other_names() {
     strict.add_flags(&["--name=h2", "--dns-max-stale=500ms"]);
     strict.start();
     agent.put(REGISTER, WEB);
-    let code = |agent: &Agent, name| dns_code(agent.dns, name, PATIENCE).unwrap();
+    let code = |agent: &Agent, name| dns_code(agent.dns, name, TIMEOUT).unwrap();
     for agent in [&agent, &strict] {
         wait_until("the service is in DNS", || agent.count_instances("web") == 1);
     }
@@ -535,7 +535,7 @@ fn heartbeats_require_a_token_with_node_write_permission() {
     for path in ["token/agent", "token/default", "reload", "leave"] {
         for token in ["", &own] {
             let response = agent.call(&format!("PUT /v1/agent/{path}?token={token}"), &body);
-            assert_refused(&response, 403, "Permission denied");
+            assert_rejected(&response, 403, "Permission denied");
         }
     }
     agent.put(&format!("agent/token/agent?token={management}"), &body);
@@ -684,12 +684,12 @@ fn a_server_reads_and_reloads_the_services_in_its_consul_config_dir() {
     wait_until("the script has run", || server.get("health/checks/web")[0]["Status"] == "warning");
 
     write("\nservice {");
-    assert_refused(&crate::consul::http(&server.at, "PUT /v1/agent/reload", ""), 500, "a.hcl:2");
+    assert_rejected(&crate::consul::http(&server.at, "PUT /v1/agent/reload", ""), 500, "a.hcl:2");
     server.wait_for_services("n1", &["web"]);
     write(r#"service { name = "db" }"#);
     send(server.process.pid(), Signal::HUP);
     server.wait_for_services("n1", &["db"]);
-    assert_refused(&served(&server.at, "PUT /v1/agent/leave", ""), 501, "member remove");
+    assert_rejected(&served(&server.at, "PUT /v1/agent/leave", ""), 501, "member remove");
 }
 
 #[test]
@@ -697,7 +697,7 @@ fn the_proxy_rejects_the_consul_api_and_suggests_the_agent() {
     let server = Server::start("agent-proxy", &[]);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", server.at)]);
     for request in ["GET /v1/kv/k", "PUT /v1/kv/k", "POST /v1/query", "GET /v1/agent/self"] {
-        assert_refused(&served(&url, request, ""), 501, "trimaran agent");
+        assert_rejected(&served(&url, request, ""), 501, "trimaran agent");
     }
 }
 
@@ -734,6 +734,6 @@ fn an_agent_listens_on_non_loopback_addresses_only_if_explicitly_allowed() {
     for flag in ["--listen-consul-urls=http://0.0.0.0:0", "--listen-dns-urls=dns://0.0.0.0:0"] {
         let mut agent = Agent::new("agent-open", "127.0.0.1:1");
         agent.add_flags(&[flag]);
-        assert!(agent.refusal().contains("--insecure"), "{flag}");
+        assert!(agent.rejection().contains("--insecure"), "{flag}");
     }
 }

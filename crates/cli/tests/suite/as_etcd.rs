@@ -3,9 +3,7 @@
 
 use crate::certificates::request;
 use crate::gateway::open;
-use crate::harness::{
-    PATIENCE, Running, directory, output, ports, program, send, without_our_words,
-};
+use crate::harness::{Running, TIMEOUT, directory, output, ports, program, send, with_clean_env};
 use crate::tls::{certs, logged};
 use rustix::process::Signal;
 use std::fs;
@@ -19,7 +17,7 @@ const READY: &str = "ready to serve client requests";
 /// Returns a command that runs the binary in `dir` as if through a symlink with this name.
 pub(crate) fn called(name: &str, dir: &Path) -> Command {
     fs::create_dir_all(dir).expect("a directory");
-    let mut command = without_our_words(Command::new(program()));
+    let mut command = with_clean_env(Command::new(program()));
     command.arg0(dir.join(name)).current_dir(dir);
     command
 }
@@ -101,7 +99,7 @@ fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
     // Unix socket paths have a short length limit.
     let socket = std::env::temp_dir().join(format!("trimaran-notify-{}", std::process::id()));
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    systemd.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let expect = |state: &str| {
         let mut buffer = [0; 256];
         let mut next = || {
@@ -170,12 +168,12 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
             url(first)
         )
     };
-    let refused = |name, flags: String| {
+    let rejected = |name, flags: String| {
         output(called("etcd", &dir), &[&["--name", name][..], &words(&flags)].concat())
     };
     ctl(&format!("--user root:secret member add b --learner --peer-urls {}", url(second)));
     ctl(&format!("--user root:secret member add c --peer-urls {}", url(third)));
-    let impostor = refused("b", joining("b", second, spare, "other-cluster"));
+    let impostor = rejected("b", joining("b", second, spare, "other-cluster"));
     assert!(
         impostor.code == Some(1) && impostor.err.contains("is not valid for any host"),
         "{impostor:?}"
@@ -192,6 +190,6 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
         roles.len() == 2 && roles[0].ends_with("true") && roles[1].ends_with("false"),
         "{list}"
     );
-    let twin = refused("d", joining("d", third, spare, "member"));
+    let twin = rejected("d", joining("d", third, spare, "member"));
     assert!(twin.err.contains("has already been started"), "{twin:?}");
 }

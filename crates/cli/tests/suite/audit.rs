@@ -3,7 +3,7 @@
 
 use crate::encryption::KeyFile;
 use crate::harness::{Output, Running, directory, run, text, wait_until};
-use crate::readers::{answer, call, connect};
+use crate::readers::{call, connect, respond};
 use crate::secure::alone;
 use client::wire::request_op::Request as Op;
 use client::wire::{PutRequest, RequestOp, TxnRequest};
@@ -138,7 +138,7 @@ fn unauthenticated_flood_neither_fills_the_audit_log_nor_hides_a_user() {
     Runtime::new().expect("a runtime").block_on(async {
         let mut client = connect(&node.at).await;
         for headers in [&[][..], &[("token", "forged")]].repeat(300) {
-            let (code, _) = answer(call(&mut client, "/etcdserverpb.KV/Txn", headers, &txn)).await;
+            let (code, _) = respond(call(&mut client, "/etcdserverpb.KV/Txn", headers, &txn)).await;
             assert_ne!(code, "0");
         }
     });

@@ -115,7 +115,7 @@ fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
     let data = home.join("data");
     let restore =
         ["recover", "cluster", "--bump-revision=0", text(&file), "--data-dir", text(&data)];
-    let refused = |part: &str| {
+    let rejected = |part: &str| {
         let output = run(&restore);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
         assert!(!data.exists(), "{part}");
@@ -127,7 +127,7 @@ fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
         (&[7; 1000], "not a Trimaran or etcd snapshot"),
     ] {
         fs::write(&file, bytes).expect("it is written");
-        refused(part);
+        rejected(part);
         let output = status(&[]);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
     }
@@ -181,8 +181,8 @@ fn member_without_a_quorum_saves_a_backup_marked_partial() {
     assert!((4..=6).contains(&revision) && columns[4].starts_with("partial"), "{status}");
     // etcdctl cannot mark a snapshot as partial, so its request is rejected.
     let file = home.join("backup.db");
-    let refused = output(etcdctl(), &at, &["snapshot", "save", text(&file)]);
-    assert!(refused.code != Some(0) && refused.err.contains("no leader"), "{refused:?}");
+    let rejected = output(etcdctl(), &at, &["snapshot", "save", text(&file)]);
+    assert!(rejected.code != Some(0) && rejected.err.contains("no leader"), "{rejected:?}");
 }
 
 /// Regression test: a follower that had just restarted served an empty backup and reported it as
@@ -279,8 +279,8 @@ fn all_of(endpoint: &str, keyspace: &str) -> String {
     let all = ours(endpoint, &["--keyspace", keyspace, "get", "--prefix", ""]).ok();
     let firsts = (0..12).map(|number| {
         let key = format!("key{number}");
-        let ask = ["--keyspace", keyspace, "get", &key, "-w", "json"];
-        let json = ours(endpoint, &ask).ok();
+        let request = ["--keyspace", keyspace, "get", &key, "-w", "json"];
+        let json = ours(endpoint, &request).ok();
         let created = json.split("\"create_revision\":").nth(1).expect("a revision");
         let created = created.split(',').next().expect("a number");
         ours(endpoint, &["--keyspace", keyspace, "get", &key, "--rev", created]).ok()
@@ -386,18 +386,21 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     let status = run(&["snapshot", "status", text(&incomplete)]);
     assert_eq!((status.code, status.out.lines().count()), (Some(5), 3), "{status:?}");
     let lost = (0..3).find(|it| !status.out.contains(&format!("orders, {it}, "))).expect("one");
-    let lacks = format!("is missing shard {lost} of orders");
-    assert!(saved.err.contains(&lacks) && status.err.contains(&lacks), "{saved:?} {status:?}");
+    let is_missing = format!("is missing shard {lost} of orders");
+    assert!(
+        saved.err.contains(&is_missing) && status.err.contains(&is_missing),
+        "{saved:?} {status:?}"
+    );
     drop(cluster);
 
     let data = home.join("data");
     let new = ["--data-dir", text(&data), "--initial-cluster-token", "restored"];
     let restore =
         [&["recover", "cluster", "--bump-revision=0", text(&incomplete)][..], &new].concat();
-    let refused = run(&restore);
+    let rejected = run(&restore);
     assert!(
-        refused.code == Some(1) && refused.err.contains(&lacks) && !data.exists(),
-        "{refused:?}"
+        rejected.code == Some(1) && rejected.err.contains(&is_missing) && !data.exists(),
+        "{rejected:?}"
     );
     run(&[&restore[..], &["--allow-missing-shards"]].concat()).ok();
     let [at] = ports().map(|port| format!("http://127.0.0.1:{port}"));

@@ -5,7 +5,7 @@ use crate::certificates::{N1, authority, files, request, serving};
 use crate::consul_link::{Host, write};
 use crate::harness::consul::call;
 use crate::harness::zookeeper::{Client, NO_AUTH, string};
-use crate::harness::{PATIENCE, Running, output, ports, wait_until};
+use crate::harness::{Running, TIMEOUT, output, ports, wait_until};
 use crate::tls::certs;
 use std::fs;
 use std::path::Path;
@@ -168,6 +168,6 @@ fn the_peer_handshake_metric_is_exported_once() {
     flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
     flags.push(format!("--listen-peer-urls=https://127.0.0.1:{peer_port}"));
     let _server = serving("names-pools-data", &flags);
-    let metrics = call(port, "GET /metrics", "", PATIENCE).unwrap().body;
+    let metrics = call(port, "GET /metrics", "", TIMEOUT).unwrap().body;
     assert_eq!(metrics.matches("trimaran_tls_handshakes_waiting{").count(), 2);
 }

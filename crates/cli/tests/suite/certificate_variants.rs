@@ -60,7 +60,7 @@ fn doctor(dir: &Path, host: &str, client: &str, more: &str) -> Output {
     output(program, &words(&line))
 }
 
-fn assert_refused(found: &Output, parts: &[&str]) {
+fn assert_rejected(found: &Output, parts: &[&str]) {
     assert_eq!(found.code, Some(5), "{parts:?}: {found:?}");
     assert!(parts.iter().all(|part| found.out.contains(part)), "{parts:?}: {found:?}");
 }
@@ -92,7 +92,7 @@ fn doctor_reports_why_a_certificate_is_rejected_and_how_to_reissue_it() {
         node: "-addext subjectAltName=IP:127.0.0.1,URI:spiffe://corp/a",
         ..USUAL
     };
-    for (chain, problem, remedy) in [
+    for (chain, problem, hint) in [
         (Chain { node: for_servers, ..USUAL }, "extended key usage", "serverAuth,clientAuth"),
         (Chain { root: for_servers, ..USUAL }, "or one of its CAs", "serverAuth,clientAuth"),
         (
@@ -109,11 +109,11 @@ fn doctor_reports_why_a_certificate_is_rejected_and_how_to_reissue_it() {
         (uri, "name constraint for URIs in \"CN=sub\"", "without the constraint"),
     ] {
         let found = doctor(&chain.issue("variants-refused"), "127.0.0.1", "", "");
-        assert_refused(&found, &[" node.", problem, remedy]);
+        assert_rejected(&found, &[" node.", problem, hint]);
     }
     let dir =
         Chain { node: "-addext subjectAltName=DNS:*.etcd", ..USUAL }.issue("variants-refused");
-    assert_refused(&doctor(&dir, "a.etcd", "", ""), &["two labels", "DNS:a.etcd"]);
+    assert_rejected(&doctor(&dir, "a.etcd", "", ""), &["two labels", "DNS:a.etcd"]);
 }
 
 #[test]
@@ -126,13 +126,13 @@ fn doctor_checks_the_flags_peer_rules_and_client_tls_of_a_command_line() {
     let app = "--cacert ca.crt --cert app.crt --key app.key";
     assert_eq!(check(app, "").ok(), "4 checks, no problems found\n");
     assert!(check("", "").ok().contains("not enough data for: client-tls"));
-    assert_refused(&check("--cacert ca.crt", ""), &["did not present a certificate"]);
+    assert_rejected(&check("--cacert ca.crt", ""), &["did not present a certificate"]);
     let open =
         "--wal-dir /w --listen-client-http-urls http://0.0.0.0:3 --peer-cert-allowed-cn other";
     let parts = ["--wal-dir is not supported", "from other machines", "not an allowed peer name"];
-    assert_refused(&check(app, open), &parts);
+    assert_rejected(&check(app, open), &parts);
     let dials = "--peer-client-cert-file app.crt --peer-client-key-file app.key";
-    assert_refused(&check(app, dials), &["app.crt: ", "client-only certificate"]);
+    assert_rejected(&check(app, dials), &["app.crt: ", "client-only certificate"]);
 }
 
 /// Regression test: the holder of a client certificate listed in the trusted CA file could sign a
@@ -146,6 +146,6 @@ fn a_trusted_certificate_signs_others_only_if_it_is_a_ca() {
         ("-addext basicConstraints=CA:TRUE,pathlen:0", "path length constraint"),
     ] {
         let dir = Chain { root, ..USUAL }.issue("variants-no-authority");
-        assert_refused(&doctor(&dir, "127.0.0.1", "", ""), &[" node.", problem]);
+        assert_rejected(&doctor(&dir, "127.0.0.1", "", ""), &[" node.", problem]);
     }
 }

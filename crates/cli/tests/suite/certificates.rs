@@ -47,8 +47,8 @@ pub(crate) fn serving(name: &str, flags: &[String]) -> (Running, String, PathBuf
 }
 
 pub(crate) fn call(dir: &Path, name: &str, at: &str, words: &[&str]) -> Output {
-    let patient = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
-    output(showing(command(), dir, name), &[&patient, words].concat())
+    let long_timeout = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
+    output(showing(command(), dir, name), &[&long_timeout, words].concat())
 }
 
 #[test]
@@ -239,13 +239,13 @@ fn unusable_certificate_or_key_error_suggests_an_openssl_fix() {
     let flags = |name: &str, key: &str| {
         files(&dir, &[("cert-file", &format!("{name}.crt")), ("key-file", &format!("{key}.key"))])
     };
-    for (name, key, mend) in
+    for (name, key, heal_one) in
         [("short", "short", "`openssl genpkey"), ("nameless", "encrypted", "`openssl pkey -in")]
     {
         let mut program = command();
         program.args(["server", "--listen-client-urls=https://127.0.0.1:0"]).args(flags(name, key));
-        let refused = output(program, &["--data-dir", text(&dir.join("data"))]);
-        assert!(refused.err.contains(mend), "{refused:?}");
+        let rejected = output(program, &["--data-dir", text(&dir.join("data"))]);
+        assert!(rejected.err.contains(heal_one), "{rejected:?}");
     }
     let (_server, at, _) = serving("refused-files-data", &flags("nameless", "nameless"));
     let got = run(&["--endpoints", &at, "--cacert", text(&dir.join("nameless.crt")), "get", "k"]);

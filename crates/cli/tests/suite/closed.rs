@@ -4,7 +4,7 @@
 use crate::consul::CONSUL;
 use crate::harness::consul::call;
 use crate::harness::{
-    Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
+    Output, Running, TIMEOUT, command, directory, output, ports, run, text, wait_until,
 };
 use crate::tls::logged;
 use std::fs;
@@ -84,11 +84,11 @@ impl Machine {
     }
 
     #[track_caller]
-    fn assert_refuses(&self, line: &str) {
-        let refusal = self.as_stranger(line);
+    fn assert_rejects(&self, line: &str) {
+        let rejection = self.as_stranger(line);
         assert!(
-            refusal.code != Some(0) && refusal.err.contains("is closed"),
-            "{line}: {refusal:?}"
+            rejection.code != Some(0) && rejection.err.contains("is closed"),
+            "{line}: {rejection:?}"
         );
     }
 }
@@ -101,11 +101,10 @@ fn default_deny_acls_block_anonymous_writes_through_the_etcd_api() {
     let [port] = ports();
     let listen = format!("--listen-consul-urls=http://127.0.0.1:{port}");
     let _node = machine.start(&[&listen, "--consul-acl-default-policy=deny"]);
-    let put =
-        |path: &str| call(port, &format!("PUT /v1/{path}"), "", PATIENCE).expect("a response");
+    let put = |path: &str| call(port, &format!("PUT /v1/{path}"), "", TIMEOUT).expect("a response");
     let token = put("acl/bootstrap").json();
     for line in ["put filler value", "ctl lease grant 60", "keyspace create zookeeper"] {
-        machine.assert_refuses(line);
+        machine.assert_rejects(line);
     }
     let secret = token["SecretID"].as_str().expect("a secret");
     assert_eq!(put(&format!("kv/key?token={secret}")).status, 200);
@@ -136,7 +135,7 @@ fn client_certificates_required_by_zoo_cfg_cannot_be_bypassed() {
     let _node = machine.start(&["--zookeeper-config", text(&file)]);
     for line in ["snapshot save stolen", "keyspace remove zookeeper --yes", "ctl user add root:pw"]
     {
-        machine.assert_refuses(line);
+        machine.assert_rejects(line);
     }
     machine.as_administrator("keyspace remove zookeeper --yes").ok();
 }
@@ -160,8 +159,8 @@ fn a_start_that_would_lock_out_etcd_clients_fails_and_both_suggested_fixes_work(
     let node = machine.spawn(&[zookeeper]);
     logged(&log, "ready to serve");
     machine.as_administrator("auth disable").ok();
-    machine.assert_refuses("put key value");
-    machine.assert_refuses("ctl role add app");
+    machine.assert_rejects("put key value");
+    machine.assert_rejects("ctl role add app");
     assert!(
         machine.as_stranger("auth status").ok().contains("authentication is disabled: closed\n")
     );
@@ -172,7 +171,7 @@ fn a_start_that_would_lock_out_etcd_clients_fails_and_both_suggested_fixes_work(
 
     let _node = machine.start(&[zookeeper, "--open"]);
     logged(&log, "trimaran auth open");
-    machine.assert_refuses("auth open");
+    machine.assert_rejects("auth open");
     machine.as_administrator("auth open").ok();
     machine.as_stranger("ctl role add app").ok();
 }
@@ -205,7 +204,7 @@ fn a_closed_cluster_without_keyspaces_stays_closed_after_a_restore() {
     let node = machine.start(&["--listen-zookeeper-urls=tcp://127.0.0.1:0"]);
     assert!(!machine.restore_without_users(node).contains("had users"));
     let _node = machine.start(&[]);
-    machine.assert_refuses("put key value");
+    machine.assert_rejects("put key value");
 }
 
 /// Regression test: the restored cluster served ZooKeeper and Consul data to anyone, without a
@@ -225,7 +224,7 @@ fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     let machine = Machine::new("closed-second-bootstrap");
     let [port] = ports();
     let flags = ["--open", &format!("--listen-consul-urls=http://127.0.0.1:{port}")];
-    let bootstrap = || call(port, "PUT /v1/acl/bootstrap", "", PATIENCE).expect("a response");
+    let bootstrap = || call(port, "PUT /v1/acl/bootstrap", "", TIMEOUT).expect("a response");
     let node = machine.start(&flags);
     assert_eq!(bootstrap().status, 200);
     drop(node);
@@ -274,12 +273,12 @@ fn without_acls_a_consul_client_can_remove_a_server_from_a_closed_cluster() {
     let second = Machine::new("closed-removed-peer");
     let address = format!("127.0.0.1:{}", second.peer_port);
     let add = format!("member add second --learner --peer-urls=http://{address}");
-    machine.assert_refuses(&add);
+    machine.assert_rejects(&add);
     machine.as_administrator(&add).ok();
     let _second = second.spawn(&["--name=second", "--join", &machine.url]);
     logged(&second.home.join("log"), "ready to serve");
     let line = format!("DELETE /v1/operator/raft/peer?address={address}");
-    assert_eq!(call(port, &line, "", PATIENCE).expect("a response").status, 200);
+    assert_eq!(call(port, &line, "", TIMEOUT).expect("a response").status, 200);
     assert!(!machine.as_stranger("ctl member list").ok().contains(&address));
 }
 
@@ -295,13 +294,13 @@ fn acls_bootstrapped_under_authentication_keep_the_cluster_closed_after_it_is_di
     machine.enable_users();
     machine.bootstrap_as_administrator();
     machine.as_administrator("auth disable").ok();
-    machine.assert_refuses(steal);
-    machine.assert_refuses("put key value");
+    machine.assert_rejects(steal);
+    machine.assert_rejects("put key value");
 
     machine.as_administrator("auth enable").ok();
     machine.restore_without_users(node);
     let _node = machine.start(&flags);
-    machine.assert_refuses(steal);
+    machine.assert_rejects(steal);
 
     let other = Machine::new("closed-by-upload");
     let _other = other.start(&flags);
@@ -309,7 +308,7 @@ fn acls_bootstrapped_under_authentication_keep_the_cluster_closed_after_it_is_di
     fs::copy(machine.home.join("backup"), other.home.join("backup")).expect("a copy");
     other.as_administrator("recover keyspace consul --from=backup --yes").ok();
     other.as_administrator("auth disable").ok();
-    other.assert_refuses(steal);
+    other.assert_rejects(steal);
 }
 
 #[test]
@@ -381,5 +380,5 @@ fn bootstrapping_acls_as_administrator_closes_a_restored_open_cluster() {
     machine.restore_without_users(node);
     let _node = machine.start(&[CONSUL]);
     machine.bootstrap_as_administrator();
-    machine.assert_refuses("ctl role add app");
+    machine.assert_rejects("ctl role add app");
 }

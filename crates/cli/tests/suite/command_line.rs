@@ -4,7 +4,7 @@
 use crate::as_etcd::words;
 use crate::harness::http::{Request, page};
 use crate::harness::{
-    Cluster, Output, Running, command, directory, output, program, wait_until, without_our_words,
+    Cluster, Output, Running, command, directory, output, program, wait_until, with_clean_env,
 };
 use crate::tls::certs;
 use serde_json::Value;
@@ -41,7 +41,7 @@ impl Site {
     }
 
     fn binary(&self) -> Command {
-        let mut binary = without_our_words(Command::new(program()));
+        let mut binary = with_clean_env(Command::new(program()));
         binary.current_dir(&self.dir);
         binary
     }
@@ -171,7 +171,7 @@ fn restoring_keyspaces_does_not_put_revisions_ahead_of_the_clock() {
 }
 
 fn run_in_shell(dir: &Path, line: &str) {
-    let mut shell = without_our_words(Command::new("sh"));
+    let mut shell = with_clean_env(Command::new("sh"));
     shell.current_dir(dir);
     output(shell, &["-c", line]).ok();
 }

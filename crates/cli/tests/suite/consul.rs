@@ -5,7 +5,7 @@ use crate::harness::consul::{Response, count_instances, send};
 use crate::harness::http::Request;
 use crate::harness::proxy::proxy;
 use crate::harness::{
-    Cluster, Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
+    Cluster, Output, Running, TIMEOUT, command, directory, output, ports, run, text, wait_until,
 };
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 fn begin(at: &str, request: &str, body: &str) -> TcpStream {
-    send(at, request, body, PATIENCE).expect("it listens")
+    send(at, request, body, TIMEOUT).expect("it listens")
 }
 
 pub(crate) fn http(at: &str, request: &str, body: &str) -> Response {
@@ -32,8 +32,8 @@ pub(crate) fn served(at: &str, request: &str, body: &str) -> Response {
 fn ours(at: &str, words: &[&str]) -> Output {
     let mut program = command();
     program.env_remove("CONSUL_HTTP_TOKEN");
-    let patient = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
-    output(program, &[&patient, words].concat())
+    let long_timeout = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
+    output(program, &[&long_timeout, words].concat())
 }
 
 fn failure(output: Output) -> String {
@@ -68,7 +68,7 @@ fn dev_prints_its_consul_and_dns_addresses() {
 
     let port = after("dig @127.0.0.1 -p ").and_then(|it| it.parse().ok()).expect(&banner);
     wait_until("the query of the banner has an answer", || {
-        count_instances(port, "consul", PATIENCE).expect("a response") == 1
+        count_instances(port, "consul", TIMEOUT).expect("a response") == 1
     });
 }
 
@@ -256,8 +256,8 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
         "keyspace set consul --quota 1000000",
         "ctl user add root:pw",
     ] {
-        let refused = failure(ours(&proxied, &Vec::from_iter(line.split(' '))));
-        assert!(refused.contains("closed"), "{line}: {refused}");
+        let rejected = failure(ours(&proxied, &Vec::from_iter(line.split(' '))));
+        assert!(rejected.contains("closed"), "{line}: {rejected}");
     }
     let through_gateway = http(&at, "POST /v3/auth/user/add", r#"{"name":"root","password":"pw"}"#);
     assert_eq!(through_gateway.status, 403);
@@ -282,7 +282,7 @@ fn service_node_and_session_rules_are_case_insensitive_like_the_catalog() {
     let at = format!("127.0.0.1:{}", cluster.ports("consul")[0]);
     let put = |path: &str, token: &str, body: Value| {
         let request = format!("PUT /v1/{path}?token={token}");
-        Response::read(send(&at, &request, &body.to_string(), PATIENCE).expect("a connection"))
+        Response::read(send(&at, &request, &body.to_string(), TIMEOUT).expect("a connection"))
             .expect("a response")
     };
     let secret =

@@ -5,8 +5,8 @@ use crate::consul_link::{SECRET, write};
 use crate::harness::agent::Agent;
 use crate::harness::consul::{self, Response, call, count_instances};
 use crate::harness::{
-    Cluster, Output, PATIENCE, Running, command, directory, output, ports, send, wait_until,
-    without_our_words,
+    Cluster, Output, Running, TIMEOUT, command, directory, output, ports, send, wait_until,
+    with_clean_env,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -64,7 +64,7 @@ impl Server {
     fn status(&self, request: &str, body: &str) -> u16 {
         let mut status = 500;
         wait_until(request, || {
-            status = call(self.port, request, body, PATIENCE).map_or(500, |it| it.status);
+            status = call(self.port, request, body, TIMEOUT).map_or(500, |it| it.status);
             status < 500
         });
         status
@@ -85,13 +85,13 @@ impl Server {
         }
         assert_eq!(self.instances_in_dns(), 0);
         assert_eq!(self.bootstrap(), 403);
-        let refusal = call(self.port, "GET /v1/kv/k", "", PATIENCE).unwrap().body;
-        refusal.split('`').nth(1).expect(&refusal).into()
+        let rejection = call(self.port, "GET /v1/kv/k", "", TIMEOUT).unwrap().body;
+        rejection.split('`').nth(1).expect(&rejection).into()
     }
 
     /// Runs a command that prints a token, and checks that only the holder of that token may write.
     fn assert_grants_token(&self, line: &str) {
-        let token = output(without_our_words(Command::new("sh")), &["-c", line]).ok();
+        let token = output(with_clean_env(Command::new("sh")), &["-c", line]).ok();
         let token: Value = serde_json::from_str(&token).expect(&token);
         let secret = token["SecretID"].as_str().unwrap();
         assert_eq!(self.status(&format!("PUT /v1/kv/k?token={secret}"), ""), 200);
@@ -110,7 +110,7 @@ impl Server {
     }
 
     fn instances_in_dns(&self) -> u16 {
-        count_instances(self.dns, "web", PATIENCE).unwrap()
+        count_instances(self.dns, "web", TIMEOUT).unwrap()
     }
 
     fn run(&self, line: &str) -> Output {
@@ -166,11 +166,11 @@ fn concurrent_requests_store_deny_once() {
     assert_eq!(server.bootstrap(), 200);
     server.restart("--consul-config-dir=deny.hcl");
     let port = server.port;
-    let is_refused =
-        || call(port, "GET /v1/kv/k?stale", "", PATIENCE).is_some_and(|it| it.status == 403);
+    let is_rejected =
+        || call(port, "GET /v1/kv/k?stale", "", TIMEOUT).is_some_and(|it| it.status == 403);
     std::thread::scope(|scope| {
         for _ in 0..64 {
-            scope.spawn(|| wait_until("it is refused", is_refused));
+            scope.spawn(|| wait_until("it is refused", is_rejected));
         }
     });
     wait_until("it logs the change", || !server.changes_to_deny().is_empty());
@@ -228,10 +228,10 @@ fn a_restore_that_would_open_the_keyspace_is_rejected() {
     server.run("snapshot save deny.snap").ok();
 
     for file in ["without.snap", "allow.snap"] {
-        let refused = server.run(&format!("{restore} {file}"));
+        let rejected = server.run(&format!("{restore} {file}"));
         assert_eq!(server.status("PUT /v1/kv/k", ""), 403, "{file}");
         assert_eq!(server.bootstrap(), 403, "{file}");
-        assert!(refused.err.contains("--allow-weaker-acls"), "{refused:?}");
+        assert!(rejected.err.contains("--allow-weaker-acls"), "{rejected:?}");
     }
     server.run(&format!("{restore} deny.snap")).ok();
 
@@ -325,9 +325,9 @@ fn data_restored_without_acls_is_hidden_from_members_agents_and_blocking_queries
 
     let read = format!("GET /v1/kv/k?token={SECRET}");
     let hold = |port: &u16| {
-        let first = call(*port, &read, "", PATIENCE).unwrap();
+        let first = call(*port, &read, "", TIMEOUT).unwrap();
         let request = format!("{read}&index={}", first.header("x-consul-index").unwrap());
-        consul::send(&format!("127.0.0.1:{port}"), &request, "", PATIENCE).unwrap()
+        consul::send(&format!("127.0.0.1:{port}"), &request, "", TIMEOUT).unwrap()
     };
     let held: Vec<_> = ports.iter().map(hold).collect();
     restore_unchecked(&file, run);
@@ -335,7 +335,7 @@ fn data_restored_without_acls_is_hidden_from_members_agents_and_blocking_queries
         let response = Response::read(socket).unwrap();
         assert!(response.status >= 403, "{response:?}");
         wait_until("it names the remedy", || {
-            let response = call(port, "GET /v1/kv/k?stale", "", PATIENCE).unwrap();
+            let response = call(port, "GET /v1/kv/k?stale", "", TIMEOUT).unwrap();
             assert!(response.status >= 403, "{response:?}");
             response.body.contains("--unix-socket")
         });
@@ -366,8 +366,8 @@ fn restoring_acls_into_an_open_cluster_requires_confirmation() {
     server.run("snapshot save with.snap").ok();
     server.restart("");
     assert_eq!(server.status("GET /v1/kv/k", ""), 403);
-    let refused = server.run("recover keyspace consul --yes --from with.snap");
-    assert!(refused.err.contains("the cluster is open"), "{refused:?}");
+    let rejected = server.run("recover keyspace consul --yes --from with.snap");
+    assert!(rejected.err.contains("the cluster is open"), "{rejected:?}");
     wait_until("it warns", || {
         fs::read_to_string(server.dir.join("log")).unwrap().contains("but the cluster is open")
     });

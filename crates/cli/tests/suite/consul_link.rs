@@ -85,10 +85,10 @@ fn non_agent_commands_point_to_the_consul_binary() {
     write(&dir, "bad.hcl", "srever = true");
     assert_eq!(consul(&dir, "validate good.hcl").ok(), "Configuration is valid!\n");
     assert!(consul(&dir, "validate -quiet good.hcl bad.hcl").err.contains("bad.hcl:1"));
-    let refusal = consul(&dir, "kv get a");
+    let rejection = consul(&dir, "kv get a");
     assert!(
-        refusal.code == Some(4) && refusal.err.contains("`kv` with Consul's own"),
-        "{refusal:?}"
+        rejection.code == Some(4) && rejection.err.contains("`kv` with Consul's own"),
+        "{rejection:?}"
     );
 }
 
@@ -370,11 +370,14 @@ fn servers_and_clients_use_the_certificates_in_their_config_files() {
     let only_https = r#"ports { http = -1 https = 8501 }
         tls { https { ca_file = "ca.crt" cert_file = "s.crt" key_file = "s.key" verify_incoming = true } }"#;
     write(&dir, "https.hcl", only_https);
-    let refusal = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file https.hcl");
-    assert!(refusal.err.contains("not every port of this server would enforce it"), "{refusal:?}");
+    let rejection = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file https.hcl");
+    assert!(
+        rejection.err.contains("not every port of this server would enforce it"),
+        "{rejection:?}"
+    );
     write(&dir, "other.hcl", &tls("other"));
-    let refusal = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file other.hcl");
-    assert!(refusal.err.contains("a certificate for server.dc1.consul"), "{refusal:?}");
+    let rejection = consul(&dir, "agent -dev -bind 127.56.6.4 -config-file other.hcl");
+    assert!(rejection.err.contains("a certificate for server.dc1.consul"), "{rejection:?}");
 }
 
 #[test]
@@ -398,11 +401,14 @@ fn unsafe_configurations_are_rejected_with_a_hint() {
         ("agent -dev -join a".to_owned(), "a standalone cluster"),
         ("agent -data-dir d -join 127.56.7.1 -config-file down.hcl".to_owned(), "extend-cache"),
     ] {
-        let refusal = consul(&dir, &line);
-        assert!(refusal.code == Some(1) && refusal.err.contains(part), "{line}: {refusal:?}");
+        let rejection = consul(&dir, &line);
+        assert!(rejection.code == Some(1) && rejection.err.contains(part), "{line}: {rejection:?}");
     }
     assert!(!dir.join("d").exists());
     let line = "server --listen-consul-urls http://127.0.0.1:0 --consul-config-dir tls.hcl";
-    let refusal = output(called("trimaran", &dir), &words(line));
-    assert!(refusal.err.contains("not every port of this server would enforce it"), "{refusal:?}");
+    let rejection = output(called("trimaran", &dir), &words(line));
+    assert!(
+        rejection.err.contains("not every port of this server would enforce it"),
+        "{rejection:?}"
+    );
 }

@@ -3,7 +3,7 @@
 
 use crate::as_etcd::{called, words};
 use crate::consul_link::{Host, write};
-use crate::harness::{Output, PATIENCE, directory, output, ports, wait_until};
+use crate::harness::{Output, TIMEOUT, directory, output, ports, wait_until};
 use crate::tls::certs;
 use rustix::process::Signal;
 use simple_dns::rdata::RData;
@@ -37,7 +37,7 @@ fn resolve(at: &str, name: &str, kind: TYPE) -> Vec<ResourceRecord<'static>> {
         false,
     ));
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.send_to(&query.build_bytes_vec().unwrap(), at).unwrap();
     let mut bytes = [0; 512];
     let (length, from) = socket.recv_from(&mut bytes).unwrap();
@@ -154,8 +154,8 @@ fn a_startup_error_is_written_to_the_log_file() {
         assert!(last.contains("agent failed") && last.contains(reason), "{log} {failure:?}");
         fs::remove_file(dir.join("a.log")).unwrap();
     }
-    let refusal = consul(&dir, "agent -dev -bind 127.57.5.1 -log-file a.hcl/log");
-    assert!(refusal.err.contains("cannot log to a.hcl/log"), "{refusal:?}");
+    let rejection = consul(&dir, "agent -dev -bind 127.57.5.1 -log-file a.hcl/log");
+    assert!(rejection.err.contains("cannot log to a.hcl/log"), "{rejection:?}");
 }
 
 #[test]
@@ -241,8 +241,11 @@ fn members_reads_the_consul_tls_environment_variables() {
 
 #[test]
 fn the_consul_snapshot_error_suggests_the_trimaran_command() {
-    let refusal = consul(&directory("consul-snapshot"), "snapshot save a.snap");
-    assert!(refusal.code == Some(4) && refusal.err.contains("snapshot save FILE"), "{refusal:?}");
+    let rejection = consul(&directory("consul-snapshot"), "snapshot save a.snap");
+    assert!(
+        rejection.code == Some(4) && rejection.err.contains("snapshot save FILE"),
+        "{rejection:?}"
+    );
 }
 
 /// Regression test: over HTTP/2 the response to `HEAD` had a body, so the agent reset the stream,

@@ -120,8 +120,8 @@ fn with_acls_a_removed_server_stays_out_until_an_operator_adds_it_again() {
     let remove_peer = format!("operator raft remove-peer -address {}:8300", second.ip);
     for at in [&first, &agent] {
         for line in [&force_leave, &remove_peer] {
-            let refusal = consul(at, &other, line);
-            assert!(refusal.err.contains("403"), "{line}: {refusal:?}");
+            let rejection = consul(at, &other, line);
+            assert!(rejection.err.contains("403"), "{line}: {rejection:?}");
         }
     }
     assert!(consul(&first, &operator, &force_leave).err.contains("is still alive"));
@@ -189,8 +189,8 @@ fn a_server_does_not_leave_right_after_another_server_hangs() {
     let [mut first, second, _third] = [1, 2, 3].map(|it| site.start(it));
     wait_for_voters(&first, 3);
     send(second.process.pid(), Signal::STOP);
-    let refusal = first.call("PUT /v1/agent/leave", "").unwrap();
-    assert!(refusal.body.contains("no quorum"), "{}: {}", refusal.status, refusal.body);
+    let rejection = first.call("PUT /v1/agent/leave", "").unwrap();
+    assert!(rejection.body.contains("no quorum"), "{}: {}", rejection.status, rejection.body);
     first.wait_for_status("PUT /v1/kv/k", 200);
     send(second.process.pid(), Signal::CONT);
     first.wait_for_status("PUT /v1/agent/leave", 200);

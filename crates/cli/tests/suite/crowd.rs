@@ -1,7 +1,7 @@
 //! Tests a real server with very many connections, and with ports and directories that are already
 //! in use.
 
-use crate::harness::{PATIENCE, Running, command, directory, port, text, wait_until};
+use crate::harness::{Running, TIMEOUT, command, directory, port, text, wait_until};
 use client::Client;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read, Write};
@@ -48,7 +48,7 @@ impl Server {
         let mut server = match descriptors {
             None => command(),
             Some(count) => {
-                let mut shell = crate::harness::without_our_words(Command::new("sh"));
+                let mut shell = crate::harness::with_clean_env(Command::new("sh"));
                 shell.args(["-c", &format!("ulimit -n {count}; exec \"$0\" \"$@\"")]);
                 shell.arg(env!("CARGO_BIN_EXE_trimaran"));
                 shell
@@ -67,7 +67,7 @@ impl Server {
 
     fn client(&self) -> Client {
         Client::builder([format!("127.0.0.1:{}", self.port)])
-            .timeout(PATIENCE)
+            .timeout(TIMEOUT)
             .build()
             .expect("an endpoint")
     }
@@ -75,7 +75,7 @@ impl Server {
     /// Opens an HTTP/2 connection and leaves it idle. Returns `None` if the server closed it.
     fn idle(&self) -> Option<TcpStream> {
         let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).ok()?;
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         socket.write_all(HELLO).ok()?;
         let mut first = [0; 9];
         match socket.read_exact(&mut first) {
@@ -149,7 +149,7 @@ fn ten_thousand_idle_connections_do_not_block_writes() {
 }
 
 /// Runs a server that is expected to refuse to start, and returns its error output.
-fn refusal(words: &[String]) -> String {
+fn rejection(words: &[String]) -> String {
     let mut second = command();
     let output = second.args(words).stdin(Stdio::null()).output().expect("the program runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -162,11 +162,11 @@ fn second_server_reports_a_port_or_data_directory_in_use() {
     let runtime = Runtime::new().expect("a runtime");
     let mut server = Server::up("crowd-taken", None);
     let dir = directory("crowd-taken-other");
-    let output = refusal(&words(&dir, server.port));
+    let output = rejection(&words(&dir, server.port));
     let address = format!("127.0.0.1:{}", server.port);
     assert!(output.contains(&address) && output.contains("Address already in use"), "{output}");
     let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("crowd-taken");
-    let output = refusal(&words(&dir, port()));
+    let output = rejection(&words(&dir, port()));
     assert!(output.contains("in use by another process"), "{output}");
     put(&runtime, &server.client(), "kept");
     server.running.child.kill().expect("it is a child");

@@ -115,14 +115,14 @@ fn each_protocol_reports_why_its_leader_changed() {
         };
         let settle =
             || view_when(&page, "it is healthy", |view| view["health"]["state"] == "healthy");
-        for (fault, cause, remedy) in
+        for (fault, cause, hint) in
             [("kill", "disconnected", "start"), ("pause", "silent", "resume")]
         {
             settle();
             let leader = cluster.leader().name;
             assert_eq!(call(&page, "dev", None, json!([fault, leader])).1["is_done"], true);
             shows(cause, &leader);
-            cluster.dev(&[remedy, &leader]).ok();
+            cluster.dev(&[hint, &leader]).ok();
         }
         let view = settle();
         let leader = cluster.leader();
@@ -239,7 +239,7 @@ fn ui_flag_makes_the_dashboard_read_only_or_disables_it() {
         if mode == "read-only" {
             assert_eq!(call(&page_of(&cluster).0, "dev", None, json!(["load", "on"])).0, 403);
         }
-        let refused = run(&["server", "--data-dir", text(&cluster.dir), "--ui", "sometimes"]);
-        assert!(refused.err.contains("expected on, read-only or off"), "{refused:?}");
+        let rejected = run(&["server", "--data-dir", text(&cluster.dir), "--ui", "sometimes"]);
+        assert!(rejected.err.contains("expected on, read-only or off"), "{rejected:?}");
     }
 }

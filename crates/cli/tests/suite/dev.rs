@@ -1,7 +1,7 @@
 //! Tests that `dev` starts real processes, injects faults, and cleans up afterwards.
 
 use crate::harness::{
-    Cluster, PATIENCE, Running, command, consul, directory, lives, run, send, text, wait_until,
+    Cluster, Running, TIMEOUT, command, consul, directory, lives, run, send, text, wait_until,
 };
 use rustix::process::Signal;
 use std::net::TcpListener;
@@ -113,8 +113,8 @@ fn a_rejected_protocol_leaves_the_cluster_startable() {
     let cluster = Cluster::up_with("dev-protocol", 1, &["--protocol", "raft"]);
     cluster.dev(&["stop"]).ok();
     for flag in ["--protocol=zab", "--with=protocol=paxos"] {
-        let refused = cluster.dev(&["-d", flag]);
-        assert!(refused.err.contains("contains a cluster that uses raft"), "{refused:?}");
+        let rejected = cluster.dev(&["-d", flag]);
+        assert!(rejected.err.contains("contains a cluster that uses raft"), "{rejected:?}");
     }
     assert!(cluster.dev(&["-d"]).ok().contains("raft"));
 }
@@ -173,7 +173,7 @@ fn data_is_kept_between_runs_and_deleted_only_on_request() {
     let output = run(&["get", "kept", "--endpoints", &endpoint]).ok();
     assert_eq!(output, "kept\nyes\n");
     let port = cluster.ports("consul")[0];
-    let added = consul::call(port, "PUT /v1/agent/service/register", r#"{"Name":"web"}"#, PATIENCE);
+    let added = consul::call(port, "PUT /v1/agent/service/register", r#"{"Name":"web"}"#, TIMEOUT);
     assert_eq!(added.map(|it| it.status), Some(200));
     cluster.dev(&["stop"]).ok();
     std::fs::write(cluster.dir.join("mine"), "not dev's").expect("a file");
@@ -238,7 +238,7 @@ fn foreground(name: &str) -> (Running, Cluster) {
 fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
     let (mut dev, cluster) = foreground("dev-foreground");
     let pids = cluster.pids();
-    for (line, answer) in [
+    for (line, response) in [
         ("put greeting 'hello world'", "OK"),
         ("get greeting", "hello world"),
         ("list", "n3"),
@@ -251,7 +251,7 @@ fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
         ("help", "recover, bench, ctl"),
     ] {
         dev.tell(line);
-        dev.until(answer);
+        dev.until(response);
     }
     let pids: Vec<i32> = pids.into_iter().chain(cluster.pids()).collect();
     drop(dev.child.stdin.take());

@@ -37,8 +37,8 @@ fn a_node_and_dev_remove_only_their_own_files() {
     files.extend(plant(&cluster.dir, &["certs/web.key", "n2.log"]));
     let leftover =
         plant(&data, &["member/snap/db/.node.id.new", "member/snap/db/.wal-0.floor.new"]);
-    let refused = cluster.dev(&["-d", "--ports", "auto", "-n", "2"]);
-    assert!(refused.code == Some(1) && refused.err.contains("n2.log"), "{refused:?}");
+    let rejected = cluster.dev(&["-d", "--ports", "auto", "-n", "2"]);
+    assert!(rejected.code == Some(1) && rejected.err.contains("n2.log"), "{rejected:?}");
     cluster.dev(&["-d", "--ports", "auto", "-n", "1"]).ok();
     assert_kept(&files);
     assert!(leftover.iter().all(|file| !file.exists()));
@@ -132,10 +132,10 @@ fn scripts_written_for_the_etcd_data_directory_work_or_fail_visibly() {
             Command::new("sh").args(["-ec", line]).current_dir(&dir).output().expect("it runs");
         done.status.success()
     };
-    let refusal = |flags: &str| {
-        let refused = output(called("etcd", &dir), &words(flags));
-        assert_eq!(refused.code, Some(1), "{refused:?}");
-        refused.err
+    let rejection = |flags: &str| {
+        let rejected = output(called("etcd", &dir), &words(flags));
+        assert_eq!(rejected.code, Some(1), "{rejected:?}");
+        rejected.err
     };
     let start = || {
         let (node, log) = etcd(&dir, "a", flags);
@@ -158,10 +158,10 @@ fn scripts_written_for_the_etcd_data_directory_work_or_fail_visibly() {
         ("rm -r D; cp -a kept/member/snap/db D", "data files are at the top level"),
     ] {
         assert!(shell(script), "{script}");
-        assert!(refusal(flags).contains(expected), "{script}");
+        assert!(rejection(flags).contains(expected), "{script}");
         assert!(shell("rm -r D; cp -a kept D"));
     }
-    assert!(refusal("--data-dir D/member").contains("inside another data directory"));
+    assert!(rejection("--data-dir D/member").contains("inside another data directory"));
     output(called("etcdutl", &dir), &words("snapshot restore s.db --data-dir r")).ok();
     for (script, expected) in [
         ("rm -rf D/member; mv r/member D/", "k\nsaved\n"),

@@ -49,7 +49,7 @@ fn assert_both_accept(dir: &Path, line: &str) {
     assert_eq!(start(dir, line), Ok(()), "{line}");
 }
 
-fn assert_both_refuse(dir: &Path, line: &str, cause: &str) {
+fn assert_both_reject(dir: &Path, line: &str, cause: &str) {
     let found = dry_run(dir, line);
     assert!(found.code == Some(5) && found.out.contains(cause), "{line}: {found:?}");
     let printed = start(dir, line).expect_err(line);
@@ -124,13 +124,13 @@ fn the_dry_run_rejects_whatever_a_real_start_rejects() {
         ["--audit-log data/absent/log", "the audit log"],
         ["--audit-log zk", "the audit log"],
     ] {
-        assert_both_refuse(&dir, &format!("etcd {NODE} {flags}"), cause);
+        assert_both_reject(&dir, &format!("etcd {NODE} {flags}"), cause);
         assert!(!dir.join("data").exists(), "{flags}: the start has left a directory");
     }
-    assert_other_programs_refuse(&dir);
+    assert_other_programs_reject(&dir);
 }
 
-fn assert_other_programs_refuse(dir: &Path) {
+fn assert_other_programs_reject(dir: &Path) {
     for [line, cause] in [
         ["etcd grpc-proxy start", "trimaran proxy"],
         ["java org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg", "version-2"],
@@ -151,7 +151,7 @@ fn assert_other_programs_refuse(dir: &Path) {
         ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy's own address"],
         ["trimaran proxy --log-level loud", "--log-level"],
     ] {
-        assert_both_refuse(dir, line, cause);
+        assert_both_reject(dir, line, cause);
     }
 }
 
@@ -180,8 +180,8 @@ fn the_dry_run_accepts_whatever_a_real_start_accepts() {
     let alone = "--data-dir alone/trimaran --zookeeper-config alone.cfg";
     assert_both_accept(&dir, &format!("trimaran server {NODE} {alone}"));
     // These flags conflict with the data directories created above.
-    assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was created for raft");
-    assert_both_refuse(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");
+    assert_both_reject(&dir, &format!("etcd {NODE} --protocol zab"), "was created for raft");
+    assert_both_reject(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");
 }
 
 /// Regression test: all words before the first flag were skipped, so any command line passed.

@@ -2,7 +2,7 @@
 
 use crate::harness::http::page;
 use crate::harness::proxy::proxy;
-use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
+use crate::harness::{Cluster, Output, Running, TIMEOUT, command, run, text, wait_until};
 use client::wire::{AuthUserChangePasswordRequest, WatchCreateRequest};
 use client::{Client, Code, Error, Event, ShardWatch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ fn call(endpoints: &[String], line: &str) -> Output {
 }
 
 fn client(endpoints: &[String], keyspace: &str) -> Client {
-    Client::builder(endpoints).keyspace(keyspace).timeout(PATIENCE).build().expect("a client")
+    Client::builder(endpoints).keyspace(keyspace).timeout(TIMEOUT).build().expect("a client")
 }
 
 /// Writes the keys `k0` to `k39`.
@@ -33,7 +33,7 @@ async fn changes(watch: &mut ShardWatch, count: usize) -> BTreeMap<String, Strin
     let mut newest = BTreeMap::new();
     let mut seen = 0;
     while seen < count {
-        let next = timeout(PATIENCE, watch.next()).await.expect("a change").expect("no error");
+        let next = timeout(TIMEOUT, watch.next()).await.expect("a change").expect("no error");
         for event in next.events {
             let entry = event.entry();
             let text = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
@@ -85,14 +85,14 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
         cluster.dev(&["start", "n1"]).ok();
         let mut lost = open(&orders).await.expect("it opens");
         call(&all, "keyspace remove orders --yes").ok();
-        let end = timeout(PATIENCE, lost.next()).await.expect("it ends");
+        let end = timeout(TIMEOUT, lost.next()).await.expect("it ends");
         assert!(matches!(end, Err(Error::Rejected { .. })), "{end:?}");
         wait_until("the name is free", || {
             call(&all, "keyspace create orders --shards 8").code == Some(0)
         });
         for name in ["orders", "carts", "default"] {
-            let refused = open(&client(&all, name)).resume(token()).await;
-            assert!(matches!(refused, Err(Error::BadWatchToken { .. })), "{name}: {refused:?}");
+            let rejected = open(&client(&all, name)).resume(token()).await;
+            assert!(matches!(rejected, Err(Error::BadWatchToken { .. })), "{name}: {rejected:?}");
         }
     });
 }
@@ -167,7 +167,7 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     wait_until("the watch has a position", || file.exists());
     drop(first);
     runtime.block_on(async {
-        let ann = Client::builder(&all).keyspace("orders").user("ann", "pw").timeout(PATIENCE);
+        let ann = Client::builder(&all).keyspace("orders").user("ann", "pw").timeout(TIMEOUT);
         let ann = ann.build().expect("a client");
         write(&ann, "v").await;
         let done = ann.delete("k").prefix().each_shard().await.expect("it is sent");
@@ -189,7 +189,7 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     // A password change invalidates the token of all streams at once. The client must not log in
     // separately for each stream.
     runtime.block_on(async {
-        let root = Client::builder(&all).keyspace("orders").user("root", "pw").timeout(PATIENCE);
+        let root = Client::builder(&all).keyspace("orders").user("root", "pw").timeout(TIMEOUT);
         let root = root.build().expect("a client");
         let name = "ann".to_owned();
         let password = "pw".to_owned();

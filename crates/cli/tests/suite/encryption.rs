@@ -2,7 +2,7 @@
 
 use crate::harness::agent::Agent;
 use crate::harness::{
-    Cluster, Output, PATIENCE, Running, command, consul, directory, port, run, send, text,
+    Cluster, Output, Running, TIMEOUT, command, consul, directory, port, run, send, text,
     wait_until, zookeeper,
 };
 use crate::scenes::{block_on, connect};
@@ -89,7 +89,7 @@ fn restart(cluster: &Cluster, key: &KeyFile) {
 }
 
 fn consul_call(cluster: &Cluster, request: &str, body: &str) -> String {
-    let response = consul::call(cluster.ports("consul")[0], request, body, PATIENCE).unwrap();
+    let response = consul::call(cluster.ports("consul")[0], request, body, TIMEOUT).unwrap();
     assert_eq!(response.status, 200, "{response:?}");
     response.body
 }
@@ -200,13 +200,13 @@ fn restoring_an_encrypted_cluster_requires_a_key_or_explicit_confirmation() {
         at(&cluster, &["snapshot", "save", text(&backup), "--format", format]).ok();
         let restore =
             |words: &[&str]| run(&[words, &[text(&backup), "--data-dir", text(&data)]].concat());
-        for refused in [
+        for rejected in [
             restore(&["recover", "cluster", "--bump-revision=0"]),
             restore(&["snapshot", "import"]),
         ] {
             assert!(
-                refused.code == Some(1) && refused.err.contains("--allow-plaintext"),
-                "{refused:?}"
+                rejected.code == Some(1) && rejected.err.contains("--allow-plaintext"),
+                "{rejected:?}"
             );
         }
         restore(&["recover", "cluster", "--bump-revision=0", &key.flag()]).ok();
@@ -281,7 +281,7 @@ fn an_agent_encrypts_its_registrations() {
 
     let before = checksums(&agent.path("data"));
     agent.add_flags(&[KeyFile::new("encrypted-agent-other").flag()]);
-    assert!(agent.refusal().contains("but the given key is"));
+    assert!(agent.rejection().contains("but the given key is"));
     assert_eq!(checksums(&agent.path("data")), before);
     agent.add_flags(&[key.flag()]);
     key.prepend();

@@ -2,7 +2,7 @@
 
 use crate::harness::zookeeper::{Client, NO_AUTH, string, word};
 use crate::harness::{Running, directory, port, run, wait_until};
-use crate::startup::remedies::find_command;
+use crate::startup::hints::find_command;
 use crate::tls::logged;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -141,8 +141,8 @@ fn unsupported_commands_are_rejected_by_name() {
         ("etcdutl", "migrate --data-dir a --target-version 3.6"),
         ("etcdutl", "hashkv a.db"),
     ] {
-        let refused = tool(name, &dir, line);
+        let rejected = tool(name, &dir, line);
         let text = format!("`{}` is not supported", words(line)[0]);
-        assert!(refused.code == Some(4) && refused.err.contains(&text), "{refused:?}");
+        assert!(rejected.code == Some(4) && rejected.err.contains(&text), "{rejected:?}");
     }
 }

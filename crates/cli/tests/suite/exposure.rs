@@ -150,8 +150,8 @@ fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_forward_its_rejections() 
     let large = format!("put k {}", "v".repeat(50_000));
     for at in [&server.at, &proxied] {
         for line in ["get k", "put k v", &large, "watch k", "ctl lease grant 9", "defrag"] {
-            let refused = as_stranger(at, line);
-            assert!(refused.err.contains("the cluster is closed"), "{line:.20}: {refused:?}");
+            let rejected = as_stranger(at, line);
+            assert!(rejected.err.contains("the cluster is closed"), "{line:.20}: {rejected:?}");
         }
         as_stranger(at, "ctl member list").ok();
         as_stranger(at, "ctl endpoint health").ok();

@@ -4,7 +4,7 @@
 //! Set `TRIMARAN_SOAK_TIMES=20` to repeat the test 20 times on one cluster. The one-second limit on
 //! the outage is only enforced in that mode, because other tests can slow down the machine.
 
-use crate::harness::{Cluster, Node, PATIENCE, send, wait_until};
+use crate::harness::{Cluster, Node, TIMEOUT, send, wait_until};
 use client::Client;
 use client::mvccpb::KeyValue;
 use client::wire::{PutRequest, RangeRequest};
@@ -25,8 +25,8 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 #[test]
 #[ignore = "long"]
 fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
-    let asked = std::env::var("TRIMARAN_SOAK_TIMES").ok();
-    let rounds: usize = asked.as_ref().map_or(1, |times| times.parse().expect("a number"));
+    let requested = std::env::var("TRIMARAN_SOAK_TIMES").ok();
+    let rounds: usize = requested.as_ref().map_or(1, |times| times.parse().expect("a number"));
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("failover", 3);
     let mut acknowledged = BTreeMap::new();
@@ -37,7 +37,7 @@ fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
             gap.as_millis(),
             acknowledged.len()
         );
-        assert!(asked.is_none() || gap <= GAP_MAX, "round {round}: {gap:?} is too long");
+        assert!(requested.is_none() || gap <= GAP_MAX, "round {round}: {gap:?} is too long");
     }
 }
 
@@ -82,7 +82,7 @@ fn one_round(
 
 /// Reads all keys from one node. A serializable read uses only that node's local state.
 async fn everything(node: &Node, serializable: bool) -> Result<Acknowledged, client::Error> {
-    let client = Client::builder([&node.endpoint]).timeout(PATIENCE).build()?.plain();
+    let client = Client::builder([&node.endpoint]).timeout(TIMEOUT).build()?.plain();
     let key = b"w".to_vec().into();
     let range_end = b"x".to_vec().into();
     let request = RangeRequest { key, range_end, serializable, ..RangeRequest::default() };

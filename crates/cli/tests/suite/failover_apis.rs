@@ -1,6 +1,6 @@
 //! Tests leader failover with ZooKeeper and Consul clients. `failover` covers the etcd API.
 
-use crate::harness::{Cluster, PATIENCE, consul, run, send, wait_until, zookeeper};
+use crate::harness::{Cluster, TIMEOUT, consul, run, send, wait_until, zookeeper};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ fn a_zookeeper_session_and_its_znodes_survive_a_killed_leader() {
 fn served(port: u16, request: &str, body: &str) -> Value {
     let mut response = None;
     wait_until(request, || {
-        response = consul::call(port, request, body, PATIENCE).filter(|it| it.status != 500);
+        response = consul::call(port, request, body, TIMEOUT).filter(|it| it.status != 500);
         response.is_some()
     });
     response.unwrap().json()

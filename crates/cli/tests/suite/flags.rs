@@ -110,11 +110,11 @@ fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
     wait_until("it is ready or gives up", || {
         output().contains("ready to serve client requests") || !lives(server.pid())
     });
-    let answer = run(&[&["--endpoints", &format!("127.0.0.1:{port}")], words].concat());
-    assert!(answer.code == Some(0), "{more:?}: {answer:?}\n{}", output());
+    let response = run(&[&["--endpoints", &format!("127.0.0.1:{port}")], words].concat());
+    assert!(response.code == Some(0), "{more:?}: {response:?}\n{}", output());
     send(server.pid(), Signal::TERM);
     server.wait();
-    answer
+    response
 }
 
 /// Regression test: the node refused to start and suggested a different data directory. Adding a
@@ -167,7 +167,7 @@ fn an_empty_or_invalid_security_setting_prevents_startup() {
     write(&dir, "jaas", r#"Server { a.Module required user_super=""; };"#);
     write(&dir, "zoo.cfg", "dataDir=.\nclientPort=1\nsslQuorum=yes");
     // The data directory is unusable, so the process exits even if it wrongly accepts its settings.
-    let refuses = |line: &str, variable: &str| {
+    let rejects = |line: &str, variable: &str| {
         let mut program = command();
         program.current_dir(&dir).env(variable, "");
         let error =
@@ -182,32 +182,32 @@ fn an_empty_or_invalid_security_setting_prevents_startup() {
     let others = "--peer-cert-allowed-cn=, --config-file=key.yml --config-file=root.yml --consul-config-dir=acl.hcl \
                   --zookeeper-sasl-users=jaas --zookeeper-config=zoo.cfg";
     flags.extend(others.split(' ').map(String::from));
-    flags.retain(|flag| !refuses(&format!("{with_tls} {flag}"), "UNRELATED"));
+    flags.retain(|flag| !rejects(&format!("{with_tls} {flag}"), "UNRELATED"));
     let mut variables: Vec<String> = names
         .split(' ')
         .map(|it| it.replace('-', "_").to_uppercase())
         .flat_map(|it| [format!("TRIMARAN_{it}"), format!("ETCD_{it}")])
         .collect();
-    variables.retain(|variable| !refuses(with_tls, variable));
+    variables.retain(|variable| !rejects(with_tls, variable));
     let mut commands = vec!["agent --join=127.0.0.1:1", "recover cluster --bump-revision=0 jaas"];
-    commands.retain(|line| !refuses(line, "TRIMARAN_ENCRYPTION_KEY_FILE"));
+    commands.retain(|line| !rejects(line, "TRIMARAN_ENCRYPTION_KEY_FILE"));
     assert_eq!((flags, variables, commands), (vec![], vec![], vec![]), "these are accepted");
 
-    assert!(refuses("server --auto-tls", "ETCD_TRUSTED_CA_FILE"));
-    assert!(!refuses("server", "ETCD_TRUSTED_CA_FILE"), "the port has no TLS");
-    assert!(!refuses("server --audit-log=-", "TRIMARAN_AUDIT_LOG"), "the flag has a value");
+    assert!(rejects("server --auto-tls", "ETCD_TRUSTED_CA_FILE"));
+    assert!(!rejects("server", "ETCD_TRUSTED_CA_FILE"), "the port has no TLS");
+    assert!(!rejects("server --audit-log=-", "TRIMARAN_AUDIT_LOG"), "the flag has a value");
     let with_acls = "server --listen-consul-urls=http://127.0.0.1:0 --consul-config-dir=acl.hcl";
     write(&dir, "acl.hcl", "acl { enabled = true }");
-    assert!(refuses(&format!("{with_acls} --consul-acl-default-policy="), "UNRELATED"));
-    assert!(refuses(with_acls, "TRIMARAN_CONSUL_ACL_DEFAULT_POLICY"));
+    assert!(rejects(&format!("{with_acls} --consul-acl-default-policy="), "UNRELATED"));
+    assert!(rejects(with_acls, "TRIMARAN_CONSUL_ACL_DEFAULT_POLICY"));
     for (key, enabled) in [("initial_management", true), ("master", true), ("master", false)] {
         write(
             &dir,
             "acl.hcl",
             &format!(r#"acl {{ enabled = {enabled} tokens {{ {key} = "" }} }}"#),
         );
-        assert_eq!(refuses(with_acls, "UNRELATED"), enabled, "{key}");
-        assert!(!refuses("agent --join=127.0.0.1:1 --config-dir=acl.hcl", "UNRELATED"));
+        assert_eq!(rejects(with_acls, "UNRELATED"), enabled, "{key}");
+        assert!(!rejects("agent --join=127.0.0.1:1 --config-dir=acl.hcl", "UNRELATED"));
     }
 }
 
@@ -216,16 +216,16 @@ fn an_empty_or_invalid_security_setting_prevents_startup() {
 #[test]
 fn an_empty_security_setting_in_a_config_file_is_rejected() {
     let dir = directory("flags-empty-keys");
-    let refuses = |flag: &str, text: String| {
+    let rejects = |flag: &str, text: String| {
         write(&dir, "file", &text);
         let mut program = command();
         program.current_dir(&dir);
         crate::harness::output(program, &["server", flag, "file"]).err.contains("cannot be empty")
     };
     let zoo_cfg =
-        |line| refuses("--zookeeper-config", format!("dataDir=/dev/null/x\nclientPort=0\n{line}"));
+        |line| rejects("--zookeeper-config", format!("dataDir=/dev/null/x\nclientPort=0\n{line}"));
     let yaml = |line| {
-        refuses(
+        rejects(
             "--config-file",
             format!("data-dir: /dev/null/x\npeer-transport-security:\n {line}"),
         )

@@ -99,8 +99,8 @@ fn a_release_0_1_directory_is_rejected_unchanged_and_its_backup_is_readable() {
     fs::create_dir_all(&dir).unwrap();
     let data = dir.join("data");
     copy(&folder.join("data"), &data);
-    let refused = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
-    assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
+    let rejected = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
+    assert!(rejected.code == Some(1) && rejected.err.contains("upgrade finish"), "{rejected:?}");
     let diff =
         Command::new("diff").args(["-r", "-x.lock"]).args([folder.join("data"), data]).output();
     Output::from(diff.expect("diff runs")).ok();

@@ -3,7 +3,7 @@
 use crate::harness::consul::{Response, send};
 use crate::harness::http::Request;
 use crate::harness::{
-    Output, PATIENCE, Running, command, directory, output, ports, text, wait_until,
+    Output, Running, TIMEOUT, command, directory, output, ports, text, wait_until,
 };
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ impl Site {
     fn put(&self, path: &str, body: &str) -> Value {
         let mut last = None;
         wait_until(path, || {
-            let socket = send(&self.at, &format!("PUT /v1/{path}"), body, PATIENCE);
+            let socket = send(&self.at, &format!("PUT /v1/{path}"), body, TIMEOUT);
             last.insert(socket.and_then(Response::read).expect("a response")).status != 500
         });
         last.expect("it was served").json()
@@ -74,8 +74,8 @@ impl Site {
 fn run_at(endpoints: &str, token: &str, line: &str) -> Output {
     let mut program = command();
     program.env("CONSUL_HTTP_TOKEN", token);
-    let patient = ["--endpoints", endpoints, "--dial-timeout=60s", "--command-timeout=60s"];
-    output(program, &Vec::from_iter(patient.into_iter().chain(line.split(' '))))
+    let long_timeout = ["--endpoints", endpoints, "--dial-timeout=60s", "--command-timeout=60s"];
+    output(program, &Vec::from_iter(long_timeout.into_iter().chain(line.split(' '))))
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn deregister_contacts_or_names_the_agent_that_owns_the_instance() {
     run_at(&at, "", "service register web --port 80").ok();
     wait_until("it is in the catalog", || site.run("service show web").out.contains("h1"));
 
-    let refused = site.run("service deregister web --node h1");
-    assert!(refused.err.contains(r#"belongs to the agent of "h1" at 127.0.0.1"#), "{refused:?}");
+    let rejected = site.run("service deregister web --node h1");
+    assert!(rejected.err.contains(r#"belongs to the agent of "h1" at 127.0.0.1"#), "{rejected:?}");
     assert!(site.run("service deregister web").err.contains(r#""n1" has no instance"#));
     assert!(site.run("service show web").ok().contains("h1"));
     run_at(&format!("{},{at}", site.at), "", "service deregister web --node H1").ok();

@@ -11,7 +11,7 @@ use std::process::Stdio;
 
 /// Bootstraps a single-node cluster and stores `name` under the key `k` in both APIs. Clusters that
 /// advertise the same `peer` port get the same IDs.
-fn found(name: &str, client: u16, peer: u16) -> Running {
+fn bootstrap(name: &str, client: u16, peer: u16) -> Running {
     let [listen, consul] = ports();
     let mut server = command();
     server.args(["server", "--data-dir", text(&directory(name))]).stderr(Stdio::null());
@@ -38,7 +38,7 @@ fn found(name: &str, client: u16, peer: u16) -> Running {
 fn a_second_bootstrap_is_reported_and_gets_requests_only_after_the_first_cluster_stops() {
     let [one, other, peer] = ports();
     let both = format!("127.0.0.1:{one},127.0.0.1:{other}");
-    let mut first = found("identity-first", one, peer);
+    let mut first = bootstrap("identity-first", one, peer);
     let (_proxy, url) = proxy(&[format!("--endpoints={both}"), "--policy=round-robin".into()]);
     let mut agent = Agent::up("identity-agent", &both);
     let are_served_by = |agent: &Agent, name: &str| {
@@ -48,7 +48,7 @@ fn a_second_bootstrap_is_reported_and_gets_requests_only_after_the_first_cluster
     assert!(are_served_by(&agent, "identity-first"));
     wait_until("the agent has saved its servers", || agent.path("data/learned").exists());
 
-    let _second = found("identity-second", other, peer);
+    let _second = bootstrap("identity-second", other, peer);
     // Restart several times, because an agent picks its first server address at random.
     for _ in 0..4 {
         agent.stop(Signal::KILL);
@@ -73,7 +73,7 @@ fn a_second_bootstrap_is_reported_and_gets_requests_only_after_the_first_cluster
 fn a_wiped_server_without_an_identity_gets_no_requests() {
     let [client, peer, absent] = ports();
     let at = format!("127.0.0.1:{client}");
-    let first = found("identity-kept", client, peer);
+    let first = bootstrap("identity-kept", client, peer);
     let (_proxy, url) = proxy(&[format!("--endpoints={at}")]);
     let responds = |at: &str| {
         run(&["--endpoints", at, "--command-timeout=2s", "ctl", "endpoint", "status"]).code
@@ -96,6 +96,6 @@ fn a_wiped_server_without_an_identity_gets_no_requests() {
         "--name n --listen-peer-urls {own} --initial-advertise-peer-urls {own} \
          --initial-cluster n={own},m=http://127.0.0.1:{absent}"
     );
-    let _emptied = start(&directory("identity-emptied"), &flags);
+    let _wiped = start(&directory("identity-emptied"), &flags);
     assert!(!responds(&url));
 }

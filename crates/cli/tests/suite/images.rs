@@ -117,8 +117,8 @@ fn member_add_is_rejected_if_the_running_members_would_not_form_a_quorum() {
     };
     drop(third);
     site.until_connected(0, 1.0);
-    let refused = add(0, 1, "");
-    assert!(refused.err.contains("etcdserver: unhealthy cluster"), "{refused:?}");
+    let rejected = add(0, 1, "");
+    assert!(rejected.err.contains("etcdserver: unhealthy cluster"), "{rejected:?}");
     assert_eq!(site.ctl(0, "member list").ok().lines().count(), 3);
     add(0, 1, "--learner").ok();
     // Without maintenance mode, the fourth member would replace the third.
@@ -143,8 +143,8 @@ fn member_add_is_rejected_while_too_few_members_have_started() {
     let (_node, log) = etcd(&site.dir, "n0", &urls);
     logged(&log, "ready to serve client requests");
     site.ctl(0, "member add b --peer-urls http://127.0.0.1:1").ok();
-    let refused = site.ctl(0, "member add c --peer-urls http://127.0.0.1:2");
-    assert!(refused.err.contains("not enough started members"), "{refused:?}");
+    let rejected = site.ctl(0, "member add c --peer-urls http://127.0.0.1:2");
+    assert!(rejected.err.contains("not enough started members"), "{rejected:?}");
 }
 
 #[test]

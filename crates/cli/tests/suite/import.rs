@@ -91,9 +91,9 @@ fn a_damaged_snapshot_is_rejected_and_leaves_no_files() {
         (&SNAPSHOT[..8192], "--skip-hash-check"),
         (b"text", ""),
     ] {
-        let refused = import(bytes, flags);
-        assert_eq!(refused.code, Some(1), "{refused:?}");
-        assert!(!dir.join("default.trimaran").exists(), "{refused:?}");
+        let rejected = import(bytes, flags);
+        assert_eq!(rejected.code, Some(1), "{rejected:?}");
+        assert!(!dir.join("default.trimaran").exists(), "{rejected:?}");
     }
     assert!(import(without_hash, "--skip-hash-check").ok().contains("revision 6 with 2 keys"));
 }

@@ -59,12 +59,12 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
         ("compaction 1", "use a keyspace with a single shard"),
         (&format!("snapshot save {}", text(&dir.join("file"))), "trimaran snapshot save"),
     ] {
-        let refused = theirs(&orders, line);
-        assert!(refused.err.contains(error), "{line}: {refused:?}");
+        let rejected = theirs(&orders, line);
+        assert!(rejected.err.contains(error), "{line}: {rejected:?}");
     }
     for other in ["default", "carts"] {
-        let refused = ours(&orders, &format!("--keyspace {other} get k"));
-        assert!(refused.err.contains("this port serves one keyspace"), "{refused:?}");
+        let rejected = ours(&orders, &format!("--keyspace {other} get k"));
+        assert!(rejected.err.contains("this port serves one keyspace"), "{rejected:?}");
     }
 
     // `--cluster` gets its endpoints from the member list, like clients with endpoint auto-sync.

@@ -1,6 +1,6 @@
 //! Tests the client library against real clusters.
 
-use crate::harness::{Cluster, PATIENCE};
+use crate::harness::{Cluster, TIMEOUT};
 use crate::scenes::{self, block_on, connect};
 use client::own::CreateKeyspaceRequest;
 use client::wire::AuthUserAddRequest;
@@ -22,7 +22,7 @@ fn client_calls_work_and_lock_and_watch_survive_a_failover() {
     block_on(async {
         // List the leader first, so that the watch is opened on it.
         let client = connect(&format!("{},{endpoints}", leader.endpoint));
-        let lock = client.lock("failover").ttl(PATIENCE).await?;
+        let lock = client.lock("failover").ttl(TIMEOUT).await?;
         let mut watch = client.watch("f").await?;
         client.put("f", "before").await?;
         cluster.dev(&["kill", &leader.name]).ok();
@@ -37,7 +37,7 @@ fn client_calls_work_and_lock_and_watch_survive_a_failover() {
 fn the_builder_sets_tls_user_keyspace_and_consistency() {
     let cluster = Cluster::up_with("library-secure", 1, &["--secure"]);
     let file = |name| cluster.dir.join("certs").join(name);
-    let builder = Client::builder(cluster.endpoints()).timeout(PATIENCE).ca_file(file("ca.crt"));
+    let builder = Client::builder(cluster.endpoints()).timeout(TIMEOUT).ca_file(file("ca.crt"));
     let builder = builder.certificate(file("root.crt"), file("root.key"));
     let missing = builder.clone().ca_file("nowhere.crt").build().expect_err("there is no file");
     assert!(matches!(&missing, Error::BadSetting { text } if text.contains("nowhere.crt")));

@@ -1,6 +1,6 @@
 //! Runs the commands that the binary prints, verbatim, on separate simulated machines.
 
-use crate::harness::{Output, run, without_our_words};
+use crate::harness::{Output, run, with_clean_env};
 use std::path::Path;
 use std::process::Command;
 
@@ -21,7 +21,7 @@ pub(crate) fn play(script: &str) -> String {
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     // Every script is short, so use a timeout to stop one that hangs.
-    let mut command = without_our_words(Command::new("timeout"));
+    let mut command = with_clean_env(Command::new("timeout"));
     command.args(["--kill-after=10", "300"]).arg(machines).args(["bash", "-ec"]);
     let output: Output =
         command.arg(format!("{WORDS}{script}")).env("PATH", path).output().expect("it runs").into();

@@ -2,7 +2,7 @@
 //! available and loses no acknowledged write.
 
 use crate::harness::zookeeper;
-use crate::harness::{Cluster, PATIENCE, port, run, send, wait_until};
+use crate::harness::{Cluster, TIMEOUT, port, run, send, wait_until};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
 use rustix::process::Signal;
@@ -95,7 +95,7 @@ async fn write(
 }
 
 async fn keys(endpoints: &[String]) -> BTreeSet<String> {
-    let client = Client::builder(endpoints).timeout(PATIENCE).build().expect("endpoints are fine");
+    let client = Client::builder(endpoints).timeout(TIMEOUT).build().expect("endpoints are fine");
     let all = RangeRequest {
         key: b"n".to_vec().into(),
         range_end: b"o".to_vec().into(),

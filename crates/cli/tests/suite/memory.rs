@@ -1,7 +1,7 @@
 //! Tests the memory usage of a server.
 
 use crate::harness::{
-    Cluster, PATIENCE, Running, command, consul, process_status, run, send, wait_until, zookeeper,
+    Cluster, Running, TIMEOUT, command, consul, process_status, run, send, wait_until, zookeeper,
 };
 use client::Client;
 use client::wire::request_op::Request as Op;
@@ -58,7 +58,7 @@ fn nested_range_transaction_uses_bounded_memory() {
     Runtime::new().expect("a runtime").block_on(async {
         // Use a long timeout. A timed-out attempt would be retried on another node, which would
         // then also build the response.
-        let connect = |at: usize| Client::builder([&nodes[at].endpoint]).timeout(PATIENCE).build();
+        let connect = |at: usize| Client::builder([&nodes[at].endpoint]).timeout(TIMEOUT).build();
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
             let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));
@@ -67,9 +67,9 @@ fn nested_range_transaction_uses_bounded_memory() {
         let before = [0, 1, 2].map(peak);
         let ranges = Op::RequestRange(range.clone());
         let cubed = many(many(many(ranges.clone(), 20), 20), 20);
-        let refused = clients[0].send(txn([put("k-mark".into()), cubed])).await;
-        let refused = refused.expect_err("it reads too much").to_string();
-        assert!(refused.contains("reads too much data"), "{refused}");
+        let rejected = clients[0].send(txn([put("k-mark".into()), cubed])).await;
+        let rejected = rejected.expect_err("it reads too much").to_string();
+        assert!(rejected.contains("reads too much data"), "{rejected}");
 
         // A transaction within the limit gets a full response, which only the receiving node
         // builds.
@@ -113,7 +113,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
         server.args(words[at].split_terminator('\0').skip(1)).stderr(std::process::Stdio::null());
         Running::start(server)
     };
-    let ask = |words: &[&str]| {
+    let query = |words: &[&str]| {
         run(&[&["--endpoints", &nodes[0], "--command-timeout", "60s"], words].concat())
     };
     let revision = |at: usize| {
@@ -124,13 +124,13 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     let keys = KEYS.to_string();
     let bytes = (VALUE_KIB << 10).to_string();
     let load = ["--keys", &keys, "--val-size", &bytes, "--clients", "4", "--seconds", "1"];
-    let fill = || ask(&[&["bench", "get", "--rate", "1"][..], &load].concat()).ok();
+    let fill = || query(&[&["bench", "get", "--rate", "1"][..], &load].concat()).ok();
     fill();
     wait_until("it has the data", || revision(2) > Some(KEYS));
     send(pids[2], Signal::KILL);
-    wait_until("the data is deleted", || ask(&["del", "--prefix", "bench/"]).code == Some(0));
-    ask(&["put", "k", "v"]).ok();
-    ask(&["ctl", "compaction", &revision(0).expect("a revision").to_string()]).ok();
+    wait_until("the data is deleted", || query(&["del", "--prefix", "bench/"]).code == Some(0));
+    query(&["put", "k", "v"]).ok();
+    query(&["ctl", "compaction", &revision(0).expect("a revision").to_string()]).ok();
     fill();
     // After a restart, the other members no longer have the log entries that the lagging member
     // needs.
@@ -252,7 +252,7 @@ fn queued_zookeeper_requests_are_charged_for_their_decoded_size() {
 fn unread_consul_responses_stay_within_their_budget_and_are_dropped() {
     let cluster = Cluster::up("unread-results", 1);
     let port = cluster.ports("consul")[0];
-    let status = |request, body| consul::call(port, request, body, PATIENCE).map(|it| it.status);
+    let status = |request, body| consul::call(port, request, body, TIMEOUT).map(|it| it.status);
     let value = "x".repeat(500_000);
     wait_until("it is written", || status("PUT /v1/kv/large", &value) == Some(200));
     let op = |verb, key| json!({ "KV": { "Verb": verb, "Key": key } });
@@ -265,7 +265,7 @@ fn unread_consul_responses_stay_within_their_budget_and_are_dropped() {
         page.lines().filter(is_output).filter_map(value).sum::<u64>()
     };
     let send = |_| {
-        let socket = consul::send(&format!("127.0.0.1:{port}"), "PUT /v1/txn", &ops, PATIENCE);
+        let socket = consul::send(&format!("127.0.0.1:{port}"), "PUT /v1/txn", &ops, TIMEOUT);
         let socket = socket.expect("it connects");
         socket.peek(&mut [0]).expect("a response begins");
         // A single client address may use two thirds of the budget.
@@ -284,7 +284,7 @@ fn consul_catalog_is_read_through_every_member_within_bounded_memory() {
     let cluster = Cluster::up_with("crowded-catalog", 4, &["--with", "voters=3"]);
     let ports = cluster.ports("consul");
     let call = |port, request: &str, body: &str| {
-        consul::call(port, request, body, PATIENCE).expect("a response")
+        consul::call(port, request, body, TIMEOUT).expect("a response")
     };
     let put = |path: &str, body: serde_json::Value| {
         wait_until("it is written", || {

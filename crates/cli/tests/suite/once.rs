@@ -1,7 +1,7 @@
 //! Tests that a write whose response is lost is retried on another node and applied exactly once,
 //! and that a write that no node could start is reported as a definite failure.
 
-use crate::harness::{Cluster, PATIENCE, run, send, wait_until};
+use crate::harness::{Cluster, TIMEOUT, run, send, wait_until};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
 use rustix::process::Signal;
@@ -15,12 +15,12 @@ const WRITES: usize = 24;
 
 /// A TCP relay in front of a node. On request, it drops the next response and closes the
 /// connection.
-struct Thief {
+struct ResponseDropper {
     address: String,
     steals: Arc<AtomicBool>,
 }
 
-impl Thief {
+impl ResponseDropper {
     async fn before(node: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its number").to_string();
@@ -39,18 +39,18 @@ async fn pass(caller: TcpStream, node: String, steals: Arc<AtomicBool>) {
     let Ok(node) = TcpStream::connect(node).await else { return };
     let (mut from_caller, mut to_caller) = caller.into_split();
     let (mut from_node, mut to_node) = node.into_split();
-    let asks = copy(&mut from_caller, &mut to_node);
-    let answers = async {
+    let requests = copy(&mut from_caller, &mut to_node);
+    let responses = async {
         let mut bytes = vec![0; 1 << 16];
         while let Ok(count @ 1..) = from_node.read(&mut bytes).await {
-            let answer = bytes.get(..count).unwrap_or_default();
+            let response = bytes.get(..count).unwrap_or_default();
             let passes = !steals.swap(false, Ordering::SeqCst);
-            if !passes || to_caller.write_all(answer).await.is_err() {
+            if !passes || to_caller.write_all(response).await.is_err() {
                 return;
             }
         }
     };
-    tokio::select! { _ = asks => (), () = answers => () }
+    tokio::select! { _ = requests => (), () = responses => () }
 }
 
 fn put(key: &str) -> PutRequest {
@@ -65,19 +65,20 @@ fn write_with_a_lost_response_is_applied_once() {
     runtime.block_on(async {
         let mut thieves = Vec::new();
         for endpoint in cluster.endpoints() {
-            thieves.push(Thief::before(endpoint).await);
+            thieves.push(ResponseDropper::before(endpoint).await);
         }
         let mut last = 0;
         for number in 0..WRITES {
-            let way: Vec<&Thief> = thieves.iter().cycle().skip(number).take(3).collect();
+            let way: Vec<&ResponseDropper> = thieves.iter().cycle().skip(number).take(3).collect();
             let endpoints: Vec<&String> = way.iter().map(|thief| &thief.address).collect();
             let client =
-                Client::builder(&endpoints).timeout(PATIENCE).build().expect("endpoints are fine");
+                Client::builder(&endpoints).timeout(TIMEOUT).build().expect("endpoints are fine");
             client.send(put("before")).await.expect("nothing is wrong yet");
             way[0].steals.store(true, Ordering::SeqCst);
-            let answer = client.send(put(&format!("once/{number}"))).await.expect("it is answered");
+            let response =
+                client.send(put(&format!("once/{number}"))).await.expect("it is answered");
             assert!(!way[0].steals.load(Ordering::SeqCst), "an answer was stolen");
-            last = answer.header.expect("it has one").revision;
+            last = response.header.expect("it has one").revision;
         }
         let all = RangeRequest {
             key: "once/".into(),
@@ -85,7 +86,7 @@ fn write_with_a_lost_response_is_applied_once() {
             ..RangeRequest::default()
         };
         let client = Client::builder(cluster.endpoints())
-            .timeout(PATIENCE)
+            .timeout(TIMEOUT)
             .build()
             .expect("endpoints are fine");
         let found = client.send(all).await.expect("it is answered");
@@ -108,9 +109,9 @@ fn write_without_a_leader_fails_without_an_unknown_outcome() {
     }
     let put = || run(&["--endpoints", &nodes[0].endpoint, "put", "a", "b"]);
     wait_until("it refuses writes", || put().err.contains("no leader"));
-    let refused = put();
+    let rejected = put();
     assert!(
-        refused.code != Some(0) && !refused.err.contains("may have been applied"),
-        "{refused:?}"
+        rejected.code != Some(0) && !rejected.err.contains("may have been applied"),
+        "{rejected:?}"
     );
 }

@@ -63,9 +63,9 @@ get user1
 fn endpoint_status_and_health_report_each_member() {
     let cluster = Cluster::up("parity-endpoints", 3);
     let at = cluster.endpoints().join(",");
-    let ask = |words: &[&str]| ours(&at, words, "").ok();
+    let query = |words: &[&str]| ours(&at, words, "").ok();
     let leader = cluster.leader().endpoint;
-    let statuses = ask(&["endpoint", "status"]);
+    let statuses = query(&["endpoint", "status"]);
     let lines: Vec<&str> = statuses.lines().collect();
     assert_eq!(lines.len(), 3, "{statuses}");
     for (line, endpoint) in lines.iter().zip(cluster.endpoints()) {
@@ -73,13 +73,13 @@ fn endpoint_status_and_health_report_each_member() {
         assert_eq!((words.len(), words.first()), (16, Some(&endpoint.as_str())), "{line}");
         assert_eq!(words.get(8), Some(&if endpoint == leader { "true" } else { "false" }));
     }
-    let table = ask(&["endpoint", "status", "-w", "table"]);
+    let table = query(&["endpoint", "status", "-w", "table"]);
     assert!(table.contains("│    ENDPOINT     │"), "{table}");
     assert!(table.contains("│ IS LEADER │ IS LEARNER │ RAFT TERM │ RAFT INDEX │"), "{table}");
-    let health = ask(&["endpoint", "health", "--cluster"]);
+    let health = query(&["endpoint", "health", "--cluster"]);
     let well = "is healthy: successfully committed proposal: took = ";
     assert!(health.lines().count() == 3 && health.lines().all(|line| line.contains(well)));
-    let members = ask(&["member", "list"]);
+    let members = query(&["member", "list"]);
     assert!(
         members.lines().count() == 3 && members.contains(", started, n2, http://"),
         "{members}"

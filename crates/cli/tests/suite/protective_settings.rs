@@ -9,7 +9,7 @@ use crate::golden::copy;
 use crate::harness::consul::call;
 use crate::harness::zookeeper::Client;
 use crate::harness::{
-    Output, PATIENCE, Running, command, directory, output, ports, send, text, wait_until,
+    Output, Running, TIMEOUT, command, directory, output, ports, send, text, wait_until,
 };
 use History::{Imported, New, Restored, Used, UsedByEtcdClients};
 use rustix::process::Signal;
@@ -36,7 +36,7 @@ struct Setting {
     protecting: &'static str,
     is_in_effect: fn(&Machine) -> bool,
     /// The histories for which startup fails, each with a substring of the expected error.
-    refusals: &'static [(History, &'static str)],
+    rejections: &'static [(History, &'static str)],
 }
 
 const CANNOT_ENABLE: &str = "cannot enable authentication";
@@ -54,31 +54,31 @@ const SETTINGS: &[Setting] = &[
             it.as_stranger("get key").err.contains("user name is empty")
                 && it.as_stranger("--user=root:wrong get key").err.contains("authentication failed")
         },
-        refusals: &[(Used, CANNOT_ENABLE), (Restored, CANNOT_ENABLE)],
+        rejections: &[(Used, CANNOT_ENABLE), (Restored, CANNOT_ENABLE)],
     },
     Setting {
         exposing: TLS,
         protecting: "--trusted-ca-file=ca.crt",
         is_in_effect: Machine::requires_client_certificates,
-        refusals: &[],
+        rejections: &[],
     },
     Setting {
         exposing: "",
         protecting: ZOOKEEPER,
         is_in_effect: Machine::is_closed,
-        refusals: LOCKS_OUT_ETCD,
+        rejections: LOCKS_OUT_ETCD,
     },
     Setting {
         exposing: ZOOKEEPER,
         protecting: "--zookeeper-require-auth=sasl --zookeeper-sasl-users=jaas",
         is_in_effect: |it| Client::connect(it.zookeeper, 0, None).get("/").is_err(),
-        refusals: LOCKS_OUT_ETCD,
+        rejections: LOCKS_OUT_ETCD,
     },
     Setting {
         exposing: CONSUL,
         protecting: "--consul-acl-default-policy=deny",
         is_in_effect: |it| it.consul("PUT /v1/kv/key") == 403 && it.is_closed(),
-        refusals: LOCKS_OUT_ETCD,
+        rejections: LOCKS_OUT_ETCD,
     },
     Setting {
         exposing: CONSUL,
@@ -88,7 +88,7 @@ const SETTINGS: &[Setting] = &[
                 && it.consul("PUT /v1/acl/bootstrap") == 403
                 && it.is_closed()
         },
-        refusals: LOCKS_OUT_ETCD,
+        rejections: LOCKS_OUT_ETCD,
     },
     Setting {
         exposing: TLS,
@@ -100,7 +100,7 @@ const SETTINGS: &[Setting] = &[
             it.requires_client_certificates()
                 && it.over_tls("--cert=n1.crt --key=n1.key ctl role add intruder").code != Some(0)
         },
-        refusals: LOCKS_OUT_ETCD,
+        rejections: LOCKS_OUT_ETCD,
     },
     Setting {
         exposing: "",
@@ -111,7 +111,7 @@ const SETTINGS: &[Setting] = &[
             grep.current_dir(&it.home);
             output(grep, &["-rq", "-Dskip", "a-confidential-value", "data"]).code == Some(1)
         },
-        refusals: &[],
+        rejections: &[],
     },
     Setting {
         exposing: "",
@@ -124,7 +124,7 @@ const SETTINGS: &[Setting] = &[
             }
             log.exists()
         },
-        refusals: &[],
+        rejections: &[],
     },
 ];
 
@@ -197,7 +197,7 @@ impl Machine {
     fn consul(&self, line: &str) -> u16 {
         let mut status = 0;
         wait_until("the Consul API responds", || {
-            status = call(self.consul, line, "", PATIENCE).unwrap().status;
+            status = call(self.consul, line, "", TIMEOUT).unwrap().status;
             status < 500
         });
         status
@@ -284,16 +284,16 @@ fn a_security_setting_takes_effect_or_prevents_startup() {
     let machine = Machine::new();
     machine.make_histories();
     let mut failures = Vec::new();
-    for Setting { exposing, protecting, is_in_effect, refusals } in SETTINGS {
+    for Setting { exposing, protecting, is_in_effect, rejections } in SETTINGS {
         let control = machine.start(New, exposing).unwrap();
         assert!(!is_in_effect(&machine), "the check of {protecting} passes without the setting");
         drop(control);
         for history in [New, Used, UsedByEtcdClients, Restored, Imported] {
-            let refusal = refusals.iter().find(|it| it.0 == history).map(|it| it.1);
+            let rejection = rejections.iter().find(|it| it.0 == history).map(|it| it.1);
             let failure = match machine.start(history, &format!("{exposing} {protecting}")) {
                 Ok(_node) if !is_in_effect(&machine) => "it has no effect".to_owned(),
-                Ok(_) if refusal.is_some() => "the node has started".to_owned(),
-                Err(log) if !refusal.is_some_and(|it| log.contains(it)) => log,
+                Ok(_) if rejection.is_some() => "the node has started".to_owned(),
+                Err(log) if !rejection.is_some_and(|it| log.contains(it)) => log,
                 Ok(_) | Err(_) => continue,
             };
             failures.push(format!("{history:?} with {protecting}: {failure}"));

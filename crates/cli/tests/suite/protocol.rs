@@ -54,7 +54,8 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     let output = run(&words);
     assert_ne!(output.code, Some(0), "{output:?}");
     assert!(
-        output.err.contains(&format!("created for {protocol}")) && output.err.contains("--protocol"),
+        output.err.contains(&format!("created for {protocol}"))
+            && output.err.contains("--protocol"),
         "{output:?}"
     );
 }

@@ -196,7 +196,7 @@ fn a_token_rejection_includes_the_member_id() {
         }
         let mut request = tonic::Request::new(StatusRequest {});
         request.metadata_mut().insert("token", "expired".parse().unwrap());
-        let refusal = client.status(request).await.unwrap_err();
-        assert_eq!(client::driver::refusing_member(&refusal), Some(header.member_id));
+        let rejection = client.status(request).await.unwrap_err();
+        assert_eq!(client::driver::rejecting_member(&rejection), Some(header.member_id));
     });
 }

@@ -25,15 +25,15 @@ fn fill(mut write: impl FnMut(&str, &str) -> bool) -> usize {
 }
 
 /// Returns the line of `doctor` output that contains `text`.
-fn remedy(endpoint: &str, text: &str) -> String {
+fn hint(endpoint: &str, text: &str) -> String {
     let output = at(endpoint, &["doctor"]);
     let line = output.out.lines().find(|line| line.contains(text));
     line.unwrap_or_else(|| panic!("{output:?}")).to_owned()
 }
 
 /// Runs the commands in a suggested fix.
-fn perform(endpoint: &str, remedy: &str) {
-    for command in remedy.split("trimaran ").skip(1) {
+fn perform(endpoint: &str, hint: &str) {
+    for command in hint.split("trimaran ").skip(1) {
         let words = command.split(';').next().unwrap().split_whitespace();
         at(endpoint, &words.collect::<Vec<_>>()).ok();
     }
@@ -77,7 +77,7 @@ fn full_zookeeper_and_consul_keyspaces_are_reported_and_accept_writes_after_the_
         wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
         at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "disarm"]).ok();
 
-        perform(endpoint, &remedy(endpoint, &format!("keyspace set {keyspace}")));
+        perform(endpoint, &hint(endpoint, &format!("keyspace set {keyspace}")));
         assert!(write("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
         wait_until("it is healthy", || at(endpoint, &["status"]).out.starts_with("healthy"));
     }
@@ -106,13 +106,13 @@ fn full_etcd_keyspaces_accept_proxied_writes_after_the_fix() {
             "1" => "delete keys, or",
             _ => "delete keys (use `del --each-shard` for ranges), or",
         };
-        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
+        assert!(hint(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
         call(&["ctl", "alarm", "disarm"]).ok();
         wait_until("it takes writes", || put("after", "v"));
 
         fill(put);
-        perform(endpoint, &remedy(endpoint, &format!("keyspace set {keyspace}")));
+        perform(endpoint, &hint(endpoint, &format!("keyspace set {keyspace}")));
         assert!(put("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
     }
 }
@@ -125,8 +125,8 @@ fn node_at_its_memory_limit_rejects_growth_until_keys_are_deleted() {
     // Use large keys, because large values would be stored on disk.
     fill(|key, value| put(&format!("{key}{value}"), ""));
     assert!(at(endpoint, &["ctl", "alarm", "list"]).ok().contains("alarm:NOSPACE"));
-    remedy(endpoint, "n1 has reached its memory limit");
-    remedy(endpoint, "delete keys, or restart n1 with more memory");
+    hint(endpoint, "n1 has reached its memory limit");
+    hint(endpoint, "delete keys, or restart n1 with more memory");
     at(endpoint, &["del", "--prefix", "k"]).ok();
     wait_until("it takes writes", || put("after", "v"));
     wait_until("the alarm has cleared", || at(endpoint, &["ctl", "alarm", "list"]).ok().is_empty());

@@ -51,7 +51,7 @@ pub(crate) fn call(
 }
 
 /// Reads a response and returns its gRPC status code and message body.
-pub(crate) async fn answer(response: ResponseFuture) -> (String, Vec<u8>) {
+pub(crate) async fn respond(response: ResponseFuture) -> (String, Vec<u8>) {
     let (head, mut body) = response.await.expect("it answers").into_parts();
     let mut message = Vec::new();
     while let Some(piece) = body.data().await {
@@ -85,7 +85,7 @@ async fn fill(client: &mut SendRequest<Bytes>, count: usize) {
         };
         let success = (0..128).map(|at| RequestOp { request: Some(Op::RequestPut(put(at))) });
         let txn = TxnRequest { success: success.collect(), ..Default::default() };
-        assert_eq!(answer(call(client, TXN, &[], &txn)).await.0, "0");
+        assert_eq!(respond(call(client, TXN, &[], &txn)).await.0, "0");
     }
 }
 
@@ -116,7 +116,7 @@ fn unread_responses_use_bounded_memory_and_do_not_block_other_clients() {
                 })
                 .collect();
             for _ in 0..3 {
-                let (code, message) = answer(call(&mut client, RANGE, &[], &whole)).await;
+                let (code, message) = respond(call(&mut client, RANGE, &[], &whole)).await;
                 let found = RangeResponse::decode(&message[..]).expect("a range");
                 assert_eq!((code.as_str(), found.count, found.more), ("0", PAIRS, false));
                 assert_eq!(found.kvs.len() as i64, PAIRS);
@@ -143,8 +143,8 @@ fn unknown_grpc_methods_create_no_metric_series() {
         for number in 0..100 {
             let path = format!("/invented.Service{number}/Method{number}");
             for headers in [&[][..], &[("grpc-timeout", "soon")], &[("hasleader", "true")]] {
-                let refused = answer(call(&mut client, &path, headers, &range("a"))).await;
-                assert_ne!(refused.0, "0");
+                let rejected = respond(call(&mut client, &path, headers, &range("a"))).await;
+                assert_ne!(rejected.0, "0");
             }
         }
     });

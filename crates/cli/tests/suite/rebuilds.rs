@@ -2,7 +2,7 @@
 
 use crate::harness::zookeeper::{self, EPHEMERAL};
 use crate::harness::{
-    Cluster, Output, PATIENCE, Running, command, consul, directory, ports, run, text, wait_until,
+    Cluster, Output, Running, TIMEOUT, command, consul, directory, ports, run, text, wait_until,
 };
 use client::{Client, Error};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ fn no_write_is_lost_or_duplicated_across_resharding_protocol_changes_and_kills()
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _entered = runtime.enter();
     let client =
-        Client::builder(cluster.endpoints()).keyspace("orders").timeout(PATIENCE).build().unwrap();
+        Client::builder(cluster.endpoints()).keyspace("orders").timeout(TIMEOUT).build().unwrap();
     let load =
         (0..1_500).map(|it| client.put(format!("item/{it}"), "x".repeat(1_000)).into_future());
     runtime.block_on(futures_util::StreamExt::for_each(
@@ -105,7 +105,7 @@ fn zookeeper_and_consul_locks_survive_a_protocol_change() {
     let mut holder = zookeeper::Client::connect(port, 0, None);
     holder.create("/lock", "mine", EPHEMERAL).unwrap();
     let http =
-        |request: &str| consul::call(cluster.ports("consul")[0], request, "{}", PATIENCE).unwrap();
+        |request: &str| consul::call(cluster.ports("consul")[0], request, "{}", TIMEOUT).unwrap();
     let session = |_| http("PUT /v1/session/create").json()["ID"].as_str().unwrap().to_owned();
     let [first, second] = [0, 1].map(session);
     assert_eq!(http(&format!("PUT /v1/kv/lock?acquire={first}")).body.trim(), "true");
@@ -320,7 +320,7 @@ fn the_largest_value_can_be_restored() {
     wait_until("it serves", || cli(&at, "keyspace create orders").code == Some(0));
     let value = vec![b'v'; (10 << 20) - 100];
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let client = Client::builder([&at]).timeout(PATIENCE).build().unwrap();
+    let client = Client::builder([&at]).timeout(TIMEOUT).build().unwrap();
     runtime.block_on(async { client.in_keyspace("orders")?.put("k", &value).await }).unwrap();
     let file = text(&dir.join("backup")).to_owned();
     cli(&at, &format!("snapshot save {file}")).ok();

@@ -106,8 +106,8 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
         ("recover keyspace orders --yes --from short --identity key", "nothing was changed"),
         ("snapshot save file --encrypt-to age1wrong", "malformed recipient"),
     ] {
-        let refused = line(command(), words);
-        assert!(refused.code != Some(0) && refused.err.contains(error), "{words}: {refused:?}");
+        let rejected = line(command(), words);
+        assert!(rejected.code != Some(0) && rejected.err.contains(error), "{words}: {rejected:?}");
     }
     line(Command::new("age"), "--decrypt --identity key --output plain fetched").ok();
     assert_eq!(
@@ -140,8 +140,8 @@ fn a_plaintext_backup_is_rejected_where_an_encrypted_one_is_expected() {
         ],
         &["recover", "keyspace", "default", "--as=copy", "--identity=key", "--from"],
     ] {
-        let refused = call(words);
-        assert!(refused.err.contains("the backup is not encrypted"), "{words:?}: {refused:?}");
+        let rejected = call(words);
+        assert!(rejected.err.contains("the backup is not encrypted"), "{words:?}: {rejected:?}");
     }
     std::fs::remove_file(file).unwrap();
 }
@@ -163,10 +163,10 @@ fn a_backup_fails_if_age_does_not_write_an_encrypted_file() {
             .current_dir(&cluster.dir)
             .env("PATH", format!("{}:/usr/bin:/bin", text(&cluster.dir)));
         let save = ["--endpoints", endpoint, "snapshot", "save", "--encrypt-to=age1x", "saved"];
-        let refused = output(program, &save);
+        let rejected = output(program, &save);
         assert!(
-            refused.err.contains("did not write a complete encrypted file"),
-            "{script}: {refused:?}"
+            rejected.err.contains("did not write a complete encrypted file"),
+            "{script}: {rejected:?}"
         );
         assert!(["saved", "saved.part"].iter().all(|it| !cluster.dir.join(it).exists()));
     }

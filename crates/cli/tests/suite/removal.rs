@@ -106,14 +106,14 @@ fn undrain_aborts_a_pending_drain_or_member_remove() {
     // An unresponsive node is assigned no shards, so the shards on n4 cannot move.
     let n1 = cluster.node("n1").pid.expect("it runs");
     send(n1, Signal::STOP);
-    let asked = &endpoints[1..3];
+    let requested = &endpoints[1..3];
     for words in [&["member", "maintenance", "--drain", "n4"][..], &["member", "remove", "n4"]] {
         let mut draining = command();
-        draining.args(["--endpoints", &asked.join(",")]).args(words);
+        draining.args(["--endpoints", &requested.join(",")]).args(words);
         draining.stderr(std::process::Stdio::null());
         let mut draining = Running::start(draining);
         draining.until("remaining");
-        at(asked, &["member", "activate", "n4"]).ok();
+        at(requested, &["member", "activate", "n4"]).ok();
         assert_eq!(draining.wait(), Some(1), "{words:?}");
     }
     send(n1, Signal::CONT);

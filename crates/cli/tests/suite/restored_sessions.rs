@@ -2,7 +2,7 @@
 //! session file.
 
 use crate::harness::proxy::proxy;
-use crate::harness::{PATIENCE, Running, command, directory, output, ports, run, text, wait_until};
+use crate::harness::{Running, TIMEOUT, command, directory, output, ports, run, text, wait_until};
 use client::{Client, Level};
 use proto::client::KvClient;
 use proto::etcdserverpb::RangeRequest;
@@ -51,7 +51,7 @@ fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
     let _entered = runtime.enter();
     let (_proxy, url) = proxy(&[format!("--endpoints={at}"), "--consistency=session".into()]);
     let proxied = KvClient::new(Channel::from_shared(url).unwrap().connect_lazy());
-    let library = Client::builder([&at]).timeout(PATIENCE).consistency(Level::Session);
+    let library = Client::builder([&at]).timeout(TIMEOUT).consistency(Level::Session);
     let library = library.build().unwrap();
     let with_file = ["get", "k", "--consistency=session", "--session-file", text(&session)];
     // Returns whether the library and the command were served at the `session` consistency level.

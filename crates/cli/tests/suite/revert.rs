@@ -1,7 +1,7 @@
 //! Tests `trimaran recover keys`.
 
 use crate::harness::proxy::proxy;
-use crate::harness::{Output, PATIENCE, Running, command, directory, ports, run, text, wait_until};
+use crate::harness::{Output, Running, TIMEOUT, command, directory, ports, run, text, wait_until};
 use crate::secure::alone;
 use client::Client;
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ impl Store {
     }
 
     fn client(&self) -> Client {
-        Client::builder([&self.at]).timeout(PATIENCE).build().unwrap()
+        Client::builder([&self.at]).timeout(TIMEOUT).build().unwrap()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Client library scenarios that must pass against any server: the examples, the README and the
 //! convenience methods. `library` runs them against Trimaran, and `compare` runs them against etcd.
 
-use crate::harness::{PATIENCE, Running, output, send, without_our_words};
+use crate::harness::{Running, TIMEOUT, output, send, with_clean_env};
 use client::wire::{CompactionRequest, LeaseRevokeRequest};
 use client::{Client, Condition, Entry, Error, Event};
 use rustix::process::Signal;
@@ -12,19 +12,19 @@ use std::time::Duration;
 /// Runs an async test with a timeout.
 pub(crate) fn block_on(test: impl Future<Output = Result<(), Error>>) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let outcome = runtime.block_on(async { tokio::time::timeout(PATIENCE * 2, test).await });
+    let outcome = runtime.block_on(async { tokio::time::timeout(TIMEOUT * 2, test).await });
     outcome.expect("it ends in time").expect("no call fails");
 }
 
 pub(crate) fn connect(endpoints: &str) -> Client {
-    Client::builder([endpoints]).timeout(PATIENCE).build().expect("the endpoints are valid")
+    Client::builder([endpoints]).timeout(TIMEOUT).build().expect("the endpoints are valid")
 }
 
 pub(crate) fn examples(endpoints: &str) {
     let dir = Path::new(env!("CARGO_BIN_EXE_trimaran")).with_file_name("examples");
     assert!(dir.join("tour").exists(), "first run `cargo build --workspace --examples`");
     let example = |name: &str, words: &[&str]| {
-        let mut command = without_our_words(Command::new(dir.join(name)));
+        let mut command = with_clean_env(Command::new(dir.join(name)));
         command.env("TRIMARAN_ENDPOINTS", endpoints).args(words);
         command
     };
@@ -136,7 +136,7 @@ async fn history(client: &Client) -> Result<(), Error> {
 
 /// The TTLs are longer than the test, so only a revocation can delete a key.
 async fn leases(client: &Client) -> Result<(), Error> {
-    let ttl = PATIENCE * 10;
+    let ttl = TIMEOUT * 10;
     let dropped = client.lease(ttl).await?;
     let detached = client.lease(ttl).await?.detach();
     client.put("l/detached", "").lease(detached).await?;
@@ -153,7 +153,7 @@ async fn leases(client: &Client) -> Result<(), Error> {
 }
 
 async fn queues(client: &Client) -> Result<(), Error> {
-    let campaign = |name| client.campaign("q", name).ttl(PATIENCE * 10).into_future();
+    let campaign = |name| client.campaign("q", name).ttl(TIMEOUT * 10).into_future();
     let mut leaders = client.leaders("q");
     let first = campaign("first").await?;
     assert_eq!(leaders.next().await?.value, "first");

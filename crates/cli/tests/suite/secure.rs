@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// Performs a graceful rolling restart.
-    fn restart(&mut self, stage: Stage, client: &Shown) {
+    fn restart(&mut self, stage: Stage, client: &ClientTls) {
         for at in 0..self.nodes.len() {
             let mut process = self.nodes[at].process.take().expect("it runs");
             send(process.pid(), Signal::TERM);
@@ -98,12 +98,12 @@ impl Cluster {
 /// The client's TLS settings: the CAs that it trusts, and the directory with its own certificate,
 /// if any.
 #[derive(Clone)]
-struct Shown {
+struct ClientTls {
     trusted: PathBuf,
     own: Option<PathBuf>,
 }
 
-impl Shown {
+impl ClientTls {
     fn call(&self, endpoints: &str, words: &[&str]) -> Output {
         let mut program = command();
         if let Some(own) = &self.own {
@@ -135,7 +135,7 @@ fn replace(from: &Path, to: &Path) {
 }
 
 /// Writes continuously until `over` is set. Returns the number of writes.
-fn write(endpoints: &str, shown: &Mutex<Shown>, over: &AtomicBool) -> u64 {
+fn write(endpoints: &str, shown: &Mutex<ClientTls>, over: &AtomicBool) -> u64 {
     let mut times = 0;
     while !over.load(Ordering::Relaxed) {
         times += 1;
@@ -146,13 +146,13 @@ fn write(endpoints: &str, shown: &Mutex<Shown>, over: &AtomicBool) -> u64 {
 }
 
 /// Migrates the cluster from plaintext to TLS with authentication.
-fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
+fn secure(cluster: &mut Cluster, shown: &Mutex<ClientTls>) {
     let plain = cluster.urls("http", 0).join(",");
     let certs = cluster.dir.join("certs");
     let set = |own: &Path, trusted: &str| {
         let trusted = own.join(trusted);
         let own = Some(own.to_owned());
-        *shown.lock().expect("nobody panics") = Shown { trusted, own };
+        *shown.lock().expect("nobody panics") = ClientTls { trusted, own };
     };
     issue(&certs);
     set(&certs, "ca.crt");
@@ -171,15 +171,15 @@ fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
 }
 
 /// Rotates the CA and all certificates without restarting any node.
-fn rotate(cluster: &Cluster, shown: &Mutex<Shown>) {
+fn rotate(cluster: &Cluster, shown: &Mutex<ClientTls>) {
     let old = cluster.dir.join("certs");
     let new = cluster.dir.join("new");
     let urls = cluster.urls("https", 2);
-    let of = |own: &Path, trusted: PathBuf| Shown { trusted, own: Some(own.to_owned()) };
+    let of = |own: &Path, trusted: PathBuf| ClientTls { trusted, own: Some(own.to_owned()) };
     let all = |what: &str, holds: &dyn Fn(&str) -> bool| {
         urls.iter().for_each(|url| wait_until(what, || holds(url)));
     };
-    let serves = |client: &Shown, url: &str| client.call(url, &["get", "k"]).code == Some(0);
+    let serves = |client: &ClientTls, url: &str| client.call(url, &["get", "k"]).code == Some(0);
     issue(&new);
     let both = [old.join("ca.crt"), new.join("ca.crt")].map(|it| fs::read(it).expect("a file"));
     fs::write(new.join("both.crt"), both.concat()).expect("room for a file");
@@ -207,7 +207,7 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     let mut cluster = Cluster::new();
     (0..3).for_each(|at| cluster.start(at, Stage::Plain));
     let plain = cluster.urls("http", 0).join(",");
-    let nothing = Shown { trusted: PathBuf::new(), own: None };
+    let nothing = ClientTls { trusted: PathBuf::new(), own: None };
     wait_until("it serves", || nothing.call(&plain, &["put", "k", "0"]).code == Some(0));
     let endpoints = [cluster.urls("http", 0), cluster.urls("https", 2)].concat().join(",");
     let shown = Mutex::new(nothing);

@@ -1,7 +1,7 @@
 //! Tests a sharded keyspace with real processes. Nodes join, are drained, crash and leave while
 //! clients write, and every acknowledged write must be readable on every node.
 
-use crate::harness::{Cluster, Output, PATIENCE, command, send, wait_until};
+use crate::harness::{Cluster, Output, TIMEOUT, command, send, wait_until};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
 use rustix::process::Signal;
@@ -103,7 +103,7 @@ async fn keys(endpoint: &str) -> BTreeSet<String> {
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client(&[endpoint.to_owned()], PATIENCE).send(all).await;
+    let found = client(&[endpoint.to_owned()], TIMEOUT).send(all).await;
     let found = found.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

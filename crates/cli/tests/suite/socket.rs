@@ -4,8 +4,8 @@ use crate::connections::is_closed;
 use crate::harness::http::Request;
 use crate::harness::network::in_namespaces;
 use crate::harness::{
-    Output, PATIENCE, Running, command, directory, output, ports, program, send, text, wait_until,
-    without_our_words,
+    Output, Running, TIMEOUT, command, directory, output, ports, program, send, text, wait_until,
+    with_clean_env,
 };
 use crate::tls::certs;
 use data_dir::admin_socket;
@@ -66,7 +66,7 @@ impl ClosedNode {
     fn connect(&self) -> UnixStream {
         let path = ShortPath::new(&admin_socket(&self.data_dir)).unwrap();
         let socket = UnixStream::connect(path.as_ref()).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     }
 }
@@ -154,7 +154,7 @@ fn scheduled_backups_continue_after_a_crash_of_a_node_with_a_long_path() {
 #[test]
 fn the_socket_works_at_the_client_connection_limit() {
     let node = ClosedNode::new(directory("socket-limit"));
-    let mut shell = without_our_words(Command::new("sh"));
+    let mut shell = with_clean_env(Command::new("sh"));
     shell.args(["-c", "ulimit -n 400; exec \"$0\" \"$@\"", &program()]);
     let _running = node.serve_as(shell);
     let mut clients = Vec::new();
@@ -252,7 +252,7 @@ fn a_backup_succeeds_as_soon_as_the_port_is_open() {
         let mut running = node.start_as(command());
         // Poll without sleeping, which would hide the race. Also wait for the data directory,
         // because a new node briefly binds its ports as a check before creating it.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !node.data_dir.join("member").exists() || TcpStream::connect(&node.endpoint).is_err()
         {
             assert!(running.child.try_wait().unwrap().is_none() && Instant::now() < deadline);
@@ -294,7 +294,7 @@ fn set_mode(path: impl AsRef<Path>, mode: u32) {
 }
 
 fn by(user: u32) -> Command {
-    let mut program = without_our_words(Command::new("/run/trimaran"));
+    let mut program = with_clean_env(Command::new("/run/trimaran"));
     program.env_remove("TRIMARAN_SOCKET").uid(user).gid(user).current_dir("/run");
     program
 }

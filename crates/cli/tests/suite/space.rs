@@ -3,7 +3,7 @@
 //!
 //! Segments, checkpoints and the data set are all scaled down to 1/32 of their normal size.
 
-use crate::harness::{Cluster, Output, PATIENCE, http, output, run, text, wait_until};
+use crate::harness::{Cluster, Output, TIMEOUT, http, output, run, text, wait_until};
 use ::placement::sizing::DataSize;
 use client::Client;
 use client::wire::request_op::Request;
@@ -96,7 +96,7 @@ impl SmallDisks {
         Runtime::new().unwrap().block_on(async {
             let client = Client::builder(&self.endpoints)
                 .keyspace(keyspace)
-                .timeout(PATIENCE)
+                .timeout(TIMEOUT)
                 .build()
                 .unwrap();
             for (count, key) in keys.enumerate() {
@@ -118,7 +118,7 @@ impl SmallDisks {
     /// Sends these transactions in order. Returns true if none was rejected for lack of space.
     fn transact(&self, keyspace: &str, transactions: impl Iterator<Item = Vec<Request>>) -> bool {
         Runtime::new().unwrap().block_on(async {
-            let builder = Client::builder(&self.endpoints).keyspace(keyspace).timeout(PATIENCE);
+            let builder = Client::builder(&self.endpoints).keyspace(keyspace).timeout(TIMEOUT);
             let client = builder.build().unwrap();
             for requests in transactions {
                 let success = requests.into_iter().map(|it| RequestOp { request: Some(it) });
@@ -250,7 +250,7 @@ fn a_completely_full_disk_stays_reported_as_full_until_space_is_freed() {
     disks.await_health();
 }
 
-fn assert_refused_with_figures(output: &Output, resource: &str) {
+fn assert_rejected_with_figures(output: &Output, resource: &str) {
     let has_figures = output.err.contains("nothing was changed")
         && output.err.contains(&format!("MB of {resource}"));
     assert!(output.code != Some(0) && has_figures, "{output:?}");
@@ -271,8 +271,8 @@ fn a_rebuild_that_does_not_fit_is_rejected_with_the_required_size() {
     });
     let restore = format!("recover keyspace o --as copy --from {}", text(&backup));
     for line in ["keyspace set o --shards 4", &restore] {
-        assert_refused_with_figures(&disks.cli(&format!("{line} --dry-run")), "disk");
-        assert_refused_with_figures(&disks.cli(&format!("{line} --yes")), "disk");
+        assert_rejected_with_figures(&disks.cli(&format!("{line} --dry-run")), "disk");
+        assert_rejected_with_figures(&disks.cli(&format!("{line} --yes")), "disk");
     }
     assert!(!disks.log("n1").contains("disk is full"));
 
@@ -303,7 +303,7 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     wait_until("the loss is seen", || {
         disks.cli("recover shards o --dry-run").out.contains("will be removed permanently")
     });
-    assert_refused_with_figures(&disks.cli(&recover), "disk");
+    assert_rejected_with_figures(&disks.cli(&recover), "disk");
     assert_eq!(disks.cli("ctl member list").ok().lines().count(), 5);
 
     disks.resize(&holders[2], 200 * MIB);
@@ -357,7 +357,7 @@ fn restoring_a_skewed_keyspace_needs_space_for_its_largest_shard() {
     }
     let restore = format!("recover keyspace o --from {} --dry-run", text(&backup));
     wait_until("all have measured", || disks.cli(&restore).code != Some(0));
-    assert_refused_with_figures(&disks.cli(&restore), "disk");
+    assert_rejected_with_figures(&disks.cli(&restore), "disk");
 }
 
 /// Regression test: the drain started and never finished.
@@ -376,7 +376,7 @@ fn a_drain_or_move_that_does_not_fit_is_rejected_with_the_required_size() {
     let by_hand = format!("shard move o 0 {target} {}", holders[1..].join(" "));
     wait_until("it has measured", || disks.cli(&dry_run).code != Some(0));
     for line in [&dry_run, &drain, &remove, &by_hand] {
-        assert_refused_with_figures(&disks.cli(line), &format!("disk on {target}"));
+        assert_rejected_with_figures(&disks.cli(line), &format!("disk on {target}"));
     }
 
     disks.resize(target, 200 * MIB);

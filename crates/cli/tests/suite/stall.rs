@@ -3,20 +3,20 @@
 
 use crate::harness::disk::SlowDisk;
 use crate::harness::http::page;
-use crate::harness::{Cluster, Output, run, text, wait_until, without_our_words};
+use crate::harness::{Cluster, Output, run, text, wait_until, with_clean_env};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Far longer than any test.
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const FOREVER: Duration = Duration::from_secs(3600);
 
 /// Restarts a node on a disk that can be slowed down.
 fn restart(cluster: &Cluster, node: &str) -> SlowDisk {
     cluster.dev(&["kill", node]).ok();
     let disk = SlowDisk::new(&cluster.dir.join(format!("{node}.delay")));
     let [slowsync, delay] = disk.words();
-    let mut start = without_our_words(Command::new(slowsync));
+    let mut start = with_clean_env(Command::new(slowsync));
     start.args([delay, env!("CARGO_BIN_EXE_trimaran"), "dev", "--dir", text(&cluster.dir)]);
     // Discard the output. The `slowsync` helper lives as long as the node, so waiting for EOF would
     // block.
@@ -27,10 +27,11 @@ fn restart(cluster: &Cluster, node: &str) -> SlowDisk {
 
 /// Runs a command with long timeouts, so that a slow machine does not make members look
 /// unresponsive.
-fn ask(cluster: &Cluster, words: &[&str]) -> Output {
+fn query(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
-    let patient = ["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"];
-    run(&[&patient, words].concat())
+    let long_timeout =
+        ["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"];
+    run(&[&long_timeout, words].concat())
 }
 
 fn lines(log: &Path, part: &str) -> usize {
@@ -55,32 +56,32 @@ fn round_trip_time_to_each_peer_is_exported_as_a_metric() {
 #[ignore = "needs seccomp notifications"]
 fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     let cluster = Cluster::up("stall", 3);
-    ask(&cluster, &["status", "--wait"]).ok();
+    query(&cluster, &["status", "--wait"]).ok();
     let leader = cluster.leader().name;
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
     let [one, two] = others.as_slice() else { panic!("three nodes: {others:?}") };
-    let silent = "the disk has not answered for ";
+    let unresponsive = "the disk has not answered for ";
     let disks = [one, two].map(|node| restart(&cluster, &node.name));
-    ask(&cluster, &["status", "--wait"]).ok();
+    query(&cluster, &["status", "--wait"]).ok();
 
-    disks[0].delay(FOR_EVER);
-    ask(&cluster, &["put", "a", "b"]).ok();
+    disks[0].delay(FOREVER);
+    query(&cluster, &["put", "a", "b"]).ok();
     let mut output = String::new();
     wait_until("the node is no spare", || {
-        output = ask(&cluster, &["status"]).ok();
+        output = query(&cluster, &["status"]).ok();
         output.starts_with("degraded: cannot tolerate another member failure\n")
     });
-    assert!(output.contains(&format!("  {}: {silent}", one.name)), "{output}");
+    assert!(output.contains(&format!("  {}: {unresponsive}", one.name)), "{output}");
     let ready = page(&one.endpoint, "/readyz");
     assert!(ready.contains("[-]disk_stall failed: the disk has been unresponsive for "), "{ready}");
     assert!(page(&one.endpoint, "/livez").ends_with("\r\n\r\nok\n"), "nobody should restart it");
     wait_until("the others are ready", || page(&two.endpoint, "/readyz").ends_with("\r\n\r\nok\n"));
 
-    disks[1].delay(FOR_EVER);
+    disks[1].delay(FOREVER);
     wait_until("no write is possible", || {
         // A stall is only detected while an operation is waiting for the disk.
         run(&["--endpoints", &two.endpoint, "--command-timeout", "100ms", "put", "a", "c"]);
-        let Output { code, out, .. } = ask(&cluster, &["status"]);
+        let Output { code, out, .. } = query(&cluster, &["status"]);
         output = out;
         code == Some(5)
     });
@@ -90,8 +91,8 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
             .contains("  default: too many disks are stalled or unreadable to complete a write\n"),
         "{output}"
     );
-    let found = ask(&cluster, &["doctor"]).out;
-    assert!(found.contains(&format!("critical {}: {silent}", two.name)), "{found}");
+    let found = query(&cluster, &["doctor"]).out;
+    assert!(found.contains(&format!("critical {}: {unresponsive}", two.name)), "{found}");
     let ready = page(&cluster.node(&leader).endpoint, "/readyz");
     assert!(
         ready.contains("[-]disk_stall failed: writes may be delayed by unresponsive disks on "),
@@ -101,7 +102,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
     // The leader learns of the recovery from the next heartbeats.
     wait_until("every node is a spare again", || {
-        ask(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
+        query(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
     });
     for node in [one, two] {
         let log = cluster.dir.join(format!("{}.log", node.name));

@@ -13,9 +13,9 @@ use std::process::Stdio;
 /// unresponsive.
 fn status(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
-    let patient = ["--dial-timeout", "60s", "--command-timeout", "60s", "status"];
+    let long_timeout = ["--dial-timeout", "60s", "--command-timeout", "60s", "status"];
     let mut command = command();
-    command.args(["--endpoints", &endpoints]).args(patient).args(words);
+    command.args(["--endpoints", &endpoints]).args(long_timeout).args(words);
     command.output().expect("the program runs").into()
 }
 

@@ -1,7 +1,7 @@
 //! Tests the systemd notifications of a joining member.
 
 use crate::as_etcd::{called, words};
-use crate::harness::{PATIENCE, Running, directory, output, ports, wait_until};
+use crate::harness::{Running, TIMEOUT, directory, output, ports, wait_until};
 use std::fs::{self, File};
 use std::io::{Read, Write, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -26,7 +26,7 @@ impl Unit {
         let folder_number = std::os::fd::AsRawFd::as_raw_fd(&folder);
         let socket =
             UnixDatagram::bind(format!("/proc/self/fd/{folder_number}/{name}.socket")).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         command.args(words(&format!("server --name {name} --data-dir {name} {flags}")));
         command.env("NOTIFY_SOCKET", format!("{name}.socket")).env("WATCHDOG_USEC", "400000");
         command.stderr(File::create(dir.join(format!("{name}.log"))).unwrap());

@@ -3,7 +3,7 @@
 
 use crate::harness::{
     Cluster, Output, Running, command, directory, etcdctl, output, ports, run, text, wait_until,
-    without_our_words,
+    with_clean_env,
 };
 use std::fs;
 use std::io::Write;
@@ -105,8 +105,8 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     );
     let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
     assert!(untrusted.err.contains("not signed by a trusted CA"), "{untrusted:?}");
-    for refused in [nobody, untrusted] {
-        assert!(refused.err.contains("try: pass --cacert FILE"), "{refused:?}");
+    for rejected in [nobody, untrusted] {
+        assert!(rejected.err.contains("try: pass --cacert FILE"), "{rejected:?}");
     }
     let without = output(command(), &["--endpoints", &plain, "get", "k"]);
     assert!(without.err.contains("https://"), "{without:?}");
@@ -222,7 +222,7 @@ fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
     }
     let page = crate::harness::http::page(&metrics, "/metrics");
     assert!(page.contains("trimaran_"), "{page}");
-    let curl = without_our_words(Command::new("curl"));
+    let curl = with_clean_env(Command::new("curl"));
     let health = output(curl, &["--silent", "--insecure", &format!("{at}/health")]).ok();
     assert!(health.contains("\"health\":\"true\""), "{health}");
     let plain = crate::harness::http::page(&address, "/health");

@@ -3,7 +3,7 @@
 use crate::certificates::openssl;
 use crate::harness::http::page;
 use crate::harness::{Running, command, directory, ports, run, text, wait_until};
-use crate::readers::{answer, call, connect};
+use crate::readers::{call, connect, respond};
 use crate::secure::alone;
 use client::wire::{AuthenticateRequest, AuthenticateResponse, RangeRequest};
 use prost::Message;
@@ -118,18 +118,18 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
     };
     assert!(clock(&c) - clock(&b) > 1000.0, "the clocks differ");
     let runtime = Runtime::new().expect("a runtime");
-    let ask = async |issuer: &str, verifier: &str| {
+    let query = async |issuer: &str, verifier: &str| {
         let login = AuthenticateRequest { name: "root".into(), password: "secret".into() };
         let path = "/etcdserverpb.Auth/Authenticate";
-        let (_, message) = answer(call(&mut connect(issuer).await, path, &[], &login)).await;
+        let (_, message) = respond(call(&mut connect(issuer).await, path, &[], &login)).await;
         let token = AuthenticateResponse::decode(&message[..]).expect("a response").token;
         let path = "/etcdserverpb.KV/Range";
         let get = RangeRequest { key: "k".into(), ..Default::default() };
-        answer(call(&mut connect(verifier).await, path, &[("token", &token)], &get)).await.0
+        respond(call(&mut connect(verifier).await, path, &[("token", &token)], &get)).await.0
     };
     for (issuer, verifier) in clients.iter().flat_map(|one| clients.map(|other| (one, other))) {
         // Two followers may still be connecting to each other.
-        wait_until("the token is valid", || runtime.block_on(ask(issuer, verifier)) == "0");
+        wait_until("the token is valid", || runtime.block_on(query(issuer, verifier)) == "0");
     }
 }
 

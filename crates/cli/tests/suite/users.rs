@@ -1,7 +1,7 @@
 //! Tests authentication in a real cluster in which one node loses its user data.
 
 use crate::harness::http::page;
-use crate::harness::{Cluster, Output, PATIENCE, consul, run, send, wait_until};
+use crate::harness::{Cluster, Output, TIMEOUT, consul, run, send, wait_until};
 use rustix::process::Signal;
 use std::{fs, thread};
 
@@ -54,8 +54,7 @@ fn removing_a_member_rotates_the_token_signing_key() {
     call(&endpoint, "auth enable").ok();
     let port = endpoint.rsplit(':').next().unwrap().parse().unwrap();
     let login = r#"{"name":"root","password":"pw"}"#;
-    let response =
-        consul::call(port, "POST /v3/auth/authenticate", login, PATIENCE).unwrap().json();
+    let response = consul::call(port, "POST /v3/auth/authenticate", login, TIMEOUT).unwrap().json();
     let read = format!("--auth-jwt-token {} get k", response["token"].as_str().unwrap());
     call(&endpoint, &read).ok();
 

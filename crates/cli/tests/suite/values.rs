@@ -1,6 +1,6 @@
 //! Tests a store that is several times larger than the memory of its nodes.
 
-use crate::harness::{Cluster, PATIENCE, process_status, run, text, wait_until};
+use crate::harness::{Cluster, TIMEOUT, process_status, run, text, wait_until};
 use bytes::Bytes;
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
@@ -19,7 +19,7 @@ fn value(number: u64) -> Bytes {
 }
 
 fn client(endpoint: &str) -> Client {
-    Client::builder([endpoint]).timeout(PATIENCE).build().expect("the endpoint is valid")
+    Client::builder([endpoint]).timeout(TIMEOUT).build().expect("the endpoint is valid")
 }
 
 /// Writes these keys until `is_over` is set.

@@ -1,6 +1,6 @@
 //! Tests watches with real processes.
 
-use crate::harness::{Cluster, PATIENCE, run, send};
+use crate::harness::{Cluster, TIMEOUT, run, send};
 use client::wire::{CompactionRequest, PutRequest, RangeRequest, WatchCreateRequest};
 use client::{Client, WatchStream};
 use rustix::process::Signal;
@@ -77,7 +77,7 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         nodes.iter().find(|it| !field("members").contains(&it.name)).expect("three hold it");
     let leader = cluster.node(&field("leader")).pid.expect("it runs");
     Runtime::new().expect("a runtime").block_on(async {
-        let client = Client::builder([&relay.endpoint]).timeout(PATIENCE).build();
+        let client = Client::builder([&relay.endpoint]).timeout(TIMEOUT).build();
         let client = client.and_then(|it| it.in_keyspace("orders")).expect("a client").plain();
         put(&client, "k").await;
         let create = WatchCreateRequest { key: "k".into(), prev_kv: true, ..Default::default() };

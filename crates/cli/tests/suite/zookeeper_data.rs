@@ -90,14 +90,14 @@ fn three_members_serve_an_imported_zookeeper_tree() {
 fn an_import_rejects_files_that_may_be_missing_writes_and_leaves_no_output() {
     let dir = directory("zookeeper-refused");
     install(&dir, 1, "clientPort=1");
-    let refused = |line: &str, why: &str| {
+    let rejected = |line: &str, why: &str| {
         let result = trimaran(&dir, line);
         assert!(result.code == Some(1) && result.err.contains(why), "{result:?}");
         assert!(!dir.join("data/trimaran").exists());
     };
-    refused("snapshot import data --zookeeper-config zoo.cfg", "no transaction logs");
+    rejected("snapshot import data --zookeeper-config zoo.cfg", "no transaction logs");
     let log = fs::File::options().append(true).open(dir.join("logs/version-2/log.16")).unwrap();
-    refused("snapshot import --zookeeper-config zoo.cfg", "stop ZooKeeper");
+    rejected("snapshot import --zookeeper-config zoo.cfg", "stop ZooKeeper");
     drop(log);
     // Create a new file, because a process that another test is spawning may have inherited a
     // descriptor for the old one.
@@ -105,7 +105,7 @@ fn an_import_rejects_files_that_may_be_missing_writes_and_leaves_no_output() {
     fs::copy(Path::new(GOLDEN).join("log.16"), dir.join("logs/version-2/log.16")).unwrap();
     fs::remove_file(dir.join("logs/version-2/log.1")).unwrap();
     fs::remove_file(dir.join("data/version-2/snapshot.15")).unwrap();
-    refused("snapshot import --zookeeper-config zoo.cfg", "after zxid 0x0 are missing");
+    rejected("snapshot import --zookeeper-config zoo.cfg", "after zxid 0x0 are missing");
 }
 
 #[test]

@@ -48,13 +48,13 @@ impl Machine {
         result.err
     }
 
-    fn refuses(&self, line: &str, why: &str) {
+    fn rejects(&self, line: &str, why: &str) {
         let result = trimaran(&self.dir, line);
         assert!(result.code == Some(1) && result.err.contains(why), "{result:?}");
     }
 
     fn refuses_start(&self, why: &str) {
-        self.refuses(&self.flags("server --zookeeper-config zoo.cfg"), why);
+        self.rejects(&self.flags("server --zookeeper-config zoo.cfg"), why);
         let line = self.flags("doctor -- trimaran server --zookeeper-config zoo.cfg");
         let dry_run = trimaran(&self.dir, &line);
         assert!(dry_run.code != Some(0) && format!("{dry_run:?}").contains(why), "{dry_run:?}");
@@ -140,12 +140,12 @@ fn the_node_refuses_to_start_if_zookeeper_has_run_since_the_import() {
     ] {
         machine.write(file, content);
         machine.refuses_start(why);
-        machine.refuses(&machine.flags("server --data-dir data/trimaran"), why);
+        machine.rejects(&machine.flags("server --data-dir data/trimaran"), why);
         machine.remove(file);
         machine.write(LOG, torn_log());
     }
     let _open = fs::File::options().append(true).open(machine.dir.join(LOG)).unwrap();
-    machine.refuses(&machine.flags("server --zookeeper-config zoo.cfg"), "stop ZooKeeper");
+    machine.rejects(&machine.flags("server --zookeeper-config zoo.cfg"), "stop ZooKeeper");
     assert!(!machine.has(FENCE));
 }
 
@@ -182,8 +182,8 @@ fn a_rehearsal_fences_zookeeper_and_is_not_resumed_or_overwritten_after_zookeepe
     }
     machine.write(LOG, golden("log.16"));
     machine.refuses_start("move data/trimaran away on every member and import again");
-    machine.refuses(EXPORT, "may be newer than the source");
-    machine.refuses(IMPORT, "after a trial run");
+    machine.rejects(EXPORT, "may be newer than the source");
+    machine.rejects(IMPORT, "after a trial run");
     fs::rename(machine.dir.join("data/trimaran"), machine.dir.join("rehearsal")).unwrap();
     machine.run(IMPORT);
     let (_node, mut client) = machine.start();
@@ -196,7 +196,7 @@ fn an_import_from_another_directory_is_compared_with_the_local_files() {
     machine.write("copy/snapshot.15", golden("snapshot.15"));
     machine.write("copy/log.16", torn_log());
     machine
-        .refuses("snapshot import copy --zookeeper-config zoo.cfg", "own files continue to 0x2a");
+        .rejects("snapshot import copy --zookeeper-config zoo.cfg", "own files continue to 0x2a");
     machine.remove(LOG);
     machine.write("data/version-2/acceptedEpoch", "3");
     machine.run("snapshot import copy --zookeeper-config zoo.cfg");
@@ -219,12 +219,12 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     let paths = ["/", "/later", "/new/queue", "/new/null"];
     let before = paths.map(|path| client.get(path));
     machine.run(&format!("--endpoints 127.0.0.1:{} snapshot save backup.snap", machine.etcd));
-    machine.refuses(EXPORT, "the member is still running");
+    machine.rejects(EXPORT, "the member is still running");
     drop(node);
 
     machine.run("snapshot export backup.snap --into fresh");
-    machine.refuses("snapshot export backup.snap --into fresh/version-2", "nothing was changed");
-    machine.refuses("snapshot export fresh --into other", "not a Trimaran data directory");
+    machine.rejects("snapshot export backup.snap --into fresh/version-2", "nothing was changed");
+    machine.rejects("snapshot export fresh --into other", "not a Trimaran data directory");
     machine.write(LOG, golden("log.16"));
     assert!(machine.run(EXPORT).contains("ephemeral znodes (1) were not exported"));
     assert!(machine.has("logs/before-export-1/log.16") && !machine.has(LOG) && !machine.has(FENCE));
@@ -232,7 +232,7 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     assert_eq!(fs::read(machine.dir.join("data/version-2/currentEpoch")).unwrap(), b"2");
     assert!(!NOTES.iter().any(|it| machine.has(it)));
     machine.refuses_start(APPEARED);
-    machine.refuses(EXPORT, "nothing was changed");
+    machine.rejects(EXPORT, "nothing was changed");
 
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
     machine.run("recover cluster --bump-revision=0 backup.snap --zookeeper-config zoo.cfg");
@@ -264,7 +264,7 @@ fn imported_files_are_moved_aside_and_a_restored_copy_is_rejected_until_imported
     let doctor = trimaran(&machine.dir, &format!("--endpoints 127.0.0.1:{} doctor", machine.etcd));
     assert!(doctor.out.contains("jobs that copy"), "{doctor:?}");
     drop(node);
-    machine.refuses("snapshot status data/version-2", "no longer holds the data");
+    machine.rejects("snapshot status data/version-2", "no longer holds the data");
 
     // The first copy overwrites the fence and the notes. The second contains the fence of release
     // 0.1.
@@ -282,7 +282,7 @@ fn imported_files_are_moved_aside_and_a_restored_copy_is_rejected_until_imported
 
     machine.remove_all("data/trimaran");
     machine.refuses_start("move the files back");
-    machine.refuses(IMPORT, "before-trimaran-N back");
+    machine.rejects(IMPORT, "before-trimaran-N back");
 }
 
 /// Regression test: only a node with imported files logged the warning, although the same backup
@@ -384,7 +384,7 @@ fn logs_without_a_snapshot_are_imported_only_if_they_begin_at_an_empty_tree() {
     let log = golden("../3.4/log.1");
     for name in [LOG, "logs/version-2/log.500000001"] {
         machine.write(name, &log);
-        machine.refuses(IMPORT, "no snapshot found");
+        machine.rejects(IMPORT, "no snapshot found");
         machine.remove(name);
     }
     machine.write("logs/version-2/log.1", log);
@@ -507,7 +507,7 @@ fn an_import_lists_all_znodes_that_it_rejects() {
     let znodes = [of("/a", "plugin"), of("/b", "plugin"), of("/c", "other"), znode("/..")];
     let machine = with_tree("zookeeper-unfit", &znodes);
     for part in ["in ZooKeeper: \"/a\", \"/b\"", "scheme \"other\"", "invalid path: \"/..\""] {
-        machine.refuses(IMPORT, part);
+        machine.rejects(IMPORT, part);
     }
 }
 

@@ -92,7 +92,7 @@ impl Installation {
         output(self.script("bin/zkServer.sh"), &[verb])
     }
 
-    fn assert_refuses_with_explanation(&self, start: Command, cause: &str) {
+    fn assert_rejects_with_explanation(&self, start: Command, cause: &str) {
         let ended = output(start, &[]);
         assert_ne!(ended.code, Some(0));
         assert!(ended.err.contains(cause) && ended.err.contains("`java` wrapper"), "{ended:?}");
@@ -113,7 +113,7 @@ fn auth_settings_computed_by_a_shell_are_enforced_or_prevent_startup() {
         site.install_zk_server();
         site.write("secure.env", &format!("SERVER_JVMFLAGS={LOGIN}"));
         site.write("conf/java.env", &script);
-        site.assert_refuses_with_explanation(site.server(), "java.env");
+        site.assert_rejects_with_explanation(site.server(), "java.env");
 
         let mut start = site.script("bin/zkServer.sh");
         start.arg("start-foreground");
@@ -176,7 +176,7 @@ fn a_symlink_in_place_of_a_start_script_is_rejected() {
     ] {
         let mut start = command();
         start.arg0(site.home.join("bin").join(name)).arg(argument);
-        site.assert_refuses_with_explanation(start, "restore the original");
+        site.assert_rejects_with_explanation(start, "restore the original");
     }
 }
 
@@ -185,12 +185,12 @@ fn start_script_inputs_are_rejected_without_a_java_command_line() {
     let site = Installation::new("wrapper-bypassed");
     let mut with_variable = site.server();
     with_variable.env("KAFKA_OPTS", LOGIN);
-    site.assert_refuses_with_explanation(with_variable, "KAFKA_OPTS");
+    site.assert_rejects_with_explanation(with_variable, "KAFKA_OPTS");
 
     site.write("zookeeper-env.sh", "");
     let mut with_directory = site.server();
     with_directory.env("ZOOCFGDIR", &site.home);
-    site.assert_refuses_with_explanation(with_directory, "zookeeper-env.sh");
+    site.assert_rejects_with_explanation(with_directory, "zookeeper-env.sh");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn an_exposed_port_is_rejected_with_hints_that_need_no_flags() {
 #[test]
 fn zookeeper_3_4_probes_work_unless_a_whitelist_disables_them() {
     let site = Installation::new("wrapper-words");
-    let answered = |options: &[&str]| {
+    let responded = |options: &[&str]| {
         let _node = Running::start(site.java(options));
         wait_until("it answers", || word(site.port, "srvr").is_ok());
         let mut words = vec!["ruok", "isro", "mntr", "conf", "cons", "dump", "envi"];
@@ -227,11 +227,11 @@ fn zookeeper_3_4_probes_work_unless_a_whitelist_disables_them() {
         words.join(" ")
     };
     let jar = "bin/../zookeeper-3.4.10.jar:conf";
-    assert_eq!(answered(&[]), "ruok");
-    assert_eq!(answered(&["-cp", jar]), "ruok isro mntr");
-    assert_eq!(answered(&["-cp", jar, ISRO]), "isro");
+    assert_eq!(responded(&[]), "ruok");
+    assert_eq!(responded(&["-cp", jar]), "ruok isro mntr");
+    assert_eq!(responded(&["-cp", jar, ISRO]), "isro");
     site.configure("4lw.commands.whitelist=");
-    assert_eq!(answered(&["-cp", jar]), "");
+    assert_eq!(responded(&["-cp", jar]), "");
 }
 
 /// Runs a start that must fail, and returns its log file.

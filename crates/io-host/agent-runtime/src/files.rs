@@ -1,7 +1,7 @@
 //! Converts the services and checks in configuration files to an agent change.
 
 use crate::clock::wall_ms;
-use agent::{Agent, Caller, Change, Options, Owner, Refused, Registry};
+use agent::{Agent, Caller, Change, Options, Owner, Registry, Rejected};
 use agent_config::{Config, Sources};
 use api::consul::{FileRegistration, Reply, Settings, Source};
 use base::Time;
@@ -110,6 +110,6 @@ pub(crate) fn change_of(config: &Config, allows_scripts: bool) -> Result<Change,
     Ok(Change::Files(all))
 }
 
-fn text_of(why: Refused) -> String {
+fn text_of(why: Rejected) -> String {
     String::from_utf8_lossy(&Reply::from(why).body).into_owned()
 }

@@ -15,7 +15,7 @@ pub struct Metrics {
     checks: Count,
     attempts: Count,
     waiting: Count,
-    refused: Count,
+    rejected: Count,
 }
 
 impl Metrics {
@@ -38,7 +38,7 @@ impl Metrics {
             (
                 "refused_services",
                 "Number of services whose registration the servers have rejected",
-                &self.refused,
+                &self.rejected,
             ),
         ] {
             to.register(format!("trimaran_agent_{name}"), help, gauge.clone());
@@ -52,6 +52,6 @@ impl Metrics {
         self.checks.set(figures.checks as u64);
         self.attempts.set(attempts as u64);
         self.waiting.set(figures.waiting as u64);
-        self.refused.set(figures.refused as u64);
+        self.rejected.set(figures.rejected as u64);
     }
 }

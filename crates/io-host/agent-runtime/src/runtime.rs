@@ -103,7 +103,7 @@ pub struct Runtime {
     status_changes: AtomicU64,
     /// Locked while the statuses are being saved.
     last_save: Arc<tokio::sync::Mutex<LastSave>>,
-    stop_asked: Notify,
+    stop_requested: Notify,
     progress: watch::Sender<Progress>,
     installed: watch::Sender<()>,
     is_cut_off: watch::Sender<bool>,
@@ -139,7 +139,7 @@ impl Runtime {
         let files = files.unwrap_or_default();
         let config = files.load()?;
 
-        store.set_aside_emptied();
+        store.quarantine_wiped_files();
         let saved = store.load_registry().map_err(|why| why.to_string())?;
         let found = store.load_learned().map_err(|why| why.to_string())?;
         let learned = found.clone().persistent(&config);
@@ -171,7 +171,7 @@ impl Runtime {
             has_new_status: Notify::new(),
             status_changes: AtomicU64::new(0),
             last_save: Arc::new(last_save.into()),
-            stop_asked: Notify::new(),
+            stop_requested: Notify::new(),
             progress: watch::Sender::default(),
             installed: watch::Sender::default(),
             is_cut_off: watch::Sender::default(),
@@ -179,13 +179,13 @@ impl Runtime {
     }
 
     /// Signals the process that hosts the agent to shut down.
-    pub fn ask_to_stop(&self) {
-        self.stop_asked.notify_one();
+    pub fn request_stop(&self) {
+        self.stop_requested.notify_one();
     }
 
-    /// Waits for [`Self::ask_to_stop`].
-    pub async fn stop_asked(&self) {
-        self.stop_asked.notified().await;
+    /// Waits for [`Self::request_stop`].
+    pub async fn stop_requested(&self) {
+        self.stop_requested.notified().await;
     }
 
     /// Calls `look` with read access to the agent.
@@ -258,9 +258,9 @@ impl Runtime {
         self.alter(|agent| agent.set_node(Node { meta: agent.node().meta.clone(), ..node }));
     }
 
-    /// See [`Agent::hurry`].
-    pub fn hurry(&self) {
-        self.alter(Agent::hurry);
+    /// See [`Agent::retry_now`].
+    pub fn retry_now(&self) {
+        self.alter(Agent::retry_now);
     }
 
     /// Runs the checks and communicates with the servers. Dropping the future cancels all running
@@ -299,7 +299,7 @@ impl Runtime {
                     Output::Reap => drop(task::spawn(Arc::clone(self).reap())),
                     Output::StatusChanged => self.has_new_status.notify_one(),
                     Output::Contact(contact) => log_contact(&contact),
-                    Output::Refused { service, why } => {
+                    Output::Rejected { service, why } => {
                         warn!(
                             service,
                             why, "the servers rejected a service or its checks; retrying"
@@ -456,14 +456,14 @@ impl Runtime {
     pub async fn wait_for_enrollment(&self) -> Result<(), Reply> {
         // The keyspace may have just been created for this request, so retry the heartbeat now.
         if self.inspect(|it| *it.contact() == Contact::Lost(CallError::NoKeyspace)) {
-            self.hurry();
+            self.retry_now();
         }
         let mut progress = self.progress.subscribe();
         if timeout(ENROLLMENT_TIMEOUT, progress.wait_for(|it| it.has_enrolled)).await.is_ok() {
             return Ok(());
         }
         Err(match self.inspect(|it| it.contact().clone()) {
-            Contact::Lost(CallError::Denied(why) | CallError::Refused(why)) => Reply::error(
+            Contact::Lost(CallError::Denied(why) | CallError::Rejected(why)) => Reply::error(
                 500,
                 format!(
                     "Failed to create the session, because the servers rejected this agent: \

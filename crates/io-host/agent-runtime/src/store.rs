@@ -39,7 +39,7 @@ const NODE_ID: &str = "node-id";
 const CLUSTER: &str = "cluster";
 const LOCK: &str = "lock";
 /// The extension given to a wiped file when it is quarantined.
-const EMPTIED: &str = "emptied";
+const WIPED: &str = "emptied";
 /// The maximum file size. Check outputs can take up more space than the definitions.
 const FILE_BYTES_MAX: u64 = 4 * REGISTRY_BYTES_MAX as u64;
 
@@ -139,7 +139,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 /// Returns true if a file has been wiped, for example by a tool that frees disk space, or by a disk
 /// that preserved only the file's length.
-fn is_emptied(bytes: &[u8]) -> bool {
+fn is_wiped(bytes: &[u8]) -> bool {
     bytes.trim_ascii().iter().all(|it| *it == 0)
 }
 
@@ -188,7 +188,7 @@ impl Store {
     pub fn delete(directory: &Path) -> io::Result<()> {
         for name in SECRET_FILES.into_iter().chain([NODE_ID, CLUSTER, LOCK]) {
             let path = directory.join(name);
-            let files = [path.with_extension("new"), path.with_extension(EMPTIED), path];
+            let files = [path.with_extension("new"), path.with_extension(WIPED), path];
             files.iter().filter(|it| it.is_file()).try_for_each(fs::remove_file)?;
         }
         _ = fs::remove_dir(directory);
@@ -213,7 +213,7 @@ impl Store {
             _ = fs::remove_file(path.with_extension("new"));
             let Some(bytes) = read(&path).map_err(|why| failure(&path, why))? else { continue };
             let plain = match unseal_file(Some(keys), name, &bytes) {
-                _ if is_emptied(&bytes) => continue,
+                _ if is_wiped(&bytes) => continue,
                 _ if !is_sealed(&bytes) => bytes,
                 Ok(old) if old.key != keys.current => old.plain,
                 // The file already uses the current key, or is damaged.
@@ -227,7 +227,7 @@ impl Store {
 
     /// Quarantines wiped files, which contain nothing that an operator could recover. [`NODE_ID`]
     /// is excluded, because a new ID would turn the agent into a different host.
-    pub(crate) fn set_aside_emptied(&self) {
+    pub(crate) fn quarantine_wiped_files(&self) {
         for (name, lost) in [
             (REGISTRY, "the services and checks registered through the API"),
             (STATUSES, "the last known check statuses"),
@@ -235,10 +235,10 @@ impl Store {
             (CLUSTER, "the cluster identity, which will be fetched from the servers again"),
         ] {
             let path = self.directory.join(name);
-            if matches!(read(&path), Ok(Some(bytes)) if is_emptied(&bytes)) {
+            if matches!(read(&path), Ok(Some(bytes)) if is_wiped(&bytes)) {
                 warn!(file = %path.display(), lost, "agent state file is empty or zeroed; starting without it");
                 // Even if the rename fails, the file is treated as missing.
-                _ = fs::rename(&path, path.with_extension(EMPTIED));
+                _ = fs::rename(&path, path.with_extension(WIPED));
             }
         }
     }
@@ -254,7 +254,7 @@ impl Store {
                 Err(UnsealError::Damaged | UnsealError::Forged) => Ok(Some(Vec::new())),
                 Err(why) => Err(failure(&path, why)),
             },
-            other => Ok(other.filter(|it| !is_emptied(it))),
+            other => Ok(other.filter(|it| !is_wiped(it))),
         }
     }
 
@@ -267,14 +267,13 @@ impl Store {
         }
     }
 
-    /// Decodes a file, if it exists. `remedy` tells the operator how to recover the contents of a
+    /// Decodes a file, if it exists. `hint` tells the operator how to recover the contents of a
     /// damaged file.
-    fn decoded<T: Codec>(&self, name: &str, remedy: &str) -> Result<Option<T>, StoreError> {
+    fn decoded<T: Codec>(&self, name: &str, hint: &str) -> Result<Option<T>, StoreError> {
         let Some(bytes) = self.load(name)? else { return Ok(None) };
         let why = "the file is damaged or was written by an incompatible version";
-        let advice = format!(
-            "{why}\n  try: remove the file, then {remedy} that are not in the configuration"
-        );
+        let advice =
+            format!("{why}\n  try: remove the file, then {hint} that are not in the configuration");
         decode(&bytes).map(Some).ok_or_else(|| failure(&self.directory.join(name), advice))
     }
 

@@ -33,7 +33,7 @@ pub struct ConsulConfig {
     pub admission_tokens: Vec<String>,
     /// The number of other servers that must be running for `/v1/agent/leave` to remove this
     /// member. With fewer servers, the call only stops the node, by completing
-    /// `Server::leave_asked`. If `None`, the call is rejected.
+    /// `Server::leave_requested`. If `None`, the call is rejected.
     pub servers_kept: Option<usize>,
     /// The settings shared by all Consul listeners.
     pub settings: ConsulSettings,

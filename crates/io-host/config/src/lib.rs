@@ -33,7 +33,7 @@ pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;
 pub use metadata::protection::{AccessConfig, Protection};
 pub use node::event::{Member, Supported, Version};
-pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
+pub use node::lane::boot::{Joining, ProtocolKind, ReplacementPolicy, Site};
 use node::lane::boot::{KEY_FILE, check_keys};
 pub use server_file::{
     ListedServer, ServerFile, client_address, is_wildcard, member_of, parse_server,
@@ -147,7 +147,7 @@ pub struct ServerConfig {
     pub site: Site,
     /// The policy for replacing and removing failed members. It applies while this node is the
     /// leader.
-    pub repair: RepairPolicy,
+    pub repair: ReplacementPolicy,
     /// The size of a log segment file, in bytes.
     pub segment_bytes: u64,
     /// The number of log bytes that trigger a new checkpoint. The log must also have grown by more
@@ -300,7 +300,7 @@ impl ServerConfig {
             peer_urls: self.initial_advertise_peer_urls.clone(),
             number: self.server_file.as_ref().map(|it| it.own.number),
             servers: self.server_file.as_ref().map(ServerFile::all).unwrap_or_default(),
-            founders: self.initial_cluster.clone(),
+            initial_members: self.initial_cluster.clone(),
             token: self.token.clone(),
             protocol: self.protocol.unwrap_or_default(),
             policy: self.policy.clone(),
@@ -461,7 +461,7 @@ impl ServerConfig {
             keep_revisions: None,
             progress_notices: Duration::from_secs(600),
             site: Site::default(),
-            repair: RepairPolicy {
+            repair: ReplacementPolicy {
                 expected_voters: None,
                 voters: None,
                 replace_after: Some(REPLACE_AFTER),

@@ -31,20 +31,20 @@ impl ServerFile {
 
     /// Returns the initial members, which are the participants with the lowest IDs. The remaining
     /// servers join after the cluster has been bootstrapped.
-    fn founders(&self) -> Vec<ListedServer> {
+    fn initial_members(&self) -> Vec<ListedServer> {
         self.all().into_iter().filter(|it| !it.is_observer).take(VOTERS_MAX).collect()
     }
 
     /// Returns true if this node is one of the initial members that bootstrap a new cluster.
     #[must_use]
-    pub fn is_founder(&self) -> bool {
-        self.founders().contains(&self.own)
+    pub fn is_initial_member(&self) -> bool {
+        self.initial_members().contains(&self.own)
     }
 
     /// Returns true if this node's line has a wildcard address, so that its real address must be
     /// learned from another server's configuration.
     #[must_use]
-    pub fn lacks_own_address(&self) -> bool {
+    pub fn needs_own_address(&self) -> bool {
         is_wildcard(&self.own.peer_url) && !self.others.iter().all(|it| is_wildcard(&it.peer_url))
     }
 
@@ -54,8 +54,8 @@ impl ServerFile {
     /// can therefore run and respond to probes, but never bootstraps a cluster.
     #[must_use]
     pub fn initial_cluster(&self) -> Vec<MemberSpec> {
-        let mut members = self.founders();
-        if !self.is_founder() {
+        let mut members = self.initial_members();
+        if !self.is_initial_member() {
             members.truncate(VOTERS_MAX - 1);
             members.push(self.own.clone());
         }

@@ -92,7 +92,7 @@ pub fn redirect() -> Response<Bytes> {
 impl Site {
     /// Routes a request. Its path must belong to the dashboard.
     pub fn route(&self, parts: &Parts) -> Route {
-        let refuse = |status, message| Route::Done(Box::new(error(status, message)));
+        let reject = |status, message| Route::Done(Box::new(error(status, message)));
 
         let Some(call) = parts.uri.path().strip_prefix("/ui/api") else {
             return Route::Done(Box::new(self.file(parts)));
@@ -100,7 +100,7 @@ impl Site {
         let is_cross_site =
             parts.headers.get("sec-fetch-site").is_some_and(|it| it != "same-origin");
         if is_cross_site || !parts.headers.contains_key(CALL_HEADER) {
-            return refuse(
+            return reject(
                 StatusCode::FORBIDDEN,
                 "this endpoint only accepts requests from the dashboard",
             );
@@ -111,11 +111,11 @@ impl Site {
             (&Method::GET, _) if parts.uri.path().starts_with(VIEW_PREFIX) => Route::View,
             (&Method::GET | &Method::POST, "/dev") if self.is_dev => Route::Dev,
             (&Method::POST, _) if self.is_read_only && WRITES.contains(&call) => {
-                refuse(StatusCode::FORBIDDEN, "the dashboard on this member is read-only")
+                reject(StatusCode::FORBIDDEN, "the dashboard on this member is read-only")
             }
             (method, _) => match READS.into_iter().chain(WRITES).find(|it| *it == call) {
                 Some(path) if method == Method::POST => Route::Gateway(path),
-                _ => refuse(StatusCode::NOT_FOUND, "unknown dashboard endpoint"),
+                _ => reject(StatusCode::NOT_FOUND, "unknown dashboard endpoint"),
             },
         }
     }

@@ -100,10 +100,10 @@ impl NewDirectory {
     pub fn begin(path: &Path) -> Result<Self, DirectoryError> {
         let fault = |why| DirectoryError::Io { path: path.into(), why };
         let existed = path.exists();
-        Self::refuse_used(path)?;
+        Self::reject_used(path)?;
         let directory = Arc::new(Directory::lock(path)?);
         // Check again, since another process may have used the directory before we took the lock.
-        Self::refuse_used(path)?;
+        Self::reject_used(path)?;
         let new = Self { data_dir: path.into(), directory, existed, finished: false };
         let files = &new.directory.path;
         new_file(&files.join(UNFINISHED)).and_then(|marker| marker.sync_all()).map_err(fault)?;
@@ -111,12 +111,12 @@ impl NewDirectory {
         Ok(new)
     }
 
-    fn refuse_used(path: &Path) -> Result<(), DirectoryError> {
+    fn reject_used(path: &Path) -> Result<(), DirectoryError> {
         let files = files_in(path);
-        let has_layout = files.is_dir() && layout::log_of_etcd(path).is_none();
-        refuse_entries(path, |name| name == AGENT || has_layout && name == MEMBER)?;
+        let has_layout = files.is_dir() && layout::etcd_wal_file(path).is_none();
+        reject_entries(path, |name| name == AGENT || has_layout && name == MEMBER)?;
         let is_unfinished = files.join(UNFINISHED).exists();
-        refuse_entries(&files, |name| is_unfinished && is_own_file(name))
+        reject_entries(&files, |name| is_unfinished && is_own_file(name))
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {
@@ -155,7 +155,7 @@ impl Drop for NewDirectory {
 }
 
 /// Returns an error if the directory contains a non-hidden entry that is not allowed.
-fn refuse_entries(path: &Path, is_allowed: impl Fn(&str) -> bool) -> Result<(), DirectoryError> {
+fn reject_entries(path: &Path, is_allowed: impl Fn(&str) -> bool) -> Result<(), DirectoryError> {
     let fault = |why| DirectoryError::Io { path: path.into(), why };
     let entries = match fs::read_dir(path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -53,7 +53,7 @@ struct WrittenFile {
     file: File,
     /// True if the file had a nonzero link count when it was opened. Some file systems always
     /// report zero.
-    counts_names: bool,
+    has_link_count: bool,
 }
 
 impl RealDisk {
@@ -124,19 +124,19 @@ impl RealDisk {
             // it.
             return self.directory.open_file(name)?.sync_data().map(|()| DiskDone::Synced);
         }
-        let WrittenFile { file, counts_names, .. } = match &self.written {
+        let WrittenFile { file, has_link_count, .. } = match &self.written {
             Some(written) if written.name == name => written,
             _ => {
                 let file = self.directory.open_file(name)?;
-                let counts_names = !has_no_name(&file);
-                &*self.written.insert(WrittenFile { name: name.into(), file, counts_names })
+                let has_link_count = !is_unlinked(&file);
+                &*self.written.insert(WrittenFile { name: name.into(), file, has_link_count })
             }
         };
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         write_all_at(file, offset, &mut slices)?;
         file.sync_data()?;
         // Syncing an unlinked file succeeds, but its data would be gone after a restart.
-        if *counts_names && has_no_name(file) {
+        if *has_link_count && is_unlinked(file) {
             return Err(io::Error::other("the file was deleted or replaced while it was open"));
         }
         Ok(DiskDone::Synced)
@@ -159,7 +159,7 @@ impl Disk for RealDisk {
             return DiskDone::Failed(error.clone());
         }
         self.attempt(&op).unwrap_or_else(|why| {
-            let full = makes_names(&op) && is_full(&why);
+            let full = creates_entries(&op) && is_full(&why);
             let error = DiskError { what: describe(&op), why: why.to_string(), full };
             if !full && !matches!(op, DiskOp::List { .. } | DiskOp::Read { .. }) {
                 self.failed = Some(error.clone());
@@ -171,7 +171,7 @@ impl Disk for RealDisk {
 
 /// Returns true if the operation has no effect when it fails before its final sync. An error from
 /// that final sync is never reported as a full disk.
-const fn makes_names(op: &DiskOp) -> bool {
+const fn creates_entries(op: &DiskOp) -> bool {
     matches!(
         op,
         DiskOp::Create { .. }
@@ -183,7 +183,7 @@ const fn makes_names(op: &DiskOp) -> bool {
 
 /// Returns true if the file has been unlinked. This avoids `fstat`, because querying the timestamps
 /// would force the next write to update the inode.
-fn has_no_name(file: &File) -> bool {
+fn is_unlinked(file: &File) -> bool {
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
     statx(file, c"", flags, StatxFlags::NLINK).is_ok_and(|it| it.stx_nlink == 0)
 }

@@ -22,7 +22,7 @@ pub enum DirectoryError {
     #[error(
         "cannot start in {} because it contains {store} data; nothing was changed\n  try: {}",
         path.display(),
-        way_in(store, path)
+        migration_hint(store, path)
     )]
     Foreign {
         /// The data directory.
@@ -89,7 +89,7 @@ pub fn fault(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
     |why| DirectoryError::File { path: path.into(), why }
 }
 
-fn way_in(store: &str, path: &Path) -> String {
+fn migration_hint(store: &str, path: &Path) -> String {
     match store {
         "etcd" => format!(
             "run `trimaran snapshot import {} --data-dir DIR` with --name, --initial-cluster \
@@ -135,5 +135,5 @@ pub enum LayoutError {
         "the data files in member/snap/db are missing, but member/wal still exists\n  \
          try: restore the files, or remove the `member` directory to start without data"
     )]
-    Emptied,
+    Wiped,
 }

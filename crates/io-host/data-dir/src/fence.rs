@@ -68,11 +68,11 @@ impl Directories {
     ///
     /// The newest log is moved last. After a crash, the remaining files therefore either contain
     /// the whole tree or have a detectable gap, so an import can never produce an outdated tree.
-    pub fn set_aside(&self, label: &str) -> Result<Vec<PathBuf>, DirectoryError> {
+    pub fn quarantine(&self, label: &str) -> Result<Vec<PathBuf>, DirectoryError> {
         let mut made = Vec::new();
         for directory in self.each() {
             let files = files_of(directory)?;
-            made.extend(set_aside(directory, &files, label).map_err(fault(directory))?);
+            made.extend(quarantine(directory, &files, label).map_err(fault(directory))?);
         }
         Ok(made)
     }
@@ -125,7 +125,7 @@ fn remove(directory: &Path, name: &str) -> io::Result<()> {
 
 /// Moves the files into a new `LABEL-N` directory. They are staged in `LABEL.partial` first, so
 /// that an interrupted move can resume in the same directory.
-fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Option<PathBuf>> {
+fn quarantine(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Option<PathBuf>> {
     let name = format!("{label}.partial");
     let beside = directory.with_file_name(&name);
     let inside = directory.join(&name);
@@ -135,7 +135,7 @@ fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Opt
     }
     if files.iter().filter_map(|it| it.file_name()).any(|it| staged.join(it).exists()) {
         // The staging directory has files from an earlier move, which must not be overwritten.
-        give_number(staged, label)?;
+        rename_numbered(staged, label)?;
     }
     if let Err(why) = move_files(directory, files, staged) {
         if staged.exists() && fs::remove_dir(staged).is_err() {
@@ -146,7 +146,7 @@ fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Opt
         staged = &inside;
         move_files(directory, files, staged)?;
     }
-    give_number(staged, label).map(Some)
+    rename_numbered(staged, label).map(Some)
 }
 
 fn move_files(from: &Path, files: &[PathBuf], to: &Path) -> io::Result<()> {
@@ -161,7 +161,7 @@ fn move_files(from: &Path, files: &[PathBuf], to: &Path) -> io::Result<()> {
     sync(from)
 }
 
-fn give_number(staged: &Path, label: &str) -> io::Result<PathBuf> {
+fn rename_numbered(staged: &Path, label: &str) -> io::Result<PathBuf> {
     let mut paths = (1..u32::MAX).map(|number| staged.with_file_name(format!("{label}-{number}")));
     let path = paths.find(|it| !it.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
     fs::rename(staged, &path)?;

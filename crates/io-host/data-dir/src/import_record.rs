@@ -48,7 +48,7 @@ impl ImportRecord {
             is_vacated: false,
         };
         if let Some(own) = record.own.as_ref().filter(|_| record.other.is_some()) {
-            own.refuse_running()?;
+            own.reject_running()?;
             let own_at = own.position(&record.tails)?;
             if own_at.zxid > record.zxid {
                 let why = format!(

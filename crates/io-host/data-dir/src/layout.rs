@@ -38,7 +38,7 @@ pub(super) const RECORD: &str = ".startup";
 pub(super) const UNFINISHED: &str = ".unfinished-restore";
 
 /// Paths that identify a Consul data directory.
-const OF_CONSUL: [&str; 2] = ["raft/raft.db", "raft/wal"];
+const CONSUL_MARKERS: [&str; 2] = ["raft/raft.db", "raft/wal"];
 
 /// Returns the subdirectory that contains the node's files.
 #[must_use]
@@ -63,7 +63,7 @@ pub fn has_node(data_dir: &Path) -> bool {
 /// Returns an error if a node started in this directory would serve different data than the
 /// operator expects. Does not modify the directory.
 pub fn check(data_dir: &Path) -> Result<(), DirectoryError> {
-    let refuse = |why| Err(DirectoryError::Layout { path: data_dir.into(), why });
+    let reject = |why| Err(DirectoryError::Layout { path: data_dir.into(), why });
     let files = files_in(data_dir);
     if files.join(UNFINISHED).exists() {
         return Err(DirectoryError::Unfinished(data_dir.into()));
@@ -71,23 +71,23 @@ pub fn check(data_dir: &Path) -> Result<(), DirectoryError> {
     if has_node(data_dir) {
         let stray = first_entry(&files, |name| !is_own_file(name) && !is_ignored(name));
         return stray
-            .or_else(|| log_of_etcd(data_dir))
-            .map_or(Ok(()), |it| refuse(LayoutError::Stray(it)));
+            .or_else(|| etcd_wal_file(data_dir))
+            .map_or(Ok(()), |it| reject(LayoutError::Stray(it)));
     }
     if let Some(store) = foreign_store(data_dir) {
         return Err(DirectoryError::Foreign { path: data_dir.into(), store });
     }
     if data_dir.join(IDENTITY_FILE).exists() {
-        return refuse(LayoutError::Misplaced);
+        return reject(LayoutError::Misplaced);
     }
     if let Some(outer) = enclosing(data_dir).find(|it| has_node(it)) {
-        return refuse(LayoutError::Inside(outer.into()));
+        return reject(LayoutError::Inside(outer.into()));
     }
-    if data_dir.join(MARKER).exists() { refuse(LayoutError::Emptied) } else { Ok(()) }
+    if data_dir.join(MARKER).exists() { reject(LayoutError::Wiped) } else { Ok(()) }
 }
 
 fn foreign_store(data_dir: &Path) -> Option<&'static str> {
-    let is_of_etcd = |it: &Path| files_in(it).is_file() || log_of_etcd(it).is_some();
+    let is_of_etcd = |it: &Path| files_in(it).is_file() || etcd_wal_file(it).is_some();
     if is_of_etcd(data_dir)
         || data_dir.join("snap/db").is_file()
         || enclosing(data_dir).any(is_of_etcd)
@@ -101,7 +101,7 @@ fn foreign_store(data_dir: &Path) -> Option<&'static str> {
     if version_2.exists() && (!is_vacant || has_node(&data_dir.join("trimaran"))) {
         return Some("ZooKeeper");
     }
-    OF_CONSUL.iter().any(|sign| data_dir.join(sign).exists()).then_some("Consul")
+    CONSUL_MARKERS.iter().any(|sign| data_dir.join(sign).exists()).then_some("Consul")
 }
 
 /// Returns the directories whose `member` subdirectory contains `path`.
@@ -109,7 +109,7 @@ fn enclosing(path: &Path) -> impl Iterator<Item = &Path> {
     path.ancestors().filter(|it| it.ends_with(MEMBER)).filter_map(Path::parent)
 }
 
-pub(super) fn log_of_etcd(data_dir: &Path) -> Option<PathBuf> {
+pub(super) fn etcd_wal_file(data_dir: &Path) -> Option<PathBuf> {
     first_entry(&data_dir.join(LOG), |name| {
         Path::new(name).extension().is_some_and(|it| it == "wal")
     })

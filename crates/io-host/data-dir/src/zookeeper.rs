@@ -175,7 +175,7 @@ impl Directories {
     }
 
     /// Returns an error if a process is found to have the newest log open for writing.
-    pub fn refuse_running(&self) -> Result<(), DirectoryError> {
+    pub fn reject_running(&self) -> Result<(), DirectoryError> {
         match list(&self.logs, LOG)?.last().and_then(|(_, newest)| process_with(newest)) {
             Some(pid) => {
                 let why = format!(

@@ -25,7 +25,7 @@ pub enum Liveness {
     /// At least one member is exchanging heartbeats with this member.
     Heard,
     /// At least one member expects heartbeats from this member, but none are arriving.
-    Silent,
+    Unresponsive,
     /// None of the responding members expects heartbeats from this member, or the responding
     /// members are themselves partitioned from the cluster.
     Unknown,
@@ -167,7 +167,7 @@ impl ClusterStatus {
             // follower may be unable to reach a voter that its leader can reach.
             if held.leader == 0 || held.leader == member {
                 for voter in &held.voters {
-                    self.liveness.entry(*voter).or_insert(Liveness::Silent);
+                    self.liveness.entry(*voter).or_insert(Liveness::Unresponsive);
                 }
             }
         }
@@ -186,7 +186,7 @@ impl ClusterStatus {
 
     /// Returns true if the member reports that it is a voter in every group where it should be. A
     /// member cannot determine this while `default` has no leader.
-    pub fn has_its_votes(&self, id: u64) -> bool {
+    pub fn is_fully_joined(&self, id: u64) -> bool {
         let is_leaderless =
             self.leaderless_replicas.get(&DEFAULT).is_some_and(|it| it.contains_key(&id));
         self.has_reported(id) && !self.joining.contains(&id) && !is_leaderless
@@ -200,7 +200,7 @@ impl ClusterStatus {
             Some(Liveness::Heard) => Liveness::Heard,
             _ if self.is_cut_off() => Liveness::Unknown,
             Some(known) => *known,
-            None if is_expected || member.is_dead => Liveness::Silent,
+            None if is_expected || member.is_dead => Liveness::Unresponsive,
             None => Liveness::Unknown,
         }
     }
@@ -410,8 +410,10 @@ impl ClusterStatus {
     pub fn leaderless(&self) -> Vec<String> {
         let of = |keyspace: &Keyspace| {
             let shards = keyspace.shards.iter().enumerate();
-            let silent = shards.filter(|(_, shard)| !self.is_led(shard.group));
-            silent.map(|(number, _)| format!("{} {number}", keyspace.name)).collect::<Vec<_>>()
+            let unresponsive = shards.filter(|(_, shard)| !self.is_led(shard.group));
+            unresponsive
+                .map(|(number, _)| format!("{} {number}", keyspace.name))
+                .collect::<Vec<_>>()
         };
         self.keyspaces.iter().flat_map(of).collect()
     }

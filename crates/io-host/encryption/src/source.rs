@@ -53,7 +53,7 @@ enum Problem {
     )]
     Empty,
     #[error("timed out after {0:?}")]
-    Late(Duration),
+    TimedOut(Duration),
     #[error(
         "did not return a valid key: expected 32 raw bytes or lines of 64 hexadecimal digits\n  \
          try: trimaran encryption keygen FILE"
@@ -137,7 +137,7 @@ fn within(
 ) -> Result<Vec<u8>, Problem> {
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().name("keys".into()).spawn(move || sender.send(work()))?;
-    receiver.recv_timeout(limit).map_err(|_| Problem::Late(limit))?
+    receiver.recv_timeout(limit).map_err(|_| Problem::TimedOut(limit))?
 }
 
 fn read(source: impl Read) -> io::Result<Vec<u8>> {
@@ -158,7 +158,7 @@ fn run(command: &str, limit: Duration) -> Result<Vec<u8>, Problem> {
             status => Err(Problem::Failed(status)),
         }
     });
-    if matches!(result, Err(Problem::Late(_))) {
+    if matches!(result, Err(Problem::TimedOut(_))) {
         _ = kill_process_group(group, Signal::KILL);
     }
     result

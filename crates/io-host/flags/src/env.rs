@@ -81,10 +81,10 @@ mod tests {
     fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
         let both = FixedEnv(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
         let theirs = FixedEnv(&[("ETCD_DATA_DIR", "theirs")]);
-        let ask = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);
-        assert_eq!(ask(Some("flag"), &both).as_deref(), Some("flag"));
-        assert_eq!(ask(None, &both).as_deref(), Some("ours"));
-        assert_eq!(ask(None, &theirs).as_deref(), Some("theirs"));
-        assert_eq!(ask(None, &FixedEnv(&[])), None);
+        let query = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);
+        assert_eq!(query(Some("flag"), &both).as_deref(), Some("flag"));
+        assert_eq!(query(None, &both).as_deref(), Some("ours"));
+        assert_eq!(query(None, &theirs).as_deref(), Some("theirs"));
+        assert_eq!(query(None, &FixedEnv(&[])), None);
     }
 }

@@ -25,7 +25,7 @@ pub use resolve::security::AUTO_DIR;
 pub use resolve::warnings::log_warnings;
 pub use resolve::{JoinAddresses, Resolved, resolve, resolve_offline};
 pub use sources::args::ServerArgs;
-pub use sources::etcd::{refuse_etcd_command, with_two_dashes};
+pub use sources::etcd::{reject_etcd_command, with_two_dashes};
 pub use sources::settings::Settings;
 pub use sources::zoo_cfg::jvm::USE_JAVA_WRAPPER;
 pub use sources::zoo_cfg::jvm::command_line::{is_java_line, with_jvm_options};

@@ -129,7 +129,7 @@ pub(super) fn check_file(path: &Path, identity: Option<&Path>) -> Result<(), Bac
     Ok(())
 }
 
-fn refuse_split(path: &Path, members: usize, selection: Selection<'_>) -> Result<(), BackupFault> {
+fn reject_split(path: &Path, members: usize, selection: Selection<'_>) -> Result<(), BackupFault> {
     if members > 1 && !selection.allow_alone {
         return Err(unfit(
             path,
@@ -161,7 +161,7 @@ pub(super) fn read_etcd(
 ) -> Result<EtcdContents, BackupFault> {
     let mut database = etcd_files::read(path, !selection.skip_hash_check, progress)?;
     let members = database.members;
-    refuse_split(path, members, selection)?;
+    reject_split(path, members, selection)?;
     progress(Stage::Writing);
     let hash = database.hash;
     let index = database.applied;
@@ -326,7 +326,7 @@ fn import_zookeeper(
     let (mut backup, data) = zookeeper_files::read(&source, options, progress)?;
     // Report errors in the source itself first.
     let record = record?;
-    refuse_split(path, backup.members, selection)?;
+    reject_split(path, backup.members, selection)?;
     backup.remarks.push(tree_quota_remark(config, data.summary().bytes));
     let options = import_options(target, selection, &data.hash().to_le_bytes());
     let mut importer = Importer::begin(disk, &options)?;
@@ -371,7 +371,7 @@ fn import_own(
             Found::Chunk(chunk) => importer.add(disk, chunk),
             Found::End(_) => importer.close(disk),
         }
-        .map_err(BackupFault::Found)
+        .map_err(BackupFault::Import)
     })?;
     let is_selected = |name: &str| keyspace.is_none_or(|only| only == name);
     backup.parts.retain(|part| is_selected(&part.keyspace));
@@ -558,8 +558,8 @@ impl BackupFile {
             && let Some(count) = read_end(&bytes).map_err(|why| self.unfit(why))?
         {
             let whole = count == self.count;
-            let lacks = BackupError::Damaged { what: "backup count" };
-            return if whole { self.end() } else { Err(self.unfit(lacks)) };
+            let is_missing = BackupError::Damaged { what: "backup count" };
+            return if whole { self.end() } else { Err(self.unfit(is_missing)) };
         }
         match self.reading.take(&bytes).map_err(|why| self.unfit(why))? {
             Some(Found::Head(head)) => {

@@ -99,7 +99,7 @@ pub enum BackupFault {
     Directory(#[from] DirectoryError),
     /// The requested member could not be bootstrapped from the backup.
     #[error("cannot restore: {0}")]
-    Found(#[from] ImportError),
+    Import(#[from] ImportError),
 }
 
 /// Returns the SHA-256 of the first `total` bytes of a file.

@@ -49,7 +49,7 @@ pub fn export(
     target: &[PathBuf; 2],
 ) -> Result<Exported, BackupFault> {
     let target = Directories::below(target);
-    refuse_used(&target)?;
+    reject_used(&target)?;
     let mut remarks = Vec::new();
     let machine = if source.is_dir() || !others.is_empty() {
         read_directories(source, others, master_keys)?
@@ -57,15 +57,15 @@ pub fn export(
         read_backup(source, &mut remarks)?
     };
     let export = machine.and_then(|it| Export::of(&it).transpose());
-    let lacks =
+    let is_missing =
         || unfit(source, format!("no up-to-date copy of keyspace {ZOOKEEPER_KEYSPACE} was found"));
-    let export = export.ok_or_else(lacks)?.map_err(|why| unfit(source, why))?;
+    let export = export.ok_or_else(is_missing)?.map_err(|why| unfit(source, why))?;
     remarks.extend(remarks_on(&export));
     // Check again, since reading the source may have taken a long time.
-    refuse_used(&target)?;
+    reject_used(&target)?;
     fs::create_dir_all(&target.snapshots).map_err(fault(&target.snapshots))?;
     target.fence()?;
-    for kept in target.set_aside("before-export")? {
+    for kept in target.quarantine("before-export")? {
         remarks.push(format!("The previous ZooKeeper files were moved to {}.", kept.display()));
     }
     let file = write(&export, &target)?;
@@ -150,8 +150,8 @@ fn remarks_on(export: &Export) -> Vec<String> {
 
 /// Returns an error if the target has unfenced ZooKeeper files. Without a fence, ZooKeeper may have
 /// run more recently than Trimaran, so its files may be newer than the source.
-fn refuse_used(target: &Directories) -> Result<(), BackupFault> {
-    target.refuse_running()?;
+fn reject_used(target: &Directories) -> Result<(), BackupFault> {
+    target.reject_running()?;
     if let Some(directory) = target.first_used()?.filter(|_| !target.is_fenced()) {
         let why = format!(
             "the directory contains files from ZooKeeper or from an earlier export, which may \

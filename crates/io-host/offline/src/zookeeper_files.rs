@@ -93,9 +93,9 @@ pub(super) fn read_files(
     let snapshots = list(path, SNAPSHOT)?;
     let mut logs = list(&source.logs, LOG)?;
     if logs.is_empty() {
-        return Err(lacks(source, "transaction logs"));
+        return Err(is_missing(source, "transaction logs"));
     }
-    source.refuse_running()?;
+    source.reject_running()?;
     let mut files = if snapshots.is_empty() {
         empty_tree(source, &logs)?
     } else {
@@ -118,8 +118,8 @@ pub(super) fn read_files(
     Ok(files)
 }
 
-fn lacks(source: &Directories, what: &str) -> BackupFault {
-    let remedy = if source.is_fenced() || source.has_note() {
+fn is_missing(source: &Directories, what: &str) -> BackupFault {
+    let hint = if source.is_fenced() || source.has_note() {
         "Trimaran has replaced this ZooKeeper server, so the directory no longer holds the \
          data. To get the tree as ZooKeeper left it, move the files in before-trimaran-N back \
          into each version-2 directory"
@@ -127,7 +127,7 @@ fn lacks(source: &Directories, what: &str) -> BackupFault {
         "if ZooKeeper has a separate dataLogDir, use --zookeeper-config without a FILE \
          argument, or copy the files from both directories into one"
     };
-    unfit(&source.snapshots, format!("no {what} found\n  try: {remedy}"))
+    unfit(&source.snapshots, format!("no {what} found\n  try: {hint}"))
 }
 
 /// Returns an empty tree for logs that have no snapshot. ZooKeeper 3.4 only writes its first
@@ -140,7 +140,7 @@ fn empty_tree(source: &Directories, logs: &[(i64, PathBuf)]) -> Result<Files, Ba
     let is_standalone = logs.iter().all(|(zxid, _)| zxid >> EPOCH_SHIFT == 0);
     let is_data_dir = EPOCHS.iter().all(|name| source.snapshots.join(name).exists());
     if !(begins_epoch && (is_standalone || is_data_dir)) {
-        return Err(lacks(source, "snapshot"));
+        return Err(is_missing(source, "snapshot"));
     }
     let remark = format!(
         "No snapshot was found, which is normal for ZooKeeper 3.4. The tree is assumed to have \

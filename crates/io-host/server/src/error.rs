@@ -106,7 +106,7 @@ pub enum ServerError {
          upgrading from 0.1, see docs/reference/disk-failures.md",
         number = .0.0
     )]
-    LostReplica(base::GroupId),
+    MissingCheckpoints(base::GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     #[error("{0}")]
     Version(Unsupported),
@@ -160,5 +160,5 @@ pub enum ServerError {
     },
     /// A thread panicked because an invariant was violated. The panic message is in the log.
     #[error("the {0} thread panicked; this is a bug, please report it and include the log")]
-    BrokeDown(&'static str),
+    ThreadPanicked(&'static str),
 }

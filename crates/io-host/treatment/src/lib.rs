@@ -22,14 +22,14 @@ pub enum Treatment {
         /// The behavior that the user may expect but will not get.
         why: &'static str,
         /// The suggested alternative.
-        remedy: &'static str,
+        hint: &'static str,
     },
     /// The setting is not supported, and the process refuses to start.
-    Refused {
+    Rejected {
         /// The reason why the setting is rejected.
         why: &'static str,
         /// The suggested alternative.
-        remedy: &'static str,
+        hint: &'static str,
     },
 }
 
@@ -67,7 +67,7 @@ pub struct Objection {
     /// The reason for the warning or rejection.
     pub why: String,
     /// The suggested alternative.
-    pub remedy: String,
+    pub hint: String,
 }
 
 /// The unsupported settings encountered during startup. Only their names are recorded, because
@@ -79,7 +79,7 @@ pub struct Notices {
     /// The warnings to log at startup and report in `doctor`.
     pub warnings: Vec<Objection>,
     /// The rejected settings, which prevent the process from starting.
-    pub refusals: Vec<Objection>,
+    pub rejections: Vec<Objection>,
 }
 
 impl Notices {
@@ -88,27 +88,27 @@ impl Notices {
         match treatment {
             Treatment::Obeyed(_) => {}
             Treatment::Ignored(why) => self.ignored.entry(why).or_default().push(setting.into()),
-            Treatment::Warned { why, remedy } => self.warn(setting, why, remedy),
-            Treatment::Refused { why, remedy } => self.refuse(setting, why, remedy),
+            Treatment::Warned { why, hint } => self.warn(setting, why, hint),
+            Treatment::Rejected { why, hint } => self.reject(setting, why, hint),
         }
     }
 
     /// Records a warning that is not defined in a table. Settings with identical messages are
     /// merged into one warning.
-    pub fn warn(&mut self, setting: impl Into<String>, why: &str, remedy: &str) {
+    pub fn warn(&mut self, setting: impl Into<String>, why: &str, hint: &str) {
         let setting = setting.into();
-        match self.warnings.iter_mut().find(|it| it.why == why && it.remedy == remedy) {
+        match self.warnings.iter_mut().find(|it| it.why == why && it.hint == hint) {
             Some(same) => same.setting += &format!(", {setting}"),
             None => {
-                self.warnings.push(Objection { setting, why: why.into(), remedy: remedy.into() });
+                self.warnings.push(Objection { setting, why: why.into(), hint: hint.into() });
             }
         }
     }
 
     /// Records a rejection that is not defined in a table.
-    pub fn refuse(&mut self, setting: impl Into<String>, why: &str, remedy: &str) {
+    pub fn reject(&mut self, setting: impl Into<String>, why: &str, hint: &str) {
         let setting = setting.into();
-        self.refusals.push(Objection { setting, why: why.into(), remedy: remedy.into() });
+        self.rejections.push(Objection { setting, why: why.into(), hint: hint.into() });
     }
 
     /// Merges in the notices from another configuration source.
@@ -117,15 +117,15 @@ impl Notices {
             self.ignored.entry(why).or_default().extend(settings);
         }
         self.warnings.extend(other.warnings);
-        self.refusals.extend(other.refusals);
+        self.rejections.extend(other.rejections);
     }
 
     /// Returns an error if any setting was rejected. The error lists all of them, so that the user
     /// can fix them at once.
     pub fn check(&self) -> Result<(), String> {
         let mut lines = Vec::new();
-        for Objection { setting, why, remedy } in &self.refusals {
-            lines.push(format!("{setting} is not supported: {why}\n  try: {remedy}"));
+        for Objection { setting, why, hint } in &self.rejections {
+            lines.push(format!("{setting} is not supported: {why}\n  try: {hint}"));
         }
         if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
     }
@@ -135,8 +135,8 @@ impl Notices {
         for (why, settings) in &self.ignored {
             tracing::info!(name: EVENT, setting = settings.join(", "), why, "ignoring unsupported setting");
         }
-        for Objection { setting, why, remedy } in &self.warnings {
-            tracing::warn!(name: EVENT, setting, why, remedy, "configuration warning");
+        for Objection { setting, why, hint } in &self.warnings {
+            tracing::warn!(name: EVENT, setting, why, remedy = hint, "configuration warning");
         }
     }
 }

@@ -217,7 +217,7 @@ impl From<CallFailure<Status>> for Error {
             CallFailure::Unreachable { tried, has_tls_failure } => {
                 Self::Unreachable { tried, has_tls_failure }
             }
-            CallFailure::Refused(status) => Self::of(status),
+            CallFailure::Rejected(status) => Self::of(status),
             CallFailure::Unknown { member, status } => {
                 Self::UnknownOutcome { endpoint: member, text: status.message().to_owned() }
             }

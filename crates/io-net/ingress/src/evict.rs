@@ -67,7 +67,7 @@ impl EvictOldest {
 
     /// Like [`Self::run`], but without a per-address limit. `work` receives an increasing sequence
     /// number.
-    pub async fn run_numbered<T>(&self, work: impl AsyncFnOnce(u64) -> T) -> Option<T> {
+    pub async fn run_idempotent<T>(&self, work: impl AsyncFnOnce(u64) -> T) -> Option<T> {
         self.run_from(None, work).await
     }
 
@@ -224,7 +224,7 @@ mod tests {
         let in_one_network = |n: u16| [0x2001, 0xdb8, 0, 0, 0, 0, 0, n].into();
         let mut flood: Vec<_> =
             (0..10).map(|n| Box::pin(bound.run(in_one_network(n), pending::<()>()))).collect();
-        assert_eq!(flood.iter_mut().map(is_over).filter(|refused| *refused).count(), 4);
+        assert_eq!(flood.iter_mut().map(is_over).filter(|rejected| *rejected).count(), 4);
         let other = [10, 0, 0, 1].into();
         assert_eq!(bound.run(other, ready(7)).now_or_never(), Some(Some(7)));
     }

@@ -56,8 +56,9 @@ impl Guard {
         target: Target,
         is_secure: bool,
     ) -> Result<HeaderMap, Box<Response<ResponseBody>>> {
-        let refuse =
-            |status, why| Err(Box::new(gateway::refusal(status, &Status::permission_denied(why))));
+        let reject = |status, why| {
+            Err(Box::new(gateway::rejection(status, &Status::permission_denied(why))))
+        };
         let is_listed = |list: &[String], name: &[u8]| {
             list.iter().any(|it| it == "*" || it.as_bytes().eq_ignore_ascii_case(name))
         };
@@ -66,7 +67,7 @@ impl Guard {
             && !is_listed(&self.hosts, host_of(parts).as_bytes())
             && !self.knows(&host_of(parts))
         {
-            return refuse(
+            return reject(
                 StatusCode::MISDIRECTED_REQUEST,
                 "the requested host name is not listed in --host-whitelist",
             );
@@ -77,7 +78,7 @@ impl Guard {
         {
             let why = "browsers are not allowed to use this host name; use an IP address, or add all \
                  host names that clients use to the server's --host-whitelist";
-            return refuse(StatusCode::MISDIRECTED_REQUEST, why);
+            return reject(StatusCode::MISDIRECTED_REQUEST, why);
         }
         let Some(origin) = parts.headers.get(ORIGIN).filter(|_| target != Target::Dashboard) else {
             return Ok(HeaderMap::new());
@@ -85,7 +86,7 @@ impl Guard {
         // Only allow the HTTP APIs. The other paths include gRPC, for which a preflight must never
         // succeed.
         if target != Target::Api || !is_listed(&self.origins, origin.as_bytes()) {
-            return refuse(
+            return reject(
                 StatusCode::FORBIDDEN,
                 "cross-origin request rejected: web pages can only call the HTTP APIs, and only \
                  from an origin listed in --cors",

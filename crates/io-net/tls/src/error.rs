@@ -73,7 +73,7 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
     }
 }
 
-const NOTHING_IN_COMMON: &str =
+const NO_COMMON_PARAMETERS: &str =
     "the two sides have no TLS version, cipher suite or signature algorithm in common";
 const NO_PROTOCOL: &str = "the two sides have no application protocol (ALPN) in common";
 
@@ -83,7 +83,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
         rustls::Error::NoCertificatesPresented => "the client did not present a certificate".into(),
         rustls::Error::AlertReceived(alert) => explain_alert(*alert),
         rustls::Error::InvalidMessage(_) => "the remote side is not using TLS".into(),
-        rustls::Error::PeerIncompatible(_) => NOTHING_IN_COMMON.into(),
+        rustls::Error::PeerIncompatible(_) => NO_COMMON_PARAMETERS.into(),
         rustls::Error::NoApplicationProtocol => NO_PROTOCOL.into(),
         rustls::Error::DecryptError => {
             "received a TLS record that was corrupted or modified in transit".into()
@@ -236,7 +236,7 @@ fn explain_alert(alert: AlertDescription) -> String {
         }
         AlertDescription::NoApplicationProtocol => return NO_PROTOCOL.into(),
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
-            return NOTHING_IN_COMMON.into();
+            return NO_COMMON_PARAMETERS.into();
         }
         other => {
             return format!(

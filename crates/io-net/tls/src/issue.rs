@@ -98,7 +98,7 @@ impl Authority {
     }
 
     /// Creates an empty CRL, so that nodes can be configured with one before anything is revoked.
-    pub fn revoke_nothing(&self) -> Result<String, String> {
+    pub fn empty_crl(&self) -> Result<String, String> {
         self.list(&[])
     }
 
@@ -120,7 +120,7 @@ impl Authority {
         mut serials: Vec<Vec<u8>>,
         older: Option<&str>,
     ) -> Result<String, String> {
-        let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
+        let own = RevocationLists::read(self.empty_crl()?.as_bytes())?;
         let mut others = String::new();
         // Validate the whole file first, so that a partly unreadable file is never replaced.
         older.map(|it| RevocationLists::read(it.as_bytes())).transpose()?;

@@ -17,7 +17,7 @@ pub use config::password::{Password, Passwords};
 pub use config::rules::Rules;
 pub use connection::one_way::{Receiving, Sending};
 pub use connection::plaintext::needs_tls;
-pub use connection::rehearsal::{Refused, Rehearsed, rehearse};
+pub use connection::rehearsal::{Rehearsed, Rejected, rehearse};
 pub use connection::security::{
     Security, accept, check_revocation_lists, dial, dial_target, secure,
 };

@@ -8,7 +8,7 @@
 //!
 //! [`Members`], [`Login`] and [`Writers`] hold the state that is shared across a client. Each
 //! activity is a state machine that borrows this state for the duration of one `step`: a [`Call`],
-//! a [`Discovery`], a [`NumberedWrite`], a [`ResumingWatch`] or a [`Renewal`]. If a state machine
+//! a [`Discovery`], a [`IdempotentWrite`], a [`ResumingWatch`] or a [`Renewal`]. If a state machine
 //! has a `deadline`, the driver must deliver a tick at that time.
 #![cfg_attr(not(test), no_std)]
 
@@ -25,7 +25,7 @@ mod watch;
 mod writer;
 
 pub use call::failure::{AttemptError, CallFailure, Failure, NO_LEADER, UNREACHABLE};
-pub use call::outage::{RETRY_PAUSE, repetition_time};
+pub use call::outage::{RETRY_PAUSE, next_retry_at};
 pub use call::plan::{CallPlan, Placement, Repeat};
 pub use call::{Attempt, Call, CallAction, CallEvent, RETRY_TIME};
 pub use copy::{CopyAttempt, CopySearch};
@@ -35,7 +35,7 @@ pub use lease::{LeaseValidity, Renewal, RenewalAction, RenewalEvent};
 pub use login::{Login, LoginAction, LoginTurn, Relogin};
 pub use members::balancer::ExtraAttempts;
 pub use members::cache::{DEFAULT_KEYSPACE, DISCOVERY_INTERVAL};
-pub use members::listing::{MemberListing, MemberProbe, ProbeAnswer};
+pub use members::listing::{MemberListing, MemberProbe, ProbeResponse};
 pub use members::load::LoadReport;
 pub use members::member::{Link, MemberKey, Target};
 pub use members::policy::{Policy, UnknownPolicy};
@@ -43,4 +43,4 @@ pub use members::shards::{ShardChoice, ShardLayout};
 pub use members::table::{Members, Profile};
 pub use revert::{KeyOutcome, KeyRevert, Mistake};
 pub use watch::{ResumingWatch, WatchAction, WatchCursor, WatchInput};
-pub use writer::{NumberedWrite, WriteAction, WriteEvent, Writers, no_op_write};
+pub use writer::{IdempotentWrite, WriteAction, WriteEvent, Writers, no_op_write};

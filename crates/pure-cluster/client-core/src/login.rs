@@ -15,7 +15,7 @@ use proto::cause::{Cause, RetryAdvice};
 const AUTH_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The number of consecutive token rejections after which a call or watch fails.
-const REFUSALS_MAX: u32 = 4;
+const REJECTIONS_MAX: u32 = 4;
 
 /// The auth token shared by all calls of a client.
 ///
@@ -63,9 +63,9 @@ enum LoginState {
 /// Tracks the token rejections of one attempt or watch.
 #[derive(Debug, Default)]
 pub struct Relogin {
-    refusals: u32,
+    rejections: u32,
     /// The generation of the most recently rejected token.
-    refused: Option<u64>,
+    rejected: Option<u64>,
 }
 
 impl<T> Login<T> {
@@ -151,14 +151,14 @@ impl Relogin {
             }
             _ => cause.retry() == RetryAdvice::AfterLogin,
         };
-        if !may_help || self.refusals == REFUSALS_MAX {
+        if !may_help || self.rejections == REJECTIONS_MAX {
             return None;
         }
-        let pause = AUTH_BACKOFF * (1 << self.refusals);
+        let pause = AUTH_BACKOFF * (1 << self.rejections);
         // Count each token only once. While logins are failing, for example during an election,
         // repeated rejections of the old token do not mean that a new one would be rejected.
-        let is_counted = self.refused.replace(generation) != Some(generation);
-        self.refusals += u32::from(is_counted || login.state == LoginState::NoPassword);
+        let is_counted = self.rejected.replace(generation) != Some(generation);
+        self.rejections += u32::from(is_counted || login.state == LoginState::NoPassword);
         if login.state != LoginState::NoPassword && generation == login.generation {
             login.state = LoginState::Due;
         }
@@ -204,10 +204,10 @@ mod tests {
             assert!(relogin.on_error(Cause::InvalidToken, old, &mut login).is_some());
             login.on_failed();
         }
-        for count in 1..=REFUSALS_MAX {
+        for count in 1..=REJECTIONS_MAX {
             let new = login.on_logged_in(Some(()));
             let pause = relogin.on_error(Cause::InvalidToken, new, &mut login);
-            assert_eq!(pause.is_some(), count < REFUSALS_MAX);
+            assert_eq!(pause.is_some(), count < REJECTIONS_MAX);
         }
     }
 

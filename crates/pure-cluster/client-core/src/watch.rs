@@ -106,10 +106,10 @@ impl WatchCursor {
 }
 
 impl ResumingWatch {
-    /// Creates a watch. Set `is_of_shard` if the client runs one such watch for every shard.
+    /// Creates a watch. Set `is_per_shard` if the client runs one such watch for every shard.
     #[must_use]
-    pub fn new(start_revision: i64, is_of_shard: bool) -> Self {
-        let pause = if is_of_shard { LONG_REOPEN_PAUSE } else { REOPEN_PAUSE };
+    pub fn new(start_revision: i64, is_per_shard: bool) -> Self {
+        let pause = if is_per_shard { LONG_REOPEN_PAUSE } else { REOPEN_PAUSE };
         let cursor = WatchCursor::new(start_revision);
         Self { cursor, relogin: Relogin::default(), pause, open_at: Time::ZERO }
     }
@@ -132,7 +132,7 @@ impl ResumingWatch {
             WatchInput::Response(response) if response.compact_revision != 0 => None,
             WatchInput::Response(response) if response.canceled => {
                 let cause = Cause::of_cancel_reason(&response.cancel_reason);
-                self.on_refusal(cause, generation, login)
+                self.on_rejection(cause, generation, login)
             }
             WatchInput::Response(response) => {
                 self.relogin = Relogin::default();
@@ -145,7 +145,7 @@ impl ResumingWatch {
             WatchInput::Ended(Cause::TooManyLogins) if self.cursor.is_created => {
                 Some(LONG_REOPEN_PAUSE)
             }
-            WatchInput::Ended(cause) => self.on_refusal(cause, generation, login),
+            WatchInput::Ended(cause) => self.on_rejection(cause, generation, login),
             WatchInput::Unreachable => self.cursor.is_created.then_some(self.pause),
         };
         let Some(pause) = pause else { return WatchAction::Fail };
@@ -153,13 +153,13 @@ impl ResumingWatch {
         WatchAction::Reopen
     }
 
-    fn on_refusal<T>(
+    fn on_rejection<T>(
         &mut self,
         cause: Cause,
         generation: u64,
         login: &mut Login<T>,
     ) -> Option<Duration> {
-        mutant!(WatchKeepsRefusedToken, self.relogin.on_error(cause, generation, login), None)
+        mutant!(WatchKeepsRejectedToken, self.relogin.on_error(cause, generation, login), None)
     }
 }
 

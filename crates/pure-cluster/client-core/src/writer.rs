@@ -47,7 +47,7 @@ struct WriterPool {
     unnumbered_until: Time,
 }
 
-/// The next call for the driver of a [`NumberedWrite`] to make.
+/// The next call for the driver of a [`IdempotentWrite`] to make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteAction {
     /// Send [`no_op_write`] with this number. If the state machine finishes after this call, the
@@ -76,7 +76,7 @@ pub enum WriteEvent {
 
 /// The state machine for one idempotent write.
 #[derive(Debug)]
-pub struct NumberedWrite<K> {
+pub struct IdempotentWrite<K> {
     owner: K,
     /// The next call to make.
     pub action: WriteAction,
@@ -98,7 +98,7 @@ impl<K: Ord> Writers<K> {
     }
 
     /// Starts a write for `owner`.
-    pub fn begin(&mut self, now: Time, owner: K) -> NumberedWrite<K> {
+    pub fn begin(&mut self, now: Time, owner: K) -> IdempotentWrite<K> {
         let pool = self.pools.get_mut(&owner);
         let is_unnumbered = pool.as_ref().is_some_and(|it| now < it.unnumbered_until);
         let action = match pool.and_then(|it| it.idle.pop()) {
@@ -106,7 +106,7 @@ impl<K: Ord> Writers<K> {
             None if is_unnumbered => WriteAction::SendOnce,
             None => self.register(),
         };
-        NumberedWrite { owner, action, has_registered: false, was_denied: false }
+        IdempotentWrite { owner, action, has_registered: false, was_denied: false }
     }
 
     fn register(&mut self) -> WriteAction {
@@ -121,7 +121,7 @@ impl<K: Ord> Writers<K> {
     }
 }
 
-impl<K: Ord> NumberedWrite<K> {
+impl<K: Ord> IdempotentWrite<K> {
     /// Processes the result of the last call. Returns `None` if the write is finished, in which
     /// case that result is final.
     pub fn step(mut self, now: Time, event: WriteEvent, writers: &mut Writers<K>) -> Option<Self> {

@@ -76,7 +76,7 @@ pub enum BootstrapError {
     TooLong,
     /// Two members have the same name.
     #[error("duplicate member name {0:?}")]
-    NameTwice(String),
+    DuplicateName(String),
     /// The node's own name is not in the member list.
     #[error("this server's name {0:?} is not in the initial cluster")]
     NotAMember(String),
@@ -106,7 +106,7 @@ impl Bootstrap {
             _ => None,
         });
         if let Some(name) = twice {
-            return Err(BootstrapError::NameTwice(name));
+            return Err(BootstrapError::DuplicateName(name));
         }
         let mut members: Vec<Member> = specs.iter().map(|spec| member(token, spec)).collect();
         members.sort_by_key(|member| member.id);
@@ -190,7 +190,7 @@ mod tests {
     fn invalid_member_lists_are_rejected() {
         assert_eq!(Bootstrap::new("t", RAFT, &[]), Err(BootstrapError::Empty));
         let twice = Bootstrap::new("t", RAFT, &[spec_of("a"), spec_of("a")]);
-        assert_eq!(twice, Err(BootstrapError::NameTwice("a".into())));
+        assert_eq!(twice, Err(BootstrapError::DuplicateName("a".into())));
         let many: Vec<_> = "abcdefgh".chars().map(|c| spec_of(&c.to_string())).collect();
         assert_eq!(Bootstrap::new("t", RAFT, &many), Err(BootstrapError::TooMany(8)));
         let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();

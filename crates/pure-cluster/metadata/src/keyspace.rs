@@ -30,7 +30,7 @@ pub struct Keyspace {
     /// The replication factor.
     pub replicas: usize,
     /// True if no operator has set `replicas`, in which case it is adjusted as members are added
-    /// and removed. See [`crate::state::Metadata::usual_replicas`].
+    /// and removed. See [`crate::state::Metadata::default_replicas`].
     pub has_automatic_replicas: bool,
     /// The maximum size in bytes of the data and history in all shards combined. If `None`, each
     /// node uses its own setting.
@@ -77,7 +77,7 @@ pub struct Shard {
     /// The index of the metadata entry that created the shard.
     pub made: Index,
     /// The initial members of the shard's group.
-    pub founders: Vec<NodeId>,
+    pub initial_members: Vec<NodeId>,
     /// The nodes that may be members of the group: the assigned nodes, plus previously assigned
     /// nodes whose removal the group has not confirmed yet. There are no duplicates, and at least
     /// one holder is a member with a complete replica (I212).
@@ -281,7 +281,7 @@ pub enum KeyspaceError {
     OutdatedClient,
     /// The new shards of a rebuild would not fit on one of the members that must hold them.
     #[error("the new shards need {}", .0.describe(.0.node))]
-    NoRoom(Shortfall),
+    NoSpace(Shortfall),
     /// The membership changed concurrently. Nothing was done, and the request can be retried.
     #[error("the cluster membership changed while the request was in progress; try again")]
     Changed,

@@ -27,7 +27,7 @@ pub struct Member {
     pub presence: Presence,
     /// True if no voter has heard from the member for several seconds. This is reported to clients,
     /// but does not cause its vote or its shards to be moved.
-    pub is_silent: bool,
+    pub is_unresponsive: bool,
     /// The member's zone and weight.
     pub site: Site,
     /// The member's entry in the ZooKeeper server list, if it has been given one.
@@ -120,7 +120,7 @@ impl Member {
             client_urls: Vec::new(),
             role: Role::Voter,
             presence: Presence::Up,
-            is_silent: false,
+            is_unresponsive: false,
             site: Site::default(),
             listing: None,
         }
@@ -154,7 +154,7 @@ impl Member {
     /// Returns true if the member has started, and is neither unresponsive nor dead.
     #[must_use]
     pub fn is_up(&self) -> bool {
-        self.has_started() && !self.is_silent && self.presence != Presence::Dead
+        self.has_started() && !self.is_unresponsive && self.presence != Presence::Dead
     }
 
     /// Returns true if shards can be placed on the member. A member that has never started is
@@ -221,7 +221,7 @@ pub enum MemberError {
     /// Too few members would remain to hold all replicas of the member's shards.
     TooFewHolders,
     /// The drain that precedes the removal was cancelled.
-    CalledOff,
+    DrainCancelled,
     /// The member is dead, and one of its shards would have no majority without it.
     NoMajority,
     /// At least one member has not reported support for the requested cluster version.

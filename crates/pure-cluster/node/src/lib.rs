@@ -154,7 +154,7 @@
 //!    current term records a vote for that term's leader.
 //! 6. **Finish.** When those votes are durable, the node deletes the quarantined files and then the
 //!    marker. Its replicas become ordinary voters again, and the lane emits
-//!    [`Note::Healed`](event::Note::Healed).
+//!    [`Note::RepairFinished`](event::Note::RepairFinished).
 //!
 //! The conditions in step 4 are:
 //!

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use metadata::bootstrap::MemberSpec;
 use node::event::{Joining, StartStatus};
-use proto::cause::condition::BEFORE_REMEDY;
+use proto::cause::condition::BEFORE_HINT;
 
 /// An action for the driver to perform. The driver starts the actions of a batch in order, and does
 /// not wait for one to complete before starting the next.
@@ -17,7 +17,7 @@ pub enum StartAction {
     /// [`crate::Startup::on_lookup`].
     Resolve,
     /// Send a query to a peer URL, and pass the result to [`crate::Startup::on_outcome`].
-    Ask {
+    Query {
         /// The peer URL to connect to.
         url: String,
         /// The query to send.
@@ -59,13 +59,13 @@ pub enum LogLevel {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BootPlan {
     /// Boot from the existing data directory or, if it is empty, as one of the initial members in
-    /// [`crate::StartConfig::founders`].
+    /// [`crate::StartConfig::initial_members`].
     AsConfigured,
     /// Like `AsConfigured`, but use the given peer URL, which another server has reported for this
     /// node.
     At(String),
     /// Boot as an initial member of a new cluster.
-    Found {
+    Bootstrap {
         /// All initial members, including this node.
         members: Vec<MemberSpec>,
         /// The name of this node in `members`.
@@ -92,7 +92,7 @@ pub enum End {
     Disputed(String),
     /// The data directory is a copy of a member's directory. The message explains how this was
     /// detected.
-    Refused(String),
+    Rejected(String),
     /// The node was removed from its cluster.
     Removed {
         /// True if the driver should quarantine the data directory and start over with a new state
@@ -107,11 +107,11 @@ pub struct StartProblem {
     /// A description of the problem.
     pub what: String,
     /// The suggested fix.
-    pub remedy: String,
+    pub hint: String,
 }
 
 impl fmt::Display for StartProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{BEFORE_REMEDY}{}", self.what, self.remedy)
+        write!(f, "{}{BEFORE_HINT}{}", self.what, self.hint)
     }
 }

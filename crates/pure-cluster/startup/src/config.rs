@@ -17,7 +17,7 @@ pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 pub struct StartConfig {
     /// The node's name.
     pub name: String,
-    /// The node's name in `founders`, if that differs from `name`.
+    /// The node's name in `initial_members`, if that differs from `name`.
     pub listed_as: Option<String>,
     /// The URLs at which other nodes can reach this node. A wildcard address means that the node
     /// does not know its own address.
@@ -27,7 +27,7 @@ pub struct StartConfig {
     /// The `server.N` lines of the `zoo.cfg`. A member admits any server that is listed here.
     pub servers: Vec<Server>,
     /// The initial members, including this node. Empty if the configuration does not list them.
-    pub founders: Vec<MemberSpec>,
+    pub initial_members: Vec<MemberSpec>,
     /// The cluster token, which distinguishes clusters that have the same initial members.
     pub token: String,
     /// The consensus protocol to use if this node bootstraps a cluster.
@@ -52,7 +52,7 @@ pub struct StartPolicy {
     /// True if the configuration has join addresses. They are resolved into a [`Lookup`].
     pub has_seeds: bool,
     /// Whether and how the node may bootstrap a cluster.
-    pub permission: MayFound,
+    pub permission: BootstrapMode,
     /// True if the node should listen for an earlier cluster before bootstrapping, because such a
     /// cluster may know this address.
     pub listens_first: bool,
@@ -82,8 +82,8 @@ pub enum AdmittedPeers {
 
 /// Specifies whether and how a node with an empty data directory may bootstrap a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum MayFound {
-    /// Bootstrap with the initial members in [`StartConfig::founders`].
+pub enum BootstrapMode {
+    /// Bootstrap with the initial members in [`StartConfig::initial_members`].
     #[default]
     Listed,
     /// Like `Listed`, but only while [`Lookup::is_signalled`] is true.
@@ -99,10 +99,10 @@ pub enum MayFound {
     Invited,
 }
 
-impl MayFound {
+impl BootstrapMode {
     /// Returns true if the initial members are discovered at runtime instead of being listed in the
     /// configuration. Such a node waits for its cluster indefinitely.
-    pub(crate) const fn collects(self) -> bool {
+    pub(crate) const fn discovers_members(self) -> bool {
         matches!(self, Self::Alone | Self::Expected(_) | Self::Invited)
     }
 }
@@ -140,10 +140,10 @@ pub struct Seed {
 }
 
 impl StartConfig {
-    pub(crate) fn is_called(&self, name: &str) -> bool {
+    pub(crate) fn has_name(&self, name: &str) -> bool {
         // A discovered initial member is listed under its address until it has published its name.
         // This also applies if it has been wiped since.
-        let is_address = self.policy.permission.collects()
+        let is_address = self.policy.permission.discovers_members()
             && self.peer_urls.iter().any(|url| address_of(url) == name);
         is_address || self.name == name || self.listed_as.as_deref() == Some(name)
     }
@@ -158,8 +158,8 @@ impl StartConfig {
     }
 
     /// Returns the ID of the cluster that these initial members would bootstrap.
-    pub(crate) fn cluster_of(&self, founders: &[MemberSpec]) -> Option<ClusterId> {
-        Some(Bootstrap::new(&self.token, self.protocol, founders).ok()?.cluster())
+    pub(crate) fn cluster_of(&self, initial_members: &[MemberSpec]) -> Option<ClusterId> {
+        Some(Bootstrap::new(&self.token, self.protocol, initial_members).ok()?.cluster())
     }
 }
 

@@ -92,19 +92,19 @@ impl StartContext {
         }
     }
 
-    /// Transitions to a new durable state. `Refused` and `Disputed` are terminal states, and stop
+    /// Transitions to a new durable state. `Rejected` and `Disputed` are terminal states, and stop
     /// the process.
     pub(crate) fn enter(&mut self, state: StartState) {
         let before = &self.record.state;
         if state != *before {
-            if matches!(before, StartState::Refused(_) | StartState::Disputed(_)) {
+            if matches!(before, StartState::Rejected(_) | StartState::Disputed(_)) {
                 return;
             }
             invariant!(I282, state.may_follow(before), "{state:?} after {before:?}");
         }
         match &state {
             StartState::Disputed(caller) => self.end(End::Disputed(caller.clone())),
-            StartState::Refused(why) => self.end(End::Refused(why.clone())),
+            StartState::Rejected(why) => self.end(End::Rejected(why.clone())),
             _ => {}
         }
         self.is_dirty |= self.record.state != state;
@@ -188,8 +188,8 @@ impl StartContext {
 
     /// Returns the peer URLs of other nodes, both configured and learned.
     pub(crate) fn contacts(&self) -> BTreeSet<String> {
-        let listed = self.config.policy.listed.iter().chain(&self.config.founders);
-        let others = listed.filter(|it| !self.config.is_called(&it.name));
+        let listed = self.config.policy.listed.iter().chain(&self.config.initial_members);
+        let others = listed.filter(|it| !self.config.has_name(&it.name));
         others.flat_map(|it| &it.peer_urls).chain(self.learned.keys()).cloned().collect()
     }
 

@@ -14,7 +14,7 @@
 //! A node cannot resolve either question locally, so it queries other nodes before it takes part in
 //! consensus. The configuration styles of etcd, ZooKeeper and Consul are all translated into one
 //! [`StartConfig`], which lists the addresses to query and says whether the node may bootstrap
-//! ([`MayFound`]).
+//! ([`BootstrapMode`]).
 //!
 //! # Bootstrap or join
 //!
@@ -57,7 +57,7 @@
 //! progress they saw from this member.
 //!
 //! If the directory is behind, or if another process is running as the same member, the node is a
-//! copy. It records that and exits ([`StartState::Refused`]). It is admitted if no peer objects and
+//! copy. It records that and exits ([`StartState::Rejected`]). It is admitted if no peer objects and
 //! enough voters have responded, or if an administrator confirms the move. This requires no leader,
 //! so it works even if all members move at once.
 //!
@@ -93,15 +93,15 @@ mod view;
 
 pub use action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 pub use config::{
-    AdmittedPeers, DEFAULT_TOKEN, Lookup, MayFound, Return, Seed, StartConfig, StartPolicy,
+    AdmittedPeers, BootstrapMode, DEFAULT_TOKEN, Lookup, Return, Seed, StartConfig, StartPolicy,
     server_name,
 };
 pub use context::ProcessIdentity;
 pub use machine::Startup;
-pub use member::{LinkRefusal, admission_remedy};
+pub use member::{LinkRejection, admission_hint};
 pub use message::{
-    ASK_TIMEOUT, AclProof, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question,
-    SeedOutcome,
+    AclProof, ClusterListing, Credential, Introduction, QUERY_TIMEOUT, QueryOutcome, QueryResponse,
+    Question, SeedOutcome,
 };
 pub use metadata::token::ClusterToken;
 pub use record::{FoundDirectory, StartRecord, StartState};

@@ -4,12 +4,13 @@
 use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 use crate::config::{Lookup, Return, StartConfig, overlap};
 use crate::context::{Decision, ProcessIdentity, StartContext};
-use crate::member::{LinkRefusal, RunningMember};
+use crate::member::{LinkRejection, RunningMember};
 use crate::message::{
-    AclProof, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question, SeedOutcome,
+    AclProof, ClusterListing, Credential, Introduction, QueryOutcome, QueryResponse, Question,
+    SeedOutcome,
 };
 use crate::record::{FoundDirectory, KnownMember, StartRecord, StartState};
-use crate::search::{Past, Search};
+use crate::search::{PreviousRole, Search};
 use crate::view::LaneView;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -41,7 +42,7 @@ const DISPUTE_TIME: Duration = Duration::from_secs(600);
 ///   directory with a node -------> Booting ------------------------------+--> Running
 /// ```
 ///
-/// A directory that has never voted resumes in `Founding`. In `Founding` and `Running`, the lane is
+/// A directory that has never voted resumes in `Bootstrapping`. In `Bootstrapping` and `Running`, the lane is
 /// booted again if the node is given a new ID.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is only one instance per process")]
@@ -52,7 +53,7 @@ enum Phase {
     Booting,
     /// The lane is running as an initial member without a vote. The node keeps searching, in case
     /// its cluster already exists.
-    Founding(Search, RunningMember),
+    Bootstrapping(Search, RunningMember),
     /// The lane is running as a member of a cluster.
     Running(RunningMember),
 }
@@ -60,28 +61,28 @@ enum Phase {
 impl Phase {
     const fn search(&self) -> Option<&Search> {
         match self {
-            Self::Searching(search) | Self::Founding(search, _) => Some(search),
+            Self::Searching(search) | Self::Bootstrapping(search, _) => Some(search),
             Self::Booting | Self::Running(_) => None,
         }
     }
 
     const fn search_mut(&mut self) -> Option<&mut Search> {
         match self {
-            Self::Searching(search) | Self::Founding(search, _) => Some(search),
+            Self::Searching(search) | Self::Bootstrapping(search, _) => Some(search),
             Self::Booting | Self::Running(_) => None,
         }
     }
 
     const fn member(&self) -> Option<&RunningMember> {
         match self {
-            Self::Founding(_, member) | Self::Running(member) => Some(member),
+            Self::Bootstrapping(_, member) | Self::Running(member) => Some(member),
             Self::Searching(_) | Self::Booting => None,
         }
     }
 
     const fn member_mut(&mut self) -> Option<&mut RunningMember> {
         match self {
-            Self::Founding(_, member) | Self::Running(member) => Some(member),
+            Self::Bootstrapping(_, member) | Self::Running(member) => Some(member),
             Self::Searching(_) | Self::Booting => None,
         }
     }
@@ -165,9 +166,9 @@ impl Startup {
             former
                 .members
                 .extend(core::mem::take(&mut cx.record).peers(former.node).unwrap_or_default());
-            Phase::Searching(Search::new(Past::Removed(former), now))
+            Phase::Searching(Search::new(PreviousRole::Removed(former), now))
         } else if origin.is_none() {
-            Phase::Searching(Search::new(Past::Nothing, now))
+            Phase::Searching(Search::new(PreviousRole::Nothing, now))
         } else {
             cx.boot(BootPlan::AsConfigured);
             // If the directory was rejected earlier, it stays rejected on every later start.
@@ -235,7 +236,7 @@ impl Startup {
         if self.cx.record.members.is_empty() {
             self.record_initial_members(&origin);
         }
-        self.follow_founding(&origin, &view);
+        self.advance_bootstrap(&origin, &view);
         let member = RunningMember::new(&mut self.cx, origin.clone(), view);
         // Regular peer connections are faster than queries, so give them a head start unless the
         // node has moved.
@@ -243,7 +244,7 @@ impl Startup {
         self.phase = if self.cx.record.state.has_cluster() {
             Phase::Running(member)
         } else {
-            Phase::Founding(Search::new(Past::Founder(origin), now), member)
+            Phase::Bootstrapping(Search::new(PreviousRole::InitialMember(origin), now), member)
         };
     }
 
@@ -257,7 +258,7 @@ impl Startup {
             // The directory was restored from a backup, has run without a record, or has lost its
             // record.
             _ if votes_with_data && self.found.is_some() => StartState::Member,
-            _ => StartState::Founding,
+            _ => StartState::Bootstrapping,
         };
         cx.record = StartRecord {
             incarnation: Some(origin.incarnation),
@@ -286,28 +287,32 @@ impl Startup {
     pub fn on_view(&mut self, now: Time, view: LaneView) {
         self.cx.now = now;
         let (search, mut member) = match core::mem::replace(&mut self.phase, Phase::Booting) {
-            Phase::Founding(search, member) => (Some(search), member),
+            Phase::Bootstrapping(search, member) => (Some(search), member),
             Phase::Running(member) => (None, member),
             without_lane => return self.phase = without_lane,
         };
-        self.follow_founding(&member.origin, &view);
+        self.advance_bootstrap(&member.origin, &view);
         member.on_view(&mut self.cx, view);
         self.phase = match search {
-            Some(search) if !self.cx.record.state.has_cluster() => Phase::Founding(search, member),
+            Some(search) if !self.cx.record.state.has_cluster() => {
+                Phase::Bootstrapping(search, member)
+            }
             _ => Phase::Running(member),
         };
     }
 
-    /// Advances an initial member to `Founded` once it may vote, and to `Member` once its cluster is in use.
-    fn follow_founding(&mut self, origin: &Origin, view: &LaneView) {
+    /// Advances an initial member to `Bootstrapped` once it may vote, and to `Member` once its cluster is in use.
+    fn advance_bootstrap(&mut self, origin: &Origin, view: &LaneView) {
         let cx = &mut self.cx;
         let has_grown = view.incarnations.keys().any(|id| !origin.lists(*id));
         match cx.record.state {
-            StartState::Founding | StartState::Joining if view.may_vote => {
+            StartState::Bootstrapping | StartState::Joining if view.may_vote => {
                 self.began = cx.now;
-                cx.enter(self.disputed_by.take().map_or(StartState::Founded, StartState::Disputed));
+                cx.enter(
+                    self.disputed_by.take().map_or(StartState::Bootstrapped, StartState::Disputed),
+                );
             }
-            StartState::Founded if has_grown || cx.now.since(self.began) >= DISPUTE_TIME => {
+            StartState::Bootstrapped if has_grown || cx.now.since(self.began) >= DISPUTE_TIME => {
                 cx.enter(StartState::Member)
             }
             _ => {}
@@ -386,22 +391,24 @@ impl Startup {
         }
     }
 
-    /// Handles the result of a [`StartAction::Ask`] that was sent at time `asked`. The driver must
+    /// Handles the result of a [`StartAction::Query`] that was sent at time `requested`. The driver must
     /// drop the results of queries that were sent before the last boot.
     pub fn on_outcome(
         &mut self,
         now: Time,
         url: &String,
-        asked: Time,
-        outcome: &AskOutcome,
+        requested: Time,
+        outcome: &QueryOutcome,
         credential: Credential<'_>,
     ) {
         self.cx.now = now;
         match &mut self.phase {
-            Phase::Searching(search) | Phase::Founding(search, _) => {
+            Phase::Searching(search) | Phase::Bootstrapping(search, _) => {
                 search.on_outcome(&mut self.cx, url, outcome)
             }
-            Phase::Running(node) => node.on_outcome(&mut self.cx, url, asked, outcome, credential),
+            Phase::Running(node) => {
+                node.on_outcome(&mut self.cx, url, requested, outcome, credential)
+            }
             Phase::Booting => {}
         }
     }
@@ -409,26 +416,26 @@ impl Startup {
     /// Handles a query from another node, and returns the response.
     ///
     /// If a membership change is returned too, the driver must make that change before responding,
-    /// and report any failure in [`Answer::refusal`].
-    pub fn answer(
+    /// and report any failure in [`QueryResponse::rejection`].
+    pub fn respond(
         &mut self,
         now: Time,
         question: &Question,
         credential: Credential<'_>,
         token: AclProof,
-    ) -> (Answer, Option<MemberChange>) {
+    ) -> (QueryResponse, Option<MemberChange>) {
         self.cx.now = now;
-        let mut answer = Answer::default();
+        let mut response = QueryResponse::default();
         let urls = &question.peer_urls;
         if let Some(node) = self.phase.member() {
             // A node on release 0.1 no longer knows its own URLs once it has applied its removal.
-            let removed = question.asks_if_removed.filter(|_| question.introduction.is_none());
-            answer.is_removed = removed.is_some_and(|id| node.view.removed.contains(&NodeId(id)));
+            let removed = question.checks_if_removed.filter(|_| question.introduction.is_none());
+            response.is_removed = removed.is_some_and(|id| node.view.removed.contains(&NodeId(id)));
             let number = question.number.filter(|_| urls.iter().all(|url| is_wildcard(url)));
             if let Some(url) =
                 number.and_then(|it| node.url_of(&self.cx, it)).filter(|url| credential(url))
             {
-                return (Answer { peer_url: url, ..answer }, None);
+                return (QueryResponse { peer_url: url, ..response }, None);
             }
         }
         // A member's certificate is checked later, against the addresses that this node has on
@@ -436,9 +443,9 @@ impl Startup {
         let is_member = self.phase.search().is_none()
             && question.introduction.as_ref().is_some_and(|it| it.announcement().is_some());
         if !is_member && !urls.iter().any(|url| credential(url)) {
-            answer.refusal =
+            response.rejection =
                 format!("the peer certificate is not valid for any host in {}", urls.join(","));
-            return (answer, None);
+            return (response, None);
         }
         let mut own = self.introduction();
         // The contacts may be members of a cluster that used to have this address. Do not pass them
@@ -448,7 +455,7 @@ impl Startup {
         {
             own.contacts.clear();
         }
-        answer.introduction = Some(own);
+        response.introduction = Some(own);
         if let Some((search, caller)) = self.phase.search_mut().zip(question.introduction.as_ref())
         {
             search.on_question(&mut self.cx, urls, caller);
@@ -456,15 +463,17 @@ impl Startup {
         let change = self
             .phase
             .member_mut()
-            .and_then(|it| it.answer(&mut self.cx, question, credential, token, &mut answer));
-        (answer, change)
+            .and_then(|it| it.respond(&mut self.cx, question, credential, token, &mut response));
+        (response, change)
     }
 
     /// Returns the description of this process that is sent to other nodes.
     #[must_use]
     pub fn introduction(&self) -> Introduction {
         match &self.phase {
-            Phase::Searching(search) | Phase::Founding(search, _) => search.introduction(&self.cx),
+            Phase::Searching(search) | Phase::Bootstrapping(search, _) => {
+                search.introduction(&self.cx)
+            }
             Phase::Running(node) => node.introduction(&self.cx),
             Phase::Booting => Introduction::default(),
         }
@@ -480,7 +489,7 @@ impl Startup {
 
     /// Checks a connection from a node that has no certificate and is not a known peer. Must be
     /// called before [`Self::on_hello`], which trusts its input.
-    pub fn check_stranger(&self, hello: &Hello) -> Result<(), LinkRefusal> {
+    pub fn check_stranger(&self, hello: &Hello) -> Result<(), LinkRejection> {
         let Some(node) = self.phase.member() else { return Ok(()) };
         // The handshake itself rejects a different cluster ID, and reports the reason to the other
         // node.
@@ -489,14 +498,14 @@ impl Startup {
         }
         if hello.registered.is_some() && !node.view.gone.contains(&hello.node) {
             // The claim may be true, so return the error that is reported to the operator.
-            return Err(LinkRefusal::OtherIdentity);
+            return Err(LinkRejection::OtherIdentity);
         }
-        Err(LinkRefusal::Standalone)
+        Err(LinkRejection::Standalone)
     }
 
     /// Checks the hello message of an incoming peer connection from the address `from`, and returns
     /// an error if the connection must be rejected.
-    pub fn on_hello(&mut self, now: Time, hello: &Hello, from: &str) -> Result<(), LinkRefusal> {
+    pub fn on_hello(&mut self, now: Time, hello: &Hello, from: &str) -> Result<(), LinkRejection> {
         let cx = &mut self.cx;
         cx.now = now;
         let origin = self.phase.member().map(|it| &it.origin).filter(|it| !it.has_joined);
@@ -510,14 +519,14 @@ impl Startup {
             }
             Some(search) if hello.registered.is_some() => search.on_called_by(cx, hello.cluster),
             None if is_disputed => {
-                if cx.record.state == StartState::Founded {
+                if cx.record.state == StartState::Bootstrapped {
                     cx.enter(StartState::Disputed(from.into()));
                 }
-                return Err(LinkRefusal::EarlierCluster);
+                return Err(LinkRejection::EarlierCluster);
             }
             _ => {}
         }
-        if self.is_fenced() { Err(LinkRefusal::Fenced) } else { Ok(()) }
+        if self.is_fenced() { Err(LinkRejection::Fenced) } else { Ok(()) }
     }
 
     /// Checks the introduction that follows the hello message from `peer`, and returns an error if
@@ -528,13 +537,13 @@ impl Startup {
         peer: NodeId,
         other: &Introduction,
         is_dialled: bool,
-    ) -> Result<(), LinkRefusal> {
+    ) -> Result<(), LinkRejection> {
         self.cx.now = now;
         if other.announcement().is_some_and(|it| it.node != peer) {
-            return Err(LinkRefusal::OtherProcess);
+            return Err(LinkRejection::OtherProcess);
         }
         let is_fenced = self.is_fenced();
-        self.phase.member_mut().filter(|_| !is_fenced).ok_or(LinkRefusal::Fenced)?.on_link(
+        self.phase.member_mut().filter(|_| !is_fenced).ok_or(LinkRejection::Fenced)?.on_link(
             &mut self.cx,
             other,
             is_dialled,
@@ -585,7 +594,7 @@ impl Startup {
                 what: "this member cannot store its new address, and will not serve requests \
                      until it can"
                     .into(),
-                remedy: format!("free up disk space in {}", self.cx.config.data_dir),
+                hint: format!("free up disk space in {}", self.cx.config.data_dir),
             });
         }
         problems
@@ -602,7 +611,7 @@ impl Startup {
         self.cx.now = now;
         if self.cx.is_undecided() {
             match &mut self.phase {
-                Phase::Searching(search) | Phase::Founding(search, _) => {
+                Phase::Searching(search) | Phase::Bootstrapping(search, _) => {
                     search.decide(&mut self.cx)
                 }
                 Phase::Running(node) if node.is_removed => self.on_removed(),
@@ -639,7 +648,7 @@ impl Startup {
         match &self.phase {
             Phase::Searching(_) => invariant!(I280, record.incarnation.is_none()),
             Phase::Booting => invariant!(I280, !self.cx.is_undecided()),
-            Phase::Founding(..) => {
+            Phase::Bootstrapping(..) => {
                 invariant!(I280, !record.state.has_cluster(), "{:?}", record.state)
             }
             Phase::Running(_) => invariant!(I280, record.state.has_cluster(), "{:?}", record.state),
@@ -668,7 +677,7 @@ impl Startup {
     }
 
     fn update_lane(&mut self) {
-        let is_listening = self.phase.search().is_some_and(|it| it.delays_founding(&self.cx));
+        let is_listening = self.phase.search().is_some_and(|it| it.delays_bootstrap(&self.cx));
         let Some(node) = self.phase.member_mut() else { return };
         let record = &self.cx.record;
         // Stay fenced until the move is stored. Otherwise, a crash would leave a `Moving` record
@@ -711,12 +720,12 @@ impl Startup {
         let cx = &mut self.cx;
         cx.expire();
         let uses_seeds = match &mut self.phase {
-            Phase::Searching(search) | Phase::Founding(search, _) => {
-                search.ask(cx);
+            Phase::Searching(search) | Phase::Bootstrapping(search, _) => {
+                search.query(cx);
                 search.uses_seeds(cx.now)
             }
             Phase::Running(node) if node.is_looking(cx) => {
-                node.ask(cx);
+                node.query(cx);
                 node.unrecorded_urls(cx).is_some()
             }
             _ => return,

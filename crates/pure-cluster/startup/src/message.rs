@@ -1,8 +1,8 @@
 //! The query and response that nodes exchange on the peer port, outside of regular peer
 //! connections.
 //!
-//! Release 0.1 understands the fields up to [`Question::asks_if_removed`] and
-//! [`Answer::is_removed`], and ignores the rest.
+//! Release 0.1 understands the fields up to [`Question::checks_if_removed`] and
+//! [`QueryResponse::is_removed`], and ignores the rest.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -19,8 +19,8 @@ use node::lane::boot::ProtocolKind;
 use node::peer::hello::Hello;
 use prost::Message;
 
-/// The timeout for a query, after which its outcome is [`AskOutcome::Silent`].
-pub const ASK_TIMEOUT: Duration = Duration::from_secs(8);
+/// The timeout for a query, after which its outcome is [`QueryOutcome::Unresponsive`].
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A predicate that returns true if the remote side of a connection has proven that it may use the
 /// given peer URL. It is true for every URL if TLS is disabled, or if the certificate has an
@@ -45,13 +45,13 @@ pub struct Question {
     /// The URL that the sender connected to.
     #[prost(string, tag = "4")]
     pub dialled_url: String,
-    /// True if the sender only needs [`Answer::has_begun`] and the cluster token. The response also
+    /// True if the sender only needs [`QueryResponse::has_begun`] and the cluster token. The response also
     /// shows whether its certificate is accepted.
     #[prost(bool, tag = "5")]
-    pub asks_for_cluster: bool,
-    /// The sender's member ID, if it needs [`Answer::is_removed`].
+    pub requests_cluster: bool,
+    /// The sender's member ID, if it needs [`QueryResponse::is_removed`].
     #[prost(uint64, optional, tag = "6")]
-    pub asks_if_removed: Option<u64>,
+    pub checks_if_removed: Option<u64>,
     /// The sender's previous member ID, if it was removed and is requesting to rejoin. In that
     /// case, `number` does not cause it to be added.
     #[prost(uint64, optional, tag = "7")]
@@ -62,12 +62,12 @@ pub struct Question {
     /// True if the sender could not add itself through the client port, and is requesting admission
     /// from this member.
     #[prost(bool, tag = "9")]
-    pub asks_to_join: bool,
+    pub wants_to_join: bool,
     /// The sender's name, if it is a Consul server. It is used to find a dead member with the same
     /// name or address.
     #[prost(string, tag = "10")]
     pub name: String,
-    /// The secrets of the Consul tokens that the sender presents with `asks_to_join`. The drivers
+    /// The secrets of the Consul tokens that the sender presents with `wants_to_join`. The drivers
     /// attach and verify them, so the state machine only sees an [`AclProof`].
     #[prost(string, repeated, tag = "11")]
     pub acl_tokens: Vec<String>,
@@ -85,11 +85,11 @@ pub enum AclProof {
 
 /// The response to a [`Question`].
 #[derive(Clone, PartialEq, Message)]
-pub struct Answer {
+pub struct QueryResponse {
     /// The reason why the querying node was not given an ID. Empty if the situation may resolve
     /// without intervention.
     #[prost(string, tag = "1")]
-    pub refusal: String,
+    pub rejection: String,
     /// The ID of the member at the querying node's peer URLs. If there is no such member, this is 0
     /// and the next four fields are empty.
     #[prost(uint64, tag = "2")]
@@ -126,9 +126,9 @@ pub struct Answer {
     #[prost(bool, tag = "12")]
     pub is_stopping: bool,
     /// Instructions for an operator to admit the rejected node, if that is possible. They are
-    /// repeated in `refusal`, because release 0.1 only displays that field.
+    /// repeated in `rejection`, because release 0.1 only displays that field.
     #[prost(string, tag = "13")]
-    pub remedy: String,
+    pub hint: String,
 }
 
 /// A description of a process. It is included in queries, responses and connection handshakes.
@@ -143,7 +143,7 @@ pub struct Introduction {
     /// The peer URLs of the initial members that the process has discovered. Empty once they have
     /// bootstrapped their cluster.
     #[prost(string, repeated, tag = "3")]
-    pub(crate) founders: Vec<String>,
+    pub(crate) initial_members: Vec<String>,
     /// The peer URLs of the nodes that the process has recently been in contact with.
     #[prost(string, repeated, tag = "4")]
     pub(crate) contacts: Vec<String>,
@@ -233,20 +233,20 @@ base::variants! { CopyCheck {
 
 /// The outcome of sending a [`Question`].
 #[derive(Clone, PartialEq, Debug)]
-pub enum AskOutcome {
+pub enum QueryOutcome {
     /// A node responded.
-    Answered {
+    Responded {
         /// The responder's IDs. They are all 0 if it is not running a lane.
         hello: Hello,
         /// The response.
-        answer: alloc::boxed::Box<Answer>,
+        response: alloc::boxed::Box<QueryResponse>,
     },
     /// The connection was refused.
     Vacant,
     /// One side rejected the other's certificate, for the given reason.
     Rejected(String),
     /// No response arrived, for the given reason. A node may or may not be running at the address.
-    Silent(String),
+    Unresponsive(String),
 }
 
 /// The outcome of a request to a seed's client address.
@@ -282,12 +282,12 @@ pub struct ClusterListing {
     pub members: Vec<Member>,
 }
 
-impl Answer {
+impl QueryResponse {
     /// Rejects the querying node with a reason and a suggested fix. The fix may be empty.
-    pub fn refuse(&mut self, what: &str, remedy: String) {
-        self.refusal =
-            if remedy.is_empty() { what.into() } else { format!("{what}\n  try: {remedy}") };
-        self.remedy = remedy;
+    pub fn reject(&mut self, what: &str, hint: String) {
+        self.rejection =
+            if hint.is_empty() { what.into() } else { format!("{what}\n  try: {hint}") };
+        self.hint = hint;
     }
 
     /// Returns the cluster token, if the responder knows it.
@@ -296,12 +296,12 @@ impl Answer {
     }
 
     /// Returns the suggested fix for a rejection. Release 0.1 only sends it as part of the
-    /// `refusal` text.
-    pub(crate) fn named_remedy(&self) -> Option<&str> {
-        if !self.remedy.is_empty() {
-            return Some(&self.remedy);
+    /// `rejection` text.
+    pub(crate) fn named_hint(&self) -> Option<&str> {
+        if !self.hint.is_empty() {
+            return Some(&self.hint);
         }
-        self.refusal.split_once("\n  try: ").map(|(_, remedy)| remedy)
+        self.rejection.split_once("\n  try: ").map(|(_, hint)| hint)
     }
 
     /// Returns the description of the cluster, or `None` if the querying node is not a member of
@@ -345,14 +345,16 @@ pub(crate) fn unpack<T: Codec>(bytes: &Bytes) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::Answer;
+    use super::QueryResponse;
 
     #[test]
     fn hint_is_extracted_from_a_release_0_1_rejection() {
-        let refusal = "no member has the peer URL u\n  try: trimaran member add NAME --peer-urls u";
-        let mut answer = Answer { refusal: refusal.into(), ..Answer::default() };
-        assert_eq!(answer.named_remedy(), Some("trimaran member add NAME --peer-urls u"));
-        answer.refuse("the cluster is full", "".into());
-        assert_eq!(answer.named_remedy(), None);
+        let rejection =
+            "no member has the peer URL u\n  try: trimaran member add NAME --peer-urls u";
+        let mut response =
+            QueryResponse { rejection: rejection.into(), ..QueryResponse::default() };
+        assert_eq!(response.named_hint(), Some("trimaran member add NAME --peer-urls u"));
+        response.reject("the cluster is full", "".into());
+        assert_eq!(response.named_hint(), None);
     }
 }

@@ -71,7 +71,7 @@ pub struct StartRecord {
 ///    '-------------- joins -----------------'
 /// ```
 ///
-/// The diagram shows the main transitions. `Disputed` and `Refused` are terminal: the process
+/// The diagram shows the main transitions. `Disputed` and `Rejected` are terminal: the process
 /// exits, and exits again on every later start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum StartState {
@@ -83,10 +83,10 @@ pub enum StartState {
     Joining,
     /// The node is running as an initial member, but does not vote until the other initial members
     /// have confirmed that it is new.
-    Founding,
+    Bootstrapping,
     /// The node has recently bootstrapped a cluster. It stops if a member of an earlier cluster
     /// contacts it.
-    Founded,
+    Bootstrapped,
     /// The node bootstrapped a cluster, and was then contacted by a member of an earlier cluster
     /// from the given address.
     Disputed(String),
@@ -96,7 +96,7 @@ pub enum StartState {
     /// admit it.
     Moving(Progress),
     /// The data directory was found to be a copy, for the given reason.
-    Refused(String),
+    Rejected(String),
 }
 
 /// The information that a node persists about each member.
@@ -124,8 +124,8 @@ base::record! {
     KnownMember { name, is_voter, incarnation, recorded, moved_to, since, progress, is_linked }
 }
 base::variants! { StartState {
-    1 => Probing, 2 => Joining, 3 => Founding, 4 => Founded, 5 => Disputed(caller), 6 => Member,
-    7 => Moving(progress), 8 => Refused(why),
+    1 => Probing, 2 => Joining, 3 => Bootstrapping, 4 => Bootstrapped, 5 => Disputed(caller), 6 => Member,
+    7 => Moving(progress), 8 => Rejected(why),
 } }
 
 impl KnownMember {
@@ -175,26 +175,28 @@ impl StartRecord {
 impl StartState {
     /// Returns true if the transition from `before` to this state is allowed.
     ///
-    /// Only a new data directory can be in `Probing` or enter `Founding`, so a node that knows that
+    /// Only a new data directory can be in `Probing` or enter `Bootstrapping`, so a node that knows that
     /// its cluster exists never bootstraps another.
     pub(crate) const fn may_follow(&self, before: &Self) -> bool {
         match self {
-            Self::Probing | Self::Founding => false,
-            Self::Joining => matches!(before, Self::Probing | Self::Founding),
-            Self::Founded => matches!(before, Self::Founding | Self::Joining),
-            Self::Disputed(_) => matches!(before, Self::Founding | Self::Joining | Self::Founded),
-            Self::Member => matches!(before, Self::Founded | Self::Moving(_)),
-            Self::Moving(_) | Self::Refused(_) => before.has_cluster(),
+            Self::Probing | Self::Bootstrapping => false,
+            Self::Joining => matches!(before, Self::Probing | Self::Bootstrapping),
+            Self::Bootstrapped => matches!(before, Self::Bootstrapping | Self::Joining),
+            Self::Disputed(_) => {
+                matches!(before, Self::Bootstrapping | Self::Joining | Self::Bootstrapped)
+            }
+            Self::Member => matches!(before, Self::Bootstrapped | Self::Moving(_)),
+            Self::Moving(_) | Self::Rejected(_) => before.has_cluster(),
         }
     }
 
     /// Returns true if the node has bootstrapped or joined a cluster.
     pub(crate) const fn has_cluster(&self) -> bool {
-        !matches!(self, Self::Probing | Self::Joining | Self::Founding)
+        !matches!(self, Self::Probing | Self::Joining | Self::Bootstrapping)
     }
 
     /// Returns true if the lane must have no peer connections and serve only its status.
     pub(crate) const fn is_fenced(&self) -> bool {
-        matches!(self, Self::Moving(_) | Self::Refused(_) | Self::Disputed(_))
+        matches!(self, Self::Moving(_) | Self::Rejected(_) | Self::Disputed(_))
     }
 }

@@ -96,15 +96,15 @@ fn bootstrap(members: &[MemberSpec]) -> Bootstrap {
 
 fn config(name: &str, host: &str, mode: &str) -> StartConfig {
     let (permission, listed) = match mode {
-        "new" => (MayFound::Listed, initial_members()),
-        "existing" => (MayFound::Never, initial_members()),
-        "consul" => (MayFound::Expected(3), Vec::new()),
+        "new" => (BootstrapMode::Listed, initial_members()),
+        "existing" => (BootstrapMode::Never, initial_members()),
+        "consul" => (BootstrapMode::Expected(3), Vec::new()),
         _ => panic!("unknown mode {mode}"),
     };
     StartConfig {
         name: name.trim_end_matches("-copy").into(),
         peer_urls: vec![url(host)],
-        founders: listed.clone(),
+        initial_members: listed.clone(),
         token: DEFAULT_TOKEN.into(),
         policy: StartPolicy {
             has_seeds: listed.is_empty(),
@@ -132,7 +132,7 @@ impl World {
                 drop(self.disks.insert(format!("{name}-copy"), self.disks[name].clone()))
             }
             ["silent", name] => {
-                self.members.iter_mut().find(|it| it.name == name).unwrap().is_silent = true;
+                self.members.iter_mut().find(|it| it.name == name).unwrap().is_unresponsive = true;
             }
             ["close"] => self.is_closed = true,
             ["add", host] => self.add(vec![url(host)]),
@@ -223,7 +223,7 @@ impl World {
             may_have_acls: self.is_closed,
             is_current: may_vote,
             may_vote,
-            is_healing: false,
+            is_under_repair: false,
             durable: Lsn(0),
         }
     }
@@ -261,7 +261,7 @@ impl World {
                     }
                     StartAction::Boot(plan) => self.boot(name, process, plan),
                     StartAction::Store(record) => self.store(name, process, record),
-                    StartAction::Ask { url, question } => self.ask(process, &url, &question),
+                    StartAction::Query { url, question } => self.query(process, &url, &question),
                     StartAction::Resolve => {
                         let seed = |peer_url: String| Seed {
                             endpoint: (peer_url != process.url).then(|| peer_url.clone()),
@@ -329,7 +329,9 @@ impl World {
         let origin = match (plan, existing) {
             (BootPlan::AsConfigured, Some(origin)) => origin,
             (BootPlan::AsConfigured, None) => as_initial_member(&initial_members(), name),
-            (BootPlan::Found { members, listed_as }, _) => as_initial_member(&members, &listed_as),
+            (BootPlan::Bootstrap { members, listed_as }, _) => {
+                as_initial_member(&members, &listed_as)
+            }
             (BootPlan::Join { joining, .. }, _) => {
                 self.print(name, &format!("joins as {}", joining.me));
                 self.create_disk(name, joining.cluster, joining.me, &joining.members, true)
@@ -362,13 +364,14 @@ impl World {
         }
     }
 
-    fn ask(&mut self, caller: &mut Process, url: &String, question: &Question) {
+    fn query(&mut self, caller: &mut Process, url: &String, question: &Question) {
         let now = self.now();
         let other = self.processes.values_mut().find(|it| it.url == *url);
         let Some(callee) = (if caller.url == *url { Some(&mut *caller) } else { other }) else {
-            return caller.startup.on_outcome(now, url, now, &AskOutcome::Vacant, &|_| true);
+            return caller.startup.on_outcome(now, url, now, &QueryOutcome::Vacant, &|_| true);
         };
-        let (answer, change) = callee.startup.answer(now, question, &|_| true, AclProof::Missing);
+        let (response, change) =
+            callee.startup.respond(now, question, &|_| true, AclProof::Missing);
         let lane = callee.lane.as_ref();
         let hello = Hello {
             cluster: lane.map_or(ClusterId(0), |it| it.cluster),
@@ -385,7 +388,7 @@ impl World {
                 self.members.retain(|it| it.id != node);
             }
         }
-        let outcome = AskOutcome::Answered { hello, answer: answer.into() };
+        let outcome = QueryOutcome::Responded { hello, response: response.into() };
         caller.startup.on_outcome(now, url, now, &outcome, &|_| true);
     }
 }

@@ -6,7 +6,7 @@ use base::{ClusterIdentity, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use core::time::Duration;
 use metadata::protection::Protection;
 use metadata::version::Version;
-use model::acl_memory::AclMemory;
+use model::acl_memory::AclRecord;
 use node::event::{LinkStatus, Member};
 use node::lane::Lane;
 use node::lane::boot::ProtocolKind;
@@ -33,7 +33,7 @@ pub struct LaneView {
     /// True if the node is following a leader of the metadata group.
     pub(crate) is_current: bool,
     pub(crate) may_vote: bool,
-    pub(crate) is_healing: bool,
+    pub(crate) is_under_repair: bool,
     pub(crate) durable: Lsn,
 }
 
@@ -53,7 +53,7 @@ impl LaneView {
             incarnations: ids().filter_map(|id| Some((id, lane.incarnation(id)?))).collect(),
             links: ids().map(|id| (id, lane.link(now, id))).collect(),
             removed: lane.removed_members(),
-            gone: metadata.map(|it| it.members().all_gone().collect()).unwrap_or_default(),
+            gone: metadata.map(|it| it.members().all_removed().collect()).unwrap_or_default(),
             is_closed: metadata.is_some_and(|it| {
                 it.users().enabled() || it.users().protection() > Protection::Open
             }),
@@ -62,11 +62,11 @@ impl LaneView {
             version: metadata.map_or(Version::OLDEST, |it| it.reported_version()),
             may_have_users: metadata.is_none_or(|it| it.users().enabled()),
             may_have_acls: metadata.is_none_or(|it| {
-                it.version() < Version::V2 || it.access().acls() != AclMemory::Never
+                it.version() < Version::V2 || it.access().acls() != AclRecord::Never
             }),
             is_current: lane.is_current(now),
             may_vote: lane.may_vote(),
-            is_healing: lane.is_healing(),
+            is_under_repair: lane.is_under_repair(),
             durable: lane.durable(),
             members,
         }

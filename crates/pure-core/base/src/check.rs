@@ -49,7 +49,7 @@ marks! {
     /// A candidate won an election.
     ElectionWon,
     /// A pre-vote was rejected because the voter had a live leader.
-    PreVoteRefused,
+    PreVoteRejected,
     /// A leader stepped down because it lost contact with a quorum.
     QuorumLost,
     /// A follower truncated entries that conflicted with the leader's log.
@@ -141,11 +141,11 @@ marks! {
     FallbackGivenUp,
     /// A follower dropped incoming entries to preserve the space that it needs to recover from a
     /// full disk.
-    EntriesRefused,
+    EntriesRejected,
     /// A node discarded a replica to free space for a smaller copy of it.
     ReplicaDiscarded,
     /// A node rejected a shard copy that would not fit on its disk.
-    CopyRefused,
+    CopyRejected,
     /// A full disk had free space again.
     DiskSpaceFreed,
     /// An idle lane wrote its durable watermark.
@@ -253,7 +253,7 @@ marks! {
     /// An expensive read ran on a snapshot.
     ReadOnSnapshot,
     /// An expensive read waited for a free job slot, and was served from a later state.
-    CostlyReadWaited,
+    ExpensiveReadWaited,
     /// A background job encoded the response to a read that another node had forwarded.
     RoutedReadOnSnapshot,
     /// A watch event waited for a read on an ordered connection to finish.

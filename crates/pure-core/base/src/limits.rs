@@ -131,7 +131,7 @@ pub const WINDOW_SLOTS_MAX: u64 = 65_536;
 
 /// The maximum number of accepted ranges beyond a gap that a Multi-Paxos acceptor reports in one
 /// response.
-pub const STRETCHES_MAX: usize = 32;
+pub const ACCEPTED_RANGES_MAX: usize = 32;
 
 /// The maximum number of reads that can wait for a read index on one replica.
 pub const READS_WAITING_MAX: usize = 65_536;
@@ -208,7 +208,7 @@ pub fn reserve_bytes(segment_bytes: u64, checkpoint_bytes: u64) -> u64 {
 
 /// The target size of a checkpoint chunk before encryption, in bytes. A new chunk is started when
 /// the next item would exceed it, and a larger item gets its own chunk.
-pub const CHUNK_BYTES_AIM: usize = 1 << 20;
+pub const CHUNK_BYTES_TARGET: usize = 1 << 20;
 
 /// The default number of bytes that a group appends to the log before it takes its next checkpoint.
 pub const CHECKPOINT_BYTES: u64 = 64 << 20;
@@ -317,7 +317,7 @@ pub const URL_BYTES_MAX: usize = 512;
 pub const MOVES_MAX: usize = 4;
 
 /// The default number of replicas per shard.
-pub const REPLICAS_USUAL: usize = 3;
+pub const REPLICAS_DEFAULT: usize = 3;
 
 /// The maximum number of keyspaces in a cluster, not counting `default`.
 pub const KEYSPACES_MAX: usize = 256;
@@ -334,7 +334,7 @@ pub const UNKNOWN_LOCK_LIFETIME_MS: u64 = 60_000;
 
 /// The maximum number of removed members that the cluster remembers, so that it can tell them that
 /// they were removed.
-pub const GONE_MAX: usize = 256;
+pub const REMOVED_MEMBERS_MAX: usize = 256;
 
 const _: () = assert!(REQUEST_BYTES_MAX < ENTRY_BYTES_MAX, "a request must fit in an entry");
 const _: () = assert!(ENTRY_BYTES_MAX < FRAME_BYTES_MAX / 2, "an entry must fit in a frame");
@@ -355,7 +355,7 @@ const _: () =
 const _: () =
     assert!(ENTRY_BYTES_MAX <= UNCOMMITTED_BYTES_MAX, "an entry must fit in the uncommitted log");
 const _: () = assert!(
-    CHUNK_BYTES_AIM <= CHUNK_BYTES_MAX,
+    CHUNK_BYTES_TARGET <= CHUNK_BYTES_MAX,
     "the target chunk size must not exceed the maximum"
 );
 const _: () = assert!(CHUNK_BYTES_MAX < FRAME_BYTES_MAX / 2, "a chunk must fit in a frame");

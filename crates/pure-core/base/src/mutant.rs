@@ -191,7 +191,7 @@ mutants! {
     /// A follower remains a voter although it is missing entries that it has acknowledged.
     RollbackIgnored,
     /// A member that has lost its disk votes again under its old ID.
-    EmptiedMemberKeepsId,
+    WipedMemberKeepsId,
     /// A member is replaced although a process with its old disk is still responding.
     LiveTwinReplaced,
     /// Members with empty disks bootstrap their groups without a response from every other initial
@@ -426,7 +426,7 @@ mutants! {
 
     // Startup and addresses.
     /// A node bootstraps a cluster although it has learned that its cluster already exists.
-    FoundsAfterHearing,
+    BootstrapsAfterHearing,
     /// A node at a new address is admitted as long as a majority does not object.
     MoveAdmittedOnSilence,
     /// Peers do not check a member's data directory against their record of that member.
@@ -507,7 +507,7 @@ AgentRemovesNothing,
     ResponseOvertakesEvents,
     /// A connection's writes have no sequence numbers, so a write that is proposed again takes
     /// effect twice.
-    PipelinedWritesNotNumbered,
+    PipelinedWritesNotIdempotent,
     /// A read completes and sets its watch, although later changes have already been delivered to
     /// watches.
     OvertakenReadNotRepeated,
@@ -528,7 +528,7 @@ AgentRemovesNothing,
     /// The only configured endpoint is still tried first after it has hung.
     HungEndpointStaysFirst,
     /// A watch ends if the member on which it resumes rejects its token.
-    WatchKeepsRefusedToken,
+    WatchKeepsRejectedToken,
 }
 
 static CHOSEN: AtomicUsize = AtomicUsize::new(0);

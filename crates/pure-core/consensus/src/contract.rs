@@ -274,7 +274,7 @@ impl Parcel {
 
 /// The reason why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum Rejection {
     /// This replica is not the leader, or is transferring leadership. Contains the current leader,
     /// if known.
     NotLeader(Option<NodeId>),
@@ -302,7 +302,7 @@ pub enum InputResponse {
         /// The request ID.
         id: RequestId,
         /// The reason for the rejection.
-        why: Refusal,
+        why: Rejection,
     },
     /// The read can be served as soon as the state machine has applied `index`.
     ReadAt {

@@ -88,8 +88,8 @@ impl Protocol {
     /// Sets timestamps and deadlines to `now`, reseeds the random number generator from `seed`, and
     /// renumbers LSNs relative to the durable LSN. Returns the durable LSN from before the
     /// renumbering.
-    pub fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
-        dispatch!(self, it => it.timeless(now, seed))
+    pub fn normalize_timing(&mut self, now: Time, seed: u64) -> Lsn {
+        dispatch!(self, it => it.normalize_timing(now, seed))
     }
 
     /// Returns the protocol that this replica runs.

@@ -42,7 +42,7 @@
 //!    first unreadable record, and uses those statements to classify it. A record that was never
 //!    known to be durable is a *torn write* and is discarded. A record that was known to be durable
 //!    is *damaged*.
-//! 3. [`lost`] describes what happens to a damaged log. The node quarantines it, stops voting, and
+//! 3. [`quarantine`] describes what happens to a damaged log. The node quarantines it, stops voting, and
 //!    is repaired from its peers.
 //! 4. [`checkpoint`] describes how the state of a group is saved, so that old log segments can be
 //!    deleted.
@@ -68,7 +68,7 @@ pub mod memory;
 pub mod recover;
 pub mod wal;
 
-pub use directory::{identity, keys, lost, names, survey};
+pub use directory::{identity, keys, names, quarantine, survey};
 pub use disk::view as disk_view;
 pub use format::{keyring, record, reserved, segment, slot};
 pub use recover::history;

@@ -191,10 +191,10 @@ mod tests {
         let most = (KEYS / 8) * 5 / 4;
         let mut held: BTreeMap<NodeId, u64> = BTreeMap::new();
         for key in 0..KEYS {
-            let room = |node: &NodeId| held.get(node).is_none_or(|held| *held < most);
+            let capacity = |node: &NodeId| held.get(node).is_none_or(|held| *held < most);
             let owner = ring
                 .walk(hash64(&key.to_le_bytes()))
-                .find(room)
+                .find(capacity)
                 .expect("some node should have capacity");
             *held.entry(owner).or_default() += 1;
         }

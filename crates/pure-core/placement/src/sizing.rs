@@ -20,7 +20,7 @@ use base::{GroupId, NodeId};
 use core::fmt::Display;
 
 /// The maximum number of rejected shard copies that a node reports.
-pub const REFUSED_MAX: usize = 64;
+pub const REJECTED_MAX: usize = 64;
 
 /// The fixed disk overhead in log segments, which is 1 GiB by default. It covers the log, the
 /// reserve, and free space for the next checkpoint.
@@ -105,7 +105,7 @@ impl Shortfall {
 /// The kinds of entries that a log still accepts as its disk fills up. Each level also accepts
 /// everything in the levels before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum LogRoom {
+pub enum LogSpace {
     /// Only internal records, such as votes and the entries that keep time for sessions. Reads
     /// depend on these.
     Internal,
@@ -119,7 +119,7 @@ pub enum LogRoom {
     Writes,
 }
 
-impl LogRoom {
+impl LogSpace {
     /// Returns the level for a log on a full disk, given that it has `free_bytes` left. Each
     /// level's share of the space also covers the writes that arrive before the next heartbeat
     /// reports the new level.
@@ -148,18 +148,18 @@ pub struct Headroom {
     /// `u64::MAX`.
     pub spare: CopySize,
     /// The kinds of entries that the node's log accepts if its disk is full.
-    pub log: LogRoom,
+    pub log: LogSpace,
     /// The groups whose copies the node has recently rejected and still cannot fit. The list has at
-    /// most [`REFUSED_MAX`] elements.
-    pub refused: Vec<GroupId>,
+    /// most [`REJECTED_MAX`] elements.
+    pub rejected: Vec<GroupId>,
 }
 
 impl Headroom {
     /// Returns true if the node has rejected a copy of `group`. If the list of rejections is full
     /// it may be incomplete, so this returns true for every group.
     #[must_use]
-    pub fn has_refused(&self, group: GroupId) -> bool {
-        self.refused.len() >= REFUSED_MAX || self.refused.contains(&group)
+    pub fn has_rejected(&self, group: GroupId) -> bool {
+        self.rejected.len() >= REJECTED_MAX || self.rejected.contains(&group)
     }
 }
 
@@ -207,9 +207,13 @@ mod tests {
     /// compactions, so a range deletion could leave no space for a compaction.
     #[test]
     fn the_smallest_segment_has_a_share_for_each_kind_of_entry() {
-        let rooms = [4, 6, 8, 9].map(|kib: u64| LogRoom::of(kib << 10, 64 << 10));
-        let expected =
-            [LogRoom::Internal, LogRoom::Compactions, LogRoom::BulkDeletions, LogRoom::Deletions];
-        assert_eq!(rooms, expected);
+        let capacities = [4, 6, 8, 9].map(|kib: u64| LogSpace::of(kib << 10, 64 << 10));
+        let expected = [
+            LogSpace::Internal,
+            LogSpace::Compactions,
+            LogSpace::BulkDeletions,
+            LogSpace::Deletions,
+        ];
+        assert_eq!(capacities, expected);
     }
 }

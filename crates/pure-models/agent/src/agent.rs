@@ -4,10 +4,10 @@
 use crate::address::{ADDRESS_CHECK, Assignment};
 use crate::call::{Call, CallError, CallId};
 use crate::definition::{Owner, Runner};
-use crate::monitors::{AttemptId, Monitors, News, SavedStatus, alias_of};
+use crate::monitors::{AttemptId, MonitorChange, Monitors, SavedStatus, alias_of};
 use crate::probe::{Outcome, Probe};
 use crate::reconciler::{Local, Reconciler, Step};
-use crate::registry::{Caller, Change, Draft, Refused, Registry};
+use crate::registry::{Caller, Change, Draft, Registry, Rejected};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -59,7 +59,7 @@ pub enum Output {
     /// Log that the agent has gained or lost contact with the servers.
     Contact(Contact),
     /// Log that the servers rejected a service. An empty `service` refers to the node's own checks.
-    Refused { service: String, why: String },
+    Rejected { service: String, why: String },
 }
 
 /// The result of the last heartbeat.
@@ -88,7 +88,7 @@ pub struct View {
 
 /// Statistics about an agent, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Figures {
+pub struct AgentStats {
     /// The number of registered services.
     pub services: usize,
     /// The number of registered checks.
@@ -96,7 +96,7 @@ pub struct Figures {
     /// The number of services waiting to be written to or removed from the catalog.
     pub waiting: usize,
     /// The number of services that the servers have rejected.
-    pub refused: usize,
+    pub rejected: usize,
 }
 
 /// The purpose of a call in flight.
@@ -121,7 +121,7 @@ pub struct Agent {
     last_heartbeat: CallId,
     /// When a server last responded to a heartbeat, even if it rejected it. Initially, the time of
     /// the first heartbeat.
-    answered_at: Option<Time>,
+    responded_at: Option<Time>,
     /// See [`HeartbeatContext::seen_revision`].
     seen_revision: Revision,
     /// See [`Self::has_enrolled`].
@@ -147,7 +147,7 @@ impl Agent {
             contact: Contact::Unknown,
             heartbeat_at: Some(Time::ZERO),
             last_heartbeat: CallId(0),
-            answered_at: None,
+            responded_at: None,
             seen_revision: Revision::ZERO,
             has_enrolled: false,
             assignment: Assignment::Unknown,
@@ -169,7 +169,7 @@ impl Agent {
         let node = Node { name: self.options.node.name.clone(), ..node };
         if node != self.options.node {
             self.options.node = node;
-            self.hurry();
+            self.retry_now();
         }
     }
 
@@ -209,19 +209,19 @@ impl Agent {
         let has_failed = matches!(&self.contact, Contact::Lost(CallError::Unavailable(_)));
         has_failed
             && self
-                .answered_at
+                .responded_at
                 .is_some_and(|at| at + self.options.interval * CUT_OFF_INTERVALS <= now)
     }
 
     /// Immediately retries the heartbeat and any rejected updates. Call this after a token or the
     /// server list has changed.
-    pub fn hurry(&mut self) {
+    pub fn retry_now(&mut self) {
         self.heartbeat_at = self.heartbeat_at.map(|_| Time::ZERO);
         if self.contact != Contact::Alive {
             self.contact = Contact::Unknown;
             self.last_heartbeat = CallId(self.last_call);
         }
-        self.reconciler.retry_refused();
+        self.reconciler.retry_rejected();
     }
 
     /// Computes the definitions that result from a change. The driver saves them and then passes
@@ -229,7 +229,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if the change is not allowed.
-    pub fn plan(&self, change: &Change, caller: &Caller, now: Time) -> Result<Registry, Refused> {
+    pub fn plan(&self, change: &Change, caller: &Caller, now: Time) -> Result<Registry, Rejected> {
         let mut new = self.plan_from(self.registry.clone(), change, caller)?;
         if *change == Change::Reap {
             self.monitors.overdue(now).for_each(|service| new.remove_service(service));
@@ -246,7 +246,7 @@ impl Agent {
         registry: Registry,
         change: &Change,
         caller: &Caller,
-    ) -> Result<Registry, Refused> {
+    ) -> Result<Registry, Rejected> {
         let mut draft = Draft { registry: registry.clone(), node: &self.options.node.name, caller };
         draft.apply(change)?;
         draft.registry.require_limits(&registry, change, &caller.owner, self.options.probes_max)?;
@@ -278,13 +278,13 @@ impl Agent {
         outcome: Outcome,
         permit: &Permit,
         now: Time,
-    ) -> Result<Ticket, Refused> {
-        let monitor = self.monitors.get(id).ok_or_else(|| Refused::UnknownCheck(id.into()))?;
+    ) -> Result<Ticket, Rejected> {
+        let monitor = self.monitors.get(id).ok_or_else(|| Rejected::UnknownCheck(id.into()))?;
         let (resource, name) =
             self.registry.guard(&self.options.node.name, &monitor.definition().service_id)?;
-        permit.writes(resource, name).then_some(()).ok_or(Refused::Denied)?;
+        permit.writes(resource, name).then_some(()).ok_or(Rejected::Denied)?;
         if !self.monitors.on_update(id, outcome, now) {
-            return Err(Refused::Invalid(format!("CheckID {id:?} does not have associated TTL")));
+            return Err(Rejected::Invalid(format!("CheckID {id:?} does not have associated TTL")));
         }
         let has_news = self.take_news(now);
         Ok(if has_news { Ticket(self.reconciler.last_ticket()) } else { Ticket::default() })
@@ -308,12 +308,12 @@ impl Agent {
 
     /// Returns the agent's statistics.
     #[must_use]
-    pub fn figures(&self) -> Figures {
-        Figures {
+    pub fn figures(&self) -> AgentStats {
+        AgentStats {
             services: self.registry.services.len(),
             checks: self.registry.checks.len(),
             waiting: self.reconciler.waiting(),
-            refused: self.reconciler.refused(),
+            rejected: self.reconciler.rejected(),
         }
     }
 
@@ -374,10 +374,10 @@ impl Agent {
             }
             Some(Purpose::Reconciliation) => {
                 let local = Local { registry: &self.registry, monitors: &self.monitors };
-                let refused = self.reconciler.on_result(&result, local, now).zip(result.err());
+                let rejected = self.reconciler.on_result(&result, local, now).zip(result.err());
                 self.outputs.extend(
-                    refused
-                        .map(|(service, why)| Output::Refused { service, why: why.text().into() }),
+                    rejected
+                        .map(|(service, why)| Output::Rejected { service, why: why.text().into() }),
                 );
             }
             Some(Purpose::Alias(attempt)) => {
@@ -390,11 +390,11 @@ impl Agent {
 
     fn on_heartbeat_result(&mut self, result: Result<Response, CallError>, now: Time) {
         if !matches!(result, Err(CallError::Unavailable(_) | CallError::NoKeyspace)) {
-            self.answered_at = Some(now);
+            self.responded_at = Some(now);
         }
         if let Ok(response) = &result {
             let previous = core::mem::replace(&mut self.seen_revision, response.revision);
-            if response.refusal().is_some() {
+            if response.rejection().is_some() {
                 // The servers could not rule out that this heartbeat was delayed. Send another one
                 // with the new revision to prove that it is recent.
                 if previous < response.revision {
@@ -425,7 +425,7 @@ impl Agent {
         self.take_news(now);
         if self.heartbeat_at.is_some_and(|due| due <= now) {
             self.heartbeat_at = Some(now + self.options.interval);
-            self.answered_at.get_or_insert(now);
+            self.responded_at.get_or_insert(now);
             if !self.options.node.address.is_empty() {
                 let node = self.options.node.clone().into();
                 let Options { started_ms, boot_id, .. } = self.options;
@@ -459,7 +459,7 @@ impl Agent {
     /// Passes check results to the reconciler. Returns true if they triggered a catalog update.
     fn take_news(&mut self, now: Time) -> bool {
         let news = self.monitors.take_news();
-        if news == News::Status {
+        if news == MonitorChange::Status {
             self.outputs.push(Output::StatusChanged);
         }
         let before = self.reconciler.last_ticket();

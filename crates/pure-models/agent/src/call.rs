@@ -18,7 +18,7 @@ pub enum Call {
     /// Keeps the agent alive. The response contains the index of the node's rows, or a later index
     /// if the heartbeat required a log entry.
     ///
-    /// This is the only call whose response can contain a failure: [`consul::Refusal::Stale`] tells
+    /// This is the only call whose response can contain a failure: [`consul::Rejection::Stale`] tells
     /// the agent to retry with the revision from that response. A 0.2 agent sends no `context`, and
     /// never receives this failure.
     Heartbeat { node: Box<Node>, started_ms: u64, context: Option<HeartbeatContext> },
@@ -44,7 +44,7 @@ pub enum CallError {
     /// The token is unknown or does not have the required permission.
     Denied(String),
     /// The call was rejected and had no effect. Retrying it will not help.
-    Refused(String),
+    Rejected(String),
     /// The call may have taken effect, and may succeed if it is retried later.
     Unavailable(String),
     /// The server that embeds this agent does not have the Consul keyspace yet. This is not an
@@ -78,7 +78,7 @@ impl CallError {
     #[must_use]
     pub fn text(&self) -> &str {
         match self {
-            Self::Denied(text) | Self::Refused(text) | Self::Unavailable(text) => text,
+            Self::Denied(text) | Self::Rejected(text) | Self::Unavailable(text) => text,
             Self::NoKeyspace => "the keyspace does not exist yet",
         }
     }

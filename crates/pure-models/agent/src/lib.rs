@@ -19,9 +19,9 @@ mod reconciler;
 mod registry;
 
 pub use address::{ADDRESS_CHECK, AddressTracker, HostAddresses};
-pub use agent::{Agent, Contact, Figures, Options, Output, Ticket, View};
+pub use agent::{Agent, AgentStats, Contact, Options, Output, Ticket, View};
 pub use call::{Call, CallError, CallId, UPDATE_ITEMS_MAX};
 pub use definition::{CheckDefinition, Owner, Registration, Runner, Thresholds};
 pub use monitors::{AttemptId, SavedStatus};
 pub use probe::{Outcome, Probe, ProbeTarget};
-pub use registry::{Caller, Change, REGISTRY_BYTES_MAX, Refused, Registry};
+pub use registry::{Caller, Change, REGISTRY_BYTES_MAX, Registry, Rejected};

@@ -66,7 +66,7 @@ struct Streak {
 
 /// The most significant change since the last call to [`Monitors::take_news`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub(crate) enum News {
+pub(crate) enum MonitorChange {
     #[default]
     Nothing,
     Output,
@@ -84,7 +84,7 @@ pub(crate) struct Monitors {
     cancelled: Vec<AttemptId>,
     /// The earliest time at which any monitor may be due.
     due: Option<Time>,
-    news: News,
+    news: MonitorChange,
 }
 
 const fn millis(count: u64) -> Duration {
@@ -142,16 +142,16 @@ impl Monitor {
         Check { status: self.status, output: self.output.clone(), ..self.definition().clone() }
     }
 
-    fn set(&mut self, status: Health, output: String, now: Time) -> News {
+    fn set(&mut self, status: Health, output: String, now: Time) -> MonitorChange {
         let CheckDefinition { check, deregister_after_ms, .. } = &self.entry.value;
         let is_reaped =
             status == Health::Critical && *deregister_after_ms > 0 && !check.service_id.is_empty();
         self.reap_at =
             is_reaped.then(|| self.reap_at.unwrap_or(now + millis(*deregister_after_ms)));
         let news = match () {
-            () if status != self.status => News::Status,
-            () if output != self.output => News::Output,
-            () => News::Nothing,
+            () if status != self.status => MonitorChange::Status,
+            () if output != self.output => MonitorChange::Output,
+            () => MonitorChange::Nothing,
         };
         self.status = status;
         self.output = output;
@@ -159,7 +159,7 @@ impl Monitor {
         news
     }
 
-    fn expire(&mut self, now: Time) -> News {
+    fn expire(&mut self, now: Time) -> MonitorChange {
         let output = match self.output.as_str() {
             "" => "TTL expired".into(),
             last if self.has_expired => last.into(),
@@ -184,7 +184,7 @@ impl Monitors {
         self.due
     }
 
-    pub(crate) fn take_news(&mut self) -> News {
+    pub(crate) fn take_news(&mut self) -> MonitorChange {
         core::mem::take(&mut self.news)
     }
 
@@ -255,7 +255,7 @@ impl Monitors {
                     self.news = self.news.max(base::mutant!(
                         TtlNeverExpires,
                         monitor.expire(now),
-                        News::Nothing
+                        MonitorChange::Nothing
                     ));
                 } else {
                     self.last_attempt += 1;

@@ -6,7 +6,7 @@
 
 use crate::call::{CallError, UPDATE_ITEMS_MAX};
 use crate::definition::Owner;
-use crate::monitors::{Monitor, Monitors, News};
+use crate::monitors::{Monitor, MonitorChange, Monitors};
 use crate::registry::Registry;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -88,7 +88,7 @@ pub(crate) struct Reconciler {
     /// The services to sync, in ticket order.
     queue: VecDeque<Work>,
     /// The services whose definitions the servers have rejected.
-    refused: BTreeMap<String, Backoff>,
+    rejected: BTreeMap<String, Backoff>,
     /// The services that have been registered again since they were last written to the catalog.
     /// Their local tags take precedence even with `EnableTagOverride`.
     registered: BTreeSet<String>,
@@ -122,7 +122,7 @@ impl Remote {
         }
     }
 
-    fn lacks(&self, monitor: &Monitor) -> bool {
+    fn is_missing(&self, monitor: &Monitor) -> bool {
         let local = monitor.definition();
         self.checks.get(&local.id).is_none_or(|it| !has_definition(it, local))
     }
@@ -174,8 +174,8 @@ impl Reconciler {
         self.queue.len()
     }
 
-    pub(crate) fn refused(&self) -> usize {
-        self.refused.len()
+    pub(crate) fn rejected(&self) -> usize {
+        self.rejected.len()
     }
 
     /// Queues services for syncing, unless they are already queued. The service at the front is
@@ -208,14 +208,15 @@ impl Reconciler {
             changed.extend(checks.map(|(_, it)| it.value.check.service_id.as_str()));
         }
         self.registered.retain(|id| new.services.contains_key(id));
-        changed.iter().for_each(|service| _ = self.refused.remove(*service));
+        changed.iter().for_each(|service| _ = self.rejected.remove(*service));
         self.enqueue(changed);
     }
 
     /// Records that check statuses or outputs have changed.
-    pub(crate) fn on_news(&mut self, news: News, now: Time) {
-        self.has_outputs |= news != News::Nothing;
-        if news == News::Status || news == News::Output && self.outputs_at <= now {
+    pub(crate) fn on_news(&mut self, news: MonitorChange, now: Time) {
+        self.has_outputs |= news != MonitorChange::Nothing;
+        if news == MonitorChange::Status || news == MonitorChange::Output && self.outputs_at <= now
+        {
             self.last_ticket += 1;
             self.unreported.get_or_insert(self.last_ticket);
         }
@@ -229,13 +230,13 @@ impl Reconciler {
     }
 
     /// Retries all rejected definitions, because a token may have changed.
-    pub(crate) fn retry_refused(&mut self) {
-        let refused = core::mem::take(&mut self.refused);
-        self.enqueue(refused.keys().map(String::as_str));
+    pub(crate) fn retry_rejected(&mut self) {
+        let rejected = core::mem::take(&mut self.rejected);
+        self.enqueue(rejected.keys().map(String::as_str));
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let backoff = self.refused.values().filter_map(|it| it.until).min();
+        let backoff = self.rejected.values().filter_map(|it| it.until).min();
         let outputs = self.has_outputs.then_some(self.outputs_at);
         let has_work = !self.queue.is_empty() || self.unreported.is_some();
         let due = if has_work { Time::ZERO } else { self.read_at };
@@ -253,7 +254,7 @@ impl Reconciler {
             return Some(Step::Read);
         }
         let due = self
-            .refused
+            .rejected
             .iter_mut()
             .filter_map(|(id, it)| it.until.take_if(|at| *at <= now).map(|_| id.clone()));
         let due: Vec<String> = due.collect();
@@ -300,12 +301,12 @@ impl Reconciler {
 
     fn next_work(&mut self, local: Local) -> Option<Step> {
         while let Some(Work { service, .. }) = self.queue.front() {
-            let is_paused = self.refused.get(service).is_some_and(|it| it.until.is_some());
+            let is_paused = self.rejected.get(service).is_some_and(|it| it.until.is_some());
             let step = match self.definitions(local, service) {
-                Some(_) if is_paused => self.while_refused(local, service),
+                Some(_) if is_paused => self.while_rejected(local, service),
                 Some(step) => Some(step),
                 None => {
-                    self.refused.remove(service);
+                    self.rejected.remove(service);
                     self.registered.remove(service);
                     self.removals(local, service).map(|it| (Owner::Agent, it))
                 }
@@ -339,7 +340,7 @@ impl Reconciler {
         let entry = local.registry.services.get(service);
         let missing = entry.and_then(|it| self.missing_service(&it.value));
         let own = local.monitors.iter().filter(|it| it.definition().service_id == service);
-        let mut checks: Vec<&Monitor> = own.filter(|it| self.remote.lacks(it)).collect();
+        let mut checks: Vec<&Monitor> = own.filter(|it| self.remote.is_missing(it)).collect();
         checks.sort_by_key(|it| Reverse(it.status));
         let owner = match entry.filter(|_| missing.is_some()) {
             Some(entry) => entry.owner.clone(),
@@ -353,12 +354,12 @@ impl Reconciler {
     /// Returns an update that can be made while a service's definitions are being rejected.
     /// Obsolete rows are removed, since they may be the reason for the rejection. If a failing
     /// check cannot be stored, its service is removed so that it does not appear healthy.
-    fn while_refused(&self, local: Local, service: &str) -> Option<(Owner, Update)> {
+    fn while_rejected(&self, local: Local, service: &str) -> Option<(Owner, Update)> {
         let own = local.monitors.iter().filter(|it| it.definition().service_id == service);
-        let lacking: Vec<&Monitor> = own.filter(|it| self.remote.lacks(it)).collect();
+        let missing: Vec<&Monitor> = own.filter(|it| self.remote.is_missing(it)).collect();
         let stored = |it: &Monitor| self.remote.checks.get(&it.definition().id);
         let is_unstored = |it: &Monitor| stored(it).is_none_or(|it| it.service_id != service);
-        let fails = lacking.iter().any(|it| {
+        let fails = missing.iter().any(|it| {
             it.status == Health::Critical && is_unstored(it) && !it.definition().is_maintenance()
         });
         let name = local.registry.services.get(service).map(|it| &it.value.name);
@@ -369,7 +370,7 @@ impl Reconciler {
             ));
         }
         let moved =
-            lacking.iter().filter_map(|it| stored(it).filter(|it| it.service_id != service));
+            missing.iter().filter_map(|it| stored(it).filter(|it| it.service_id != service));
         let checks: Vec<String> = moved.take(UPDATE_ITEMS_MAX).map(|it| it.id.clone()).collect();
         let moved = (!checks.is_empty()).then_some(Update::Remove { services: Vec::new(), checks });
         if let Some(update) = moved.or_else(|| self.removals(local, service)) {
@@ -378,7 +379,7 @@ impl Reconciler {
         // A maintenance check needs no free space, so it can still be written.
         let is_listed = service.is_empty() || self.remote.services.contains_key(service);
         let maintenance =
-            lacking.iter().find(|it| is_listed && it.definition().is_maintenance())?;
+            missing.iter().find(|it| is_listed && it.definition().is_maintenance())?;
         Some((
             maintenance.entry.owner.clone(),
             Update::Define { service: None, checks: [maintenance.check()].into() },
@@ -415,24 +416,24 @@ impl Reconciler {
             (InFlight::Work(update), Ok(_)) => self.on_stored(update, local, now),
             (
                 InFlight::Work(Update::Define { .. }),
-                Err(CallError::Denied(_) | CallError::Refused(_)),
+                Err(CallError::Denied(_) | CallError::Rejected(_)),
             ) => {
                 let service = self.queue.front()?.service.clone();
-                if self.refused.get(&service).is_some_and(|it| it.until.is_some()) {
+                if self.rejected.get(&service).is_some_and(|it| it.until.is_some()) {
                     self.queue.pop_front();
                     return None;
                 }
-                let last = self.refused.get(&service).map(|it| it.intervals);
+                let last = self.rejected.get(&service).map(|it| it.intervals);
                 let intervals = last.map_or(1, |it| (2 * it).min(BACKOFF_INTERVALS_MAX));
                 let until = Some(now + self.interval * intervals);
-                self.refused.insert(service.clone(), Backoff { intervals, until });
+                self.rejected.insert(service.clone(), Backoff { intervals, until });
                 return last.is_none().then_some(service);
             }
             // Other clients have added more rows to the node than a read can return. Keep using the
             // old copy, because statuses must still be reported.
-            (InFlight::Read, Err(CallError::Refused(_))) => {
+            (InFlight::Read, Err(CallError::Rejected(_))) => {
                 self.read_at = now + self.interval * READ_INTERVALS;
-                self.on_news(News::Status, now);
+                self.on_news(MonitorChange::Status, now);
                 return (!core::mem::replace(&mut self.is_unreadable, true)).then(String::new);
             }
             (_, Err(_)) => {
@@ -459,7 +460,7 @@ impl Reconciler {
                 .is_some_and(|it| it.status != sent.status || it.output != sent.output)
         };
         if matches!(&update, Update::Define { checks, .. } if checks.iter().any(is_outdated)) {
-            self.on_news(News::Status, now);
+            self.on_news(MonitorChange::Status, now);
         }
         self.remote.apply(update);
         // A service that changes constantly must not starve the others.
@@ -485,7 +486,7 @@ impl Reconciler {
             local
                 .monitors
                 .iter()
-                .filter(|it| remote.lacks(it))
+                .filter(|it| remote.is_missing(it))
                 .map(|it| &it.definition().service_id),
         );
         differing.extend(
@@ -497,9 +498,9 @@ impl Reconciler {
         );
         let differing: BTreeSet<String> = differing.into_iter().cloned().collect();
         self.queue.retain(|it| differing.contains(&it.service));
-        self.refused.retain(|id, _| differing.contains(id));
+        self.rejected.retain(|id, _| differing.contains(id));
         self.registered.retain(|id| differing.contains(id));
         self.enqueue(differing.iter().map(String::as_str));
-        self.on_news(News::Status, now);
+        self.on_news(MonitorChange::Status, now);
     }
 }

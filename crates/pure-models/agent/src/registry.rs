@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::codec::{self, Codec, Reader};
 use consul::{
     CHECKS_MAX, Check, Health, MEMBERS, Monitor, NODE_CHECK, NODE_MAINTENANCE, Permit, Resource,
-    SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_room,
+    SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_space,
 };
 
 /// The memory limit for all definitions, including the space reserved for check outputs. The
@@ -53,7 +53,7 @@ pub struct Caller {
 
 /// The reason the agent rejected a request. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum Rejected {
     /// The caller does not have the required permission.
     Denied,
     /// The agent has no service with this ID.
@@ -166,20 +166,20 @@ impl Registry {
     }
 
     /// Returns true if the catalog can store `count` checks for this service.
-    fn has_room(&self, service: &str, count: u64) -> bool {
-        has_room(
+    fn has_space(&self, service: &str, count: u64) -> bool {
+        has_space(
             count,
             self.services.get(service).map(|it| it.value.tags.as_slice()).unwrap_or_default(),
         )
     }
 
-    fn require_room(&self) -> Result<(), Refused> {
+    fn require_space(&self) -> Result<(), Rejected> {
         let counts = self.check_counts();
-        let Some((service, _)) = counts.iter().find(|(id, count)| !self.has_room(id, **count))
+        let Some((service, _)) = counts.iter().find(|(id, count)| !self.has_space(id, **count))
         else {
             return Ok(());
         };
-        Err(Refused::Invalid(format!(
+        Err(Rejected::Invalid(format!(
             "Too many checks for {service:?}: a node or service can have at most {CHECKS_MAX} \
              checks, with at most {TAG_BYTES_MAX} bytes of tags across all of them"
         )))
@@ -191,11 +191,11 @@ impl Registry {
         &'a self,
         node: &'a str,
         service: &str,
-    ) -> Result<(Resource, &'a str), Refused> {
+    ) -> Result<(Resource, &'a str), Rejected> {
         match self.services.get(service) {
             Some(entry) => Ok((Resource::Service, &entry.value.name)),
             None if service.is_empty() => Ok((Resource::Node, node)),
-            None => Err(Refused::UnknownService(service.into())),
+            None => Err(Rejected::UnknownService(service.into())),
         }
     }
 
@@ -230,7 +230,7 @@ impl Registry {
         change: &Change,
         owner: &Owner,
         probes_max: usize,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Rejected> {
         let has_share = matches!(owner, Owner::Token(secret) if !secret.is_empty());
         for (whose, part) in [("An agent", 1), ("A single token", 2)] {
             let counts = |it: &Owner, is_from_file| {
@@ -246,7 +246,7 @@ impl Registry {
                 (new.aliases, old.aliases, ALIASES_MAX, "alias checks"),
             ] {
                 if new > (most / part).max(old) {
-                    return Err(Refused::Full(format!(
+                    return Err(Rejected::Full(format!(
                         "{whose} can have at most {} {what}",
                         most / part
                     )));
@@ -260,7 +260,7 @@ impl Registry {
 impl Draft<'_> {
     /// Applies a change to the draft. [`Change::Reap`] has no effect here, because it depends on
     /// the check statuses.
-    pub(crate) fn apply(&mut self, change: &Change) -> Result<(), Refused> {
+    pub(crate) fn apply(&mut self, change: &Change) -> Result<(), Rejected> {
         match change {
             Change::Register(registration) => {
                 self.register(registration, &self.caller.owner, false)?
@@ -271,7 +271,7 @@ impl Draft<'_> {
             }
             Change::DeregisterCheck(id) => {
                 let entry = self.registry.checks.get(id);
-                let entry = entry.ok_or_else(|| Refused::UnknownCheck(id.clone()))?;
+                let entry = entry.ok_or_else(|| Rejected::UnknownCheck(id.clone()))?;
                 self.require_right(&entry.value.check.service_id)?;
                 self.registry.checks.remove(id);
             }
@@ -281,12 +281,12 @@ impl Draft<'_> {
             Change::Files(all) => self.replace_files(all)?,
             Change::Reap => {}
         }
-        self.registry.require_room()
+        self.registry.require_space()
     }
 
-    fn require_right(&self, service: &str) -> Result<(), Refused> {
+    fn require_right(&self, service: &str) -> Result<(), Rejected> {
         let (resource, name) = self.registry.guard(self.node, service)?;
-        self.caller.permit.writes(resource, name).then_some(()).ok_or(Refused::Denied)
+        self.caller.permit.writes(resource, name).then_some(()).ok_or(Rejected::Denied)
     }
 
     fn register(
@@ -294,7 +294,7 @@ impl Draft<'_> {
         registration: &Registration,
         owner: &Owner,
         is_from_file: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Rejected> {
         let Registration { service, checks, replaces_checks } = registration;
         if let Some(service) = service {
             if service.id == MEMBERS {
@@ -327,7 +327,7 @@ impl Draft<'_> {
         mut definition: CheckDefinition,
         owner: &Owner,
         is_from_file: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Rejected> {
         let Check { id, service_id, .. } = definition.check.clone();
         self.require_right(&service_id)?;
         if let Some(old) = self.registry.checks.get(&id) {
@@ -340,7 +340,7 @@ impl Draft<'_> {
 
     /// Enables or disables maintenance mode, which is represented by a critical check. Enabling it
     /// again keeps the original reason.
-    fn set_maintenance(&mut self, service: &str, reason: Option<&str>) -> Result<(), Refused> {
+    fn set_maintenance(&mut self, service: &str, reason: Option<&str>) -> Result<(), Rejected> {
         self.require_right(service)?;
         let (id, name) = match service {
             "" => (NODE_MAINTENANCE.into(), "Node Maintenance Mode"),
@@ -367,7 +367,7 @@ impl Draft<'_> {
 
     /// Replaces the definitions from configuration files. A check that a client added to such a
     /// service is kept as long as the service still exists and has capacity for it.
-    fn replace_files(&mut self, all: &[(Registration, Owner)]) -> Result<(), Refused> {
+    fn replace_files(&mut self, all: &[(Registration, Owner)]) -> Result<(), Rejected> {
         let old = self.registry.clone();
         self.registry.services.retain(|_, it| !it.is_from_file);
         self.registry.checks.clear();
@@ -381,7 +381,7 @@ impl Draft<'_> {
             let service = &entry.value.check.service_id;
             let count = counts.entry(service.clone()).or_default();
             let fits = self.registry.guard(self.node, service).is_ok()
-                && self.registry.has_room(service, *count + 1);
+                && self.registry.has_space(service, *count + 1);
             if fits && !self.registry.checks.contains_key(id) {
                 self.registry.checks.insert(id.clone(), Arc::clone(entry));
                 *count += 1;
@@ -404,6 +404,6 @@ fn keep_unchanged<T: PartialEq>(
     }
 }
 
-fn reserved(what: &str, id: &str) -> Refused {
-    Refused::Invalid(format!("The {what} ID {id:?} is reserved"))
+fn reserved(what: &str, id: &str) -> Rejected {
+    Rejected::Invalid(format!("The {what} ID {id:?} is reserved"))
 }

@@ -9,11 +9,11 @@ use base::codec::{Codec, Fixed, Reader, decode};
 use bytes::Bytes;
 use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
 
-use model::chunk::{SnapshotError, refuse_if};
+use model::chunk::{SnapshotError, reject_if};
 use model::contract::{
     self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page, Transfer,
 };
-use model::{AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
+use model::{AclCoverage, KeyRange, Limits, LogSpace, Meter, Need, Summary, Version};
 
 /// The number of recent changes retained for watches.
 const HISTORY_MAX: usize = 256;
@@ -183,7 +183,7 @@ impl Checkpoint for Data {
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
         let now = Count::take(head)?;
         let history = Vec::take(head)?;
-        refuse_if(history.len() > HISTORY_MAX, "the history is too long")?;
+        reject_if(history.len() > HISTORY_MAX, "the history is too long")?;
         Ok(Self { now, history: history.into() })
     }
 
@@ -260,8 +260,8 @@ impl contract::Command for Command {
         }
     }
 
-    fn needed_room(&self) -> LogRoom {
-        LogRoom::Deletions
+    fn needed_space(&self) -> LogSpace {
+        LogSpace::Deletions
     }
 
     fn may_take_lock(&self) -> bool {

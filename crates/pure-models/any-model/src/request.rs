@@ -8,7 +8,7 @@ use base::prng::Prng;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use core::time::Duration;
-use model::LogRoom;
+use model::LogSpace;
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
@@ -128,8 +128,8 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.upgrade(version));
     }
 
-    fn needed_room(&self) -> LogRoom {
-        each!(Command(it) = self => it.needed_room())
+    fn needed_space(&self) -> LogSpace {
+        each!(Command(it) = self => it.needed_space())
     }
 
     fn may_take_lock(&self) -> bool {

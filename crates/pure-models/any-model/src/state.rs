@@ -19,7 +19,7 @@ use model::session::{SessionChange, Sessions};
 use model::transfer::{TransferCursor, TransferPage};
 use model::value::{ValueChunk, ValueHandle, ValueNeeds};
 use model::{
-    LargeValues, Limits, LogRoom, Meter, Metered, Summary, Unavailable, Unfinished, Version,
+    LargeValues, Limits, LogSpace, Meter, Metered, Summary, Unavailable, Unfinished, Version,
 };
 
 per_service! {
@@ -333,8 +333,8 @@ impl State {
     /// Returns the log space that an encoded entry requires, or `None` if [`State::apply`] would
     /// fail to decode it.
     #[must_use]
-    pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
-        each!(State(it) = self => it.needed_room(body))
+    pub fn needed_space(&self, body: &Bytes) -> Option<LogSpace> {
+        each!(State(it) = self => it.needed_space(body))
     }
 
     /// Returns the version that introduced the kind of an encoded entry, or `None` if

@@ -29,7 +29,7 @@ pub enum NoKeyspace {
     /// A keyspace with this name exists, but uses a different data model.
     OtherModel(&'static str),
     /// The keyspace does not exist, and the caller is not allowed to create it.
-    NoRight(&'static str),
+    NotPermitted(&'static str),
     /// The node is currently unable to look up or create the keyspace.
     Unavailable(&'static str),
 }
@@ -85,7 +85,7 @@ impl Setup {
     /// Records the result of an attempt. Permission errors are not cached, because the next client
     /// may have the permission.
     pub fn on_ended(&mut self, now: Time, result: Result<(), NoKeyspace>) {
-        self.last = (!matches!(result, Err(NoKeyspace::NoRight(_)))).then_some((now, result));
+        self.last = (!matches!(result, Err(NoKeyspace::NotPermitted(_)))).then_some((now, result));
     }
 
     /// Records that the keyspace was deleted.
@@ -104,7 +104,7 @@ impl fmt::Display for NoKeyspace {
                      removed first"
                 )
             }
-            Self::NoRight(name) => write!(
+            Self::NotPermitted(name) => write!(
                 f,
                 "keyspace `{name}` does not exist; create it by running `trimaran keyspace \
                  create {name}` as root"
@@ -134,7 +134,7 @@ mod tests {
             assert_eq!(setup.known(Time::ZERO + REUSED_FOR / 2), Some(result));
             assert_eq!(setup.known(Time::ZERO + REUSED_FOR), None);
         }
-        setup.on_ended(Time::ZERO, Err(NoKeyspace::NoRight("k")));
+        setup.on_ended(Time::ZERO, Err(NoKeyspace::NotPermitted("k")));
         assert_eq!(setup.known(Time::ZERO), None);
     }
 

@@ -149,7 +149,7 @@ impl Service {
 
 /// Returns true if a node, or a service with the given tags, is allowed to have this many checks.
 #[must_use]
-pub fn has_room(checks: u64, tags: &[String]) -> bool {
+pub fn has_space(checks: u64, tags: &[String]) -> bool {
     let bytes: usize = tags.iter().map(|tag| size_of::<[u64; 3]>() + tag.len()).sum();
     checks <= CHECKS_MAX && checks * bytes as u64 <= TAG_BYTES_MAX
 }

@@ -3,7 +3,7 @@
 use crate::key;
 use crate::presence::{AgentRun, Update};
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
-use crate::response::{Failure, Refusal, Response, sizes_of};
+use crate::response::{Failure, Rejection, Response, sizes_of};
 pub use crate::state::Change;
 use crate::state::{Data, ROW_COST, acl, growth, read, validate};
 use alloc::borrow::Cow;
@@ -15,7 +15,7 @@ use core::ops::ControlFlow;
 
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
+use model::{Access, AclCoverage, KeyRange, Limits, LogSpace, Meter, Need, Summary, Version};
 
 /// Selects the changes that may affect the result of a query. They only signal that something
 /// changed, and carry no values.
@@ -65,7 +65,7 @@ impl DataModel for Data {
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
-        read::answer(&self.table, query, meter)
+        read::respond(&self.table, query, meter)
     }
 
     fn rejection(&self, _: &Command) -> Option<Response> {
@@ -81,7 +81,7 @@ impl DataModel for Data {
     }
 
     fn no_space(&self) -> Response {
-        Response::refused(self.revision(), Refusal::NoSpace)
+        Response::rejected(self.revision(), Rejection::NoSpace)
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
@@ -331,7 +331,7 @@ impl contract::Command for Command {
     }
 
     /// Even when disks are full, a keyspace must still update health checks and release locks.
-    fn needed_room(&self) -> LogRoom {
+    fn needed_space(&self) -> LogSpace {
         let adds_nothing = |op: &Op| match &op.target {
             Target::Pair { value, .. } if op.verb == Verb::Unlock => value.is_empty(),
             _ => !op.verb.stores(),
@@ -362,11 +362,11 @@ impl contract::Command for Command {
             | Action::Renew { .. } => true,
         };
         match &self.action {
-            _ if !stores_nothing => LogRoom::Writes,
+            _ if !stores_nothing => LogSpace::Writes,
             Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::DeleteTree) => {
-                LogRoom::BulkDeletions
+                LogSpace::BulkDeletions
             }
-            _ => LogRoom::Deletions,
+            _ => LogSpace::Deletions,
         }
     }
 
@@ -436,7 +436,7 @@ impl contract::Query for Query {
         ControlFlow::Break(if status.ttl_ms > 0 {
             Response { revision: at, index: at, ..Response::default() }
         } else {
-            Response::refused(at, Refusal::Missing)
+            Response::rejected(at, Rejection::Missing)
         })
     }
 }
@@ -452,7 +452,7 @@ impl contract::Response for Response {
 
     fn bytes(&self) -> u64 {
         let failure = |it: &Failure| match &it.why {
-            Refusal::Conflict(text) => ROW_COST + text.len(),
+            Rejection::Conflict(text) => ROW_COST + text.len(),
             _ => ROW_COST,
         };
         let failures: usize = self.failures.iter().map(failure).sum();

@@ -7,7 +7,7 @@ use crate::acl::{
 use crate::catalog::{Check, Endpoint, Health, Monitor, Node, Service};
 use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
-use crate::response::{Failure, Refusal, Response};
+use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Pair, Row, Session, Value};
 use crate::uuid::Uuid;
 use alloc::string::String;
@@ -127,7 +127,7 @@ impl Token {
 variants! { Health { 1 => Passing, 2 => Warning, 3 => Critical } }
 variants! { Grant { 1 => Read, 2 => Write, 3 => Deny } }
 variants! { DefaultPolicy { 1 => Allow, 2 => Deny } }
-variants! { Liveness { 1 => Alive, 2 => Suspect, 3 => Silent, 4 => Failed, 5 => Left } }
+variants! { Liveness { 1 => Alive, 2 => Suspect, 3 => Unresponsive, 4 => Failed, 5 => Left } }
 variants! { Update { 1 => Define { service, checks }, 2 => Report(reports), 3 => Remove { services, checks } } }
 variants! { Target { 1 => Pair { key, value, flags, session }, 2 => Node(it), 3 => Service(it), 4 => Check(it) } }
 
@@ -183,7 +183,7 @@ variants! { Read {
     30 => Roles, 31 => DefaultPolicy,
 } }
 
-variants! { Refusal {
+variants! { Rejection {
     1 => Denied, 2 => UnknownToken, 3 => AclDisabled, 4 => NoSpace, 5 => TooLarge, 6 => Stale, 7 => Missing, 8 => Exists,
     9 => Locked, 10 => LockDelay, 11 => NotHolder, 12 => UnknownSession, 13 => Conflict(text), 14 => TooCostly,
 } }

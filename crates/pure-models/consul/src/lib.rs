@@ -26,12 +26,12 @@ pub use acl::{
 };
 pub use catalog::{
     CHECKS_MAX, Check, Endpoint, Health, MEMBERS, Meta, Monitor, NODE_CHECK, NODE_MAINTENANCE,
-    Node, SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_room,
+    Node, SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_space,
 };
 pub use contract::{Change, Policy, WatchFilter};
 pub use presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
 pub use request::{Action, Command, Op, Query, Read, Target, Verb};
-pub use response::{Failure, Instance, Refusal, Response};
+pub use response::{Failure, Instance, Rejection, Response};
 pub use row::{Event, Pair, Row, Session, Value};
 pub use state::acl::Permit;
 pub use state::{Data, EVENTS_MAX, LOCKS_PER_SESSION_MAX};

@@ -24,7 +24,7 @@ pub enum Liveness {
     /// half of all agents are sending heartbeats.
     Suspect,
     /// The `serfHealth` check is critical, but sessions that depend on it are still valid.
-    Silent,
+    Unresponsive,
     /// The sessions that depend on `serfHealth` have ended.
     Failed,
     /// The agent has left or was forced to leave, and its node has been deleted.

@@ -70,7 +70,7 @@ pub enum Action {
     Replace(Box<Enrollment>),
     /// Supersedes `Enroll` and `Replace` starting with cluster version 3. It also records the
     /// host's boot ID, and ends the sessions that depend on the agent if that ID has changed. Fails
-    /// with [`crate::Refusal::Stale`] if the heartbeat may predate a change that it would undo. A
+    /// with [`crate::Rejection::Stale`] if the heartbeat may predate a change that it would undo. A
     /// live agent then sends it again.
     Heartbeat {
         enrollment: Box<Enrollment>,

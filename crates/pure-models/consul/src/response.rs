@@ -35,12 +35,12 @@ pub struct Failure {
     /// The index of the operation in its transaction, or 0 for other requests.
     pub op: u64,
     /// The reason for the failure.
-    pub why: Refusal,
+    pub why: Rejection,
 }
 
 /// The reason why the state machine rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum Rejection {
     /// The token does not have the required permission.
     Denied,
     /// No token exists with the given secret.
@@ -113,22 +113,22 @@ impl Response {
 
     /// Returns the reason for the first failure, if any.
     #[must_use]
-    pub fn refusal(&self) -> Option<&Refusal> {
+    pub fn rejection(&self) -> Option<&Rejection> {
         self.failures.first().map(|failure| &failure.why)
     }
 
-    pub(crate) fn refused(revision: Revision, why: Refusal) -> Self {
+    pub(crate) fn rejected(revision: Revision, why: Rejection) -> Self {
         Self { revision, index: revision, failures: why.into(), ..Self::default() }
     }
 }
 
-impl From<Refusal> for Vec<Failure> {
-    fn from(why: Refusal) -> Self {
+impl From<Rejection> for Vec<Failure> {
+    fn from(why: Rejection) -> Self {
         Self::from([Failure { op: 0, why }])
     }
 }
 
-impl From<Exceeded> for Refusal {
+impl From<Exceeded> for Rejection {
     fn from(limit: Exceeded) -> Self {
         match limit {
             Exceeded::Work => Self::TooCostly,
@@ -144,6 +144,6 @@ pub(crate) fn sizes_of(rows: &[Arc<Row>]) -> impl Iterator<Item = u64> {
 
 /// Charges the meter for rows that are about to be added to a response. At this point they still
 /// share their memory with the state.
-pub(crate) fn charge_rows(rows: &[Arc<Row>], meter: &mut Meter) -> Result<(), Refusal> {
+pub(crate) fn charge_rows(rows: &[Arc<Row>], meter: &mut Meter) -> Result<(), Rejection> {
     Ok(sizes_of(rows).try_for_each(|bytes| meter.respond(bytes))?)
 }

@@ -22,7 +22,7 @@ pub enum KvError {
     /// A transaction has more operations than allowed.
     TooManyOps,
     /// A transaction would read or copy more than allowed.
-    TxnTooCostly,
+    TxnTooExpensive,
     /// A non-streaming range request needs more than [`base::limits::NEEDED_VALUES_BYTES_MAX`]
     /// bytes of large values.
     RangeTooLarge,

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use core::fmt::Debug;
 use core::ops::ControlFlow;
 use core::time::Duration;
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 
 /// Properties shared by commands and queries, which a node inspects before it executes a request.
 pub trait Operation: Codec + Clone + Debug {
@@ -39,7 +39,7 @@ pub trait Operation: Codec + Clone + Debug {
     /// Returns the shards that must serve this request. Only called for keyspaces with more than
     /// one shard (see [`DataModel::SHARDED`]). A command must route to exactly one shard.
     fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
-        Err(shards.refuse_keyspace())
+        Err(shards.reject_keyspace())
     }
 
     /// Returns true if the caller may pick the shard to run this request on. Such a request only
@@ -66,9 +66,9 @@ pub trait Command: Operation {
     /// by sending the older variant.
     fn upgrade(&mut self, _version: Version) {}
 
-    /// Returns the class of log space that this command requires. This must be [`LogRoom::Writes`]
+    /// Returns the class of log space that this command requires. This must be [`LogSpace::Writes`]
     /// if the command could ever store data.
-    fn needed_room(&self) -> LogRoom;
+    fn needed_space(&self) -> LogSpace;
 
     /// Returns true if this command may acquire a lock for a session. Such commands are temporarily
     /// rejected after the cluster may have lost track of existing lock holders.

@@ -26,7 +26,7 @@ pub mod tree;
 
 pub use base::consistency::Consistency;
 pub use chunk::value;
-pub use placement::sizing::LogRoom;
+pub use placement::sizing::LogSpace;
 pub use request::acl_memory;
 pub use request::envelope::{ClientId, Envelope, WriteNumber};
 pub use request::error::{

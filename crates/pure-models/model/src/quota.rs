@@ -2,7 +2,7 @@
 //! space again.
 //!
 //! The decision is made by the node that proposes the write, based on its own view of the available
-//! [`Space`]. If the write does not fit, the node proposes a [`Refusal`] instead. Applying that
+//! [`Space`]. If the write does not fit, the node proposes a [`Rejection`] instead. Applying that
 //! entry raises the alarm and consumes the write's sequence number. No limits are consulted at
 //! apply time, so replicas stay identical even if they are configured with different limits
 //! (docs/decisions/0069-quota.md).
@@ -53,14 +53,14 @@ pub enum Shortage {
 
 /// The log entry that is proposed in place of a write that did not fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Refusal {
+pub struct Rejection {
     /// The reason why the write did not fit.
     pub shortage: Shortage,
     /// The effect on the shard's alarm.
     pub effect: AlarmEffect,
 }
 
-/// The effect of a [`Refusal`] on the shard's alarm.
+/// The effect of a [`Rejection`] on the shard's alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AlarmEffect {
     /// Raises the alarm until the shard has free space again.
@@ -81,7 +81,7 @@ pub enum Admission {
     /// The write only fits if the in-flight writes do not take effect. The client has to retry.
     Undecided,
     /// The write does not fit. The given entry is proposed in its place.
-    Refused(Refusal),
+    Rejected(Rejection),
 }
 
 impl Space {
@@ -161,7 +161,7 @@ impl Codec for Shortage {
     }
 }
 
-base::record!(Refusal { shortage, effect });
+base::record!(Rejection { shortage, effect });
 base::variants!(AlarmEffect { 0 => Raise, 1 => Latch, 2 => Keep });
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, AclCoverage, KeyRange, LogRoom, Meter, Need, Summary, Version};
+use model::{Access, AclCoverage, KeyRange, LogSpace, Meter, Need, Summary, Version};
 
 /// A filter that matches every change. It is only used by nodes, which follow the changes to
 /// trigger their clients' [`crate::Watches`].
@@ -41,7 +41,7 @@ impl DataModel for Data {
     }
 
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
-        self.answer(query, meter)
+        self.respond(query, meter)
     }
 
     fn rejection(&self, _: &Command) -> Option<Response> {
@@ -99,7 +99,7 @@ impl DataModel for Data {
             has_acls: self.has_acls(),
             anonymous: Access::NONE,
             allows_by_default: false,
-            anonymous_administers: self.lets_anybody_reconfigure(),
+            anonymous_administers: self.allows_anonymous_reconfig(),
         }
     }
 
@@ -248,12 +248,12 @@ impl contract::Command for Command {
         }
     }
 
-    fn needed_room(&self) -> LogRoom {
+    fn needed_space(&self) -> LogSpace {
         match self {
             // Clients need a session even to read.
-            Self::Connect { .. } | Self::Close { .. } => LogRoom::BulkDeletions,
-            _ if self.ops().all(|op| op.stored_bytes() == 0) => LogRoom::Deletions,
-            _ => LogRoom::Writes,
+            Self::Connect { .. } | Self::Close { .. } => LogSpace::BulkDeletions,
+            _ if self.ops().all(|op| op.stored_bytes() == 0) => LogSpace::Deletions,
+            _ => LogSpace::Writes,
         }
     }
 

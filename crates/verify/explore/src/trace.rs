@@ -8,7 +8,7 @@ use crate::model::net::SentMessage;
 use crate::model::node::{TurnEffects, read_id};
 use crate::model::quorums::NODES;
 use crate::search::{Move, Search};
-use consensus::contract::{InputResponse, Refusal, Write};
+use consensus::contract::{InputResponse, Rejection, Write};
 use consensus::protocol::ProtocolKind;
 use consensus::zab::recover::read_vote;
 
@@ -74,7 +74,7 @@ fn follows(search: &Search<'_>, turn: &TurnEffects) -> Vec<String> {
         format!("sends to {to}: {message}")
     }));
     text.extend(turn.committed.iter().map(|entry| format!("reports {entry} as committed")));
-    text.extend(turn.responses.iter().map(answer));
+    text.extend(turn.responses.iter().map(respond));
     text
 }
 
@@ -89,16 +89,16 @@ fn write(kind: ProtocolKind, write: &Write) -> String {
     }
 }
 
-fn answer(answer: &InputResponse) -> String {
+fn respond(response: &InputResponse) -> String {
     let name = |id: base::RequestId| match id.0.checked_sub(read_id(0).0) {
         Some(read) => format!("read {read}"),
         None => format!("command {}", id.0),
     };
-    match answer {
+    match response {
         InputResponse::Accepted { id, index, .. } => {
             format!("appends {} at index {index}", name(*id))
         }
-        InputResponse::Error { id, why: Refusal::Busy } => {
+        InputResponse::Error { id, why: Rejection::Busy } => {
             format!("rejects {}: too busy", name(*id))
         }
         InputResponse::Error { id, .. } => format!("rejects {}: not the leader", name(*id)),

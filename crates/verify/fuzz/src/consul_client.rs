@@ -48,9 +48,9 @@ pub(crate) fn requests(input: &[u8]) -> Option<()> {
         Some(packet) => resolve(&state, packet),
         None => request(&mut state, &mut agent, part),
     };
-    let refused = parts(input).map(serve).filter(Option::is_none).count();
+    let rejected = parts(input).map(serve).filter(Option::is_none).count();
     shard::assert_valid(&state, KEYSPACE);
-    (refused == 0).then_some(())
+    (rejected == 0).then_some(())
 }
 
 /// Parses the input as the rules of an ACL policy.

@@ -31,21 +31,21 @@ pub(crate) fn frames(input: &[u8]) -> Option<()> {
 pub(crate) fn entries(input: &[u8]) -> Option<()> {
     let (service, steps) = input.split_first()?;
     let steps = parts(steps).map(Bytes::copy_from_slice);
-    let refused = match ServiceKind::from_u8(*service) {
+    let rejected = match ServiceKind::from_u8(*service) {
         Some(service) => {
             let mut state = State::new(service, KEYSPACE);
-            let refused = steps.filter(|bytes| step(&mut state, bytes).is_none()).count();
+            let rejected = steps.filter(|bytes| step(&mut state, bytes).is_none()).count();
             shard::assert_valid(&state, KEYSPACE);
-            refused
+            rejected
         }
         None => {
             let mut metadata = Metadata::default();
-            let refused = steps.filter(|body| change(&mut metadata, body).is_none()).count();
+            let rejected = steps.filter(|body| change(&mut metadata, body).is_none()).count();
             shard::assert_valid_metadata(&metadata);
-            refused
+            rejected
         }
     };
-    (refused == 0).then_some(())
+    (rejected == 0).then_some(())
 }
 
 /// Executes one step. A tag byte selects a command (`C`), a raw log entry (`E`), a query (`Q`) or a

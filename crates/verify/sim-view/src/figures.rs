@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Statistics for the default keyspace, up to a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Figures {
+pub struct Statistics {
     /// The number of acknowledged writes.
     pub writes: u64,
     /// The number of messages between nodes.
@@ -27,10 +27,10 @@ pub struct Figures {
     pub leaderless: Duration,
     /// The longest time from a crash, pause or partition until a write that was sent after it was
     /// acknowledged.
-    pub silent: Option<Duration>,
+    pub unresponsive: Option<Duration>,
 }
 
-impl Figures {
+impl Statistics {
     /// Computes the statistics for the events before `until`.
     #[must_use]
     pub fn of(timeline: &[TimelineEvent], until: Time) -> Self {
@@ -59,7 +59,7 @@ impl Figures {
             trips: median(alone.map(|it| trips(it, seen)).collect()),
             first: leads.first().map(|it| it.from.since(Time::ZERO)),
             leaderless: leaderless(&leads, until),
-            silent: seen.iter().filter_map(|it| silence(it, timeline)).max(),
+            unresponsive: seen.iter().filter_map(|it| silence(it, timeline)).max(),
         }
     }
 
@@ -76,7 +76,7 @@ impl Figures {
             ("round trips per write", self.trips.map_or_else(|| "-".into(), |it| it.to_string())),
             ("time to first leader", maybe(self.first)),
             ("later time without a leader", ms(self.leaderless)),
-            ("longest write outage", maybe(self.silent)),
+            ("longest write outage", maybe(self.unresponsive)),
         ]
     }
 
@@ -93,7 +93,7 @@ impl Figures {
             "round_trips": self.trips,
             "first_leader_us": self.first.map(us),
             "leaderless_us": us(self.leaderless),
-            "without_writes_us": self.silent.map(us),
+            "without_writes_us": self.unresponsive.map(us),
         })
     }
 }
@@ -193,10 +193,10 @@ mod tests {
             message(22, 29, 1, 0),
             message(31, 35, 0, 1),
         ];
-        let figures = Figures::of(&timeline, Time(100));
+        let figures = Statistics::of(&timeline, Time(100));
         assert_eq!((figures.trips, figures.writes), (Some(1), 1));
         assert_eq!((figures.messages, figures.bytes), (5, 50));
-        assert_eq!(Figures::of(&timeline, Time(10)).messages, 1);
+        assert_eq!(Statistics::of(&timeline, Time(10)).messages, 1);
     }
 
     #[test]
@@ -210,10 +210,10 @@ mod tests {
         ];
         let mut timeline = timeline.to_vec();
         timeline.sort_by_key(|it| it.at);
-        let figures = Figures::of(&timeline, Time(100));
+        let figures = Statistics::of(&timeline, Time(100));
         assert_eq!(figures.first, Some(Duration::from_nanos(10)));
         assert_eq!(figures.leaderless, Duration::from_nanos(30));
-        assert_eq!(figures.silent, Some(Duration::from_nanos(40)));
-        assert_eq!(Figures::of(&[], Time(100)), Figures::default());
+        assert_eq!(figures.unresponsive, Some(Duration::from_nanos(40)));
+        assert_eq!(Statistics::of(&[], Time(100)), Statistics::default());
     }
 }

@@ -3,7 +3,7 @@
 //! All runs start with the same parameters: sizes, latencies, fault rates and clients. Random
 //! choices made during a run depend on its events, so the runs diverge over time.
 
-use crate::figures::Figures;
+use crate::figures::Statistics;
 use crate::words;
 use base::Time;
 use consensus::kind::ProtocolKind;
@@ -59,15 +59,15 @@ impl SideBySide {
 
     /// Returns the statistics of each run.
     #[must_use]
-    pub fn figures(&self) -> Vec<Figures> {
+    pub fn figures(&self) -> Vec<Statistics> {
         let until = Time::ZERO + self.until;
-        self.reports.iter().map(|it| Figures::of(&it.timeline, until)).collect()
+        self.reports.iter().map(|it| Statistics::of(&it.timeline, until)).collect()
     }
 
     /// Returns one row per statistic, with its label and its value in each run.
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
-        let sides: Vec<_> = self.figures().iter().map(Figures::rows).collect();
+        let sides: Vec<_> = self.figures().iter().map(Statistics::rows).collect();
         let names = sides.first().into_iter().flatten().map(|(name, _)| *name).enumerate();
         let side = |at: usize| {
             sides.iter().filter_map(move |rows| Some(rows.get(at)?.1.clone())).collect()

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 /// The command-line arguments that `prost-build` passes.
 #[derive(Default)]
-struct Words {
+struct Args {
     includes: Vec<PathBuf>,
     files: Vec<PathBuf>,
     out: Option<PathBuf>,
@@ -25,8 +25,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn parse(mut args: impl Iterator<Item = String>) -> Result<Words, String> {
-    let mut words = Words::default();
+fn parse(mut args: impl Iterator<Item = String>) -> Result<Args, String> {
+    let mut words = Args::default();
     while let Some(word) = args.next() {
         let mut value = || args.next().map(PathBuf::from).ok_or(format!("{word} requires a value"));
         match word.as_str() {
@@ -42,7 +42,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Words, String> {
     Ok(words)
 }
 
-fn compile(words: Words) -> Result<(), String> {
+fn compile(words: Args) -> Result<(), String> {
     let out = words.out.ok_or("missing output path (-o)")?;
     let mut compiler = Compiler::new(&words.includes).map_err(|why| why.to_string())?;
     compiler.include_imports(true).include_source_info(true);

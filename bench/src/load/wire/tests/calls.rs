@@ -9,11 +9,11 @@ const PRIORITY: u8 = 0x20;
 
 #[test]
 fn responses_may_be_reordered_and_fragmented() {
-    let answers = [response(5, b"c"), response(1, b"a"), response(3, b"b")].concat();
+    let responses = [response(5, b"c"), response(1, b"a"), response(3, b"b")].concat();
     for length in [1, 2, 9, 10, 1000] {
         let mut fixture = Fixture::new(&[]);
         (0..3).for_each(|_| fixture.begin(b"body"));
-        assert_eq!(fixture.receive_in_pieces(&answers, length), Ok(()));
+        assert_eq!(fixture.receive_in_pieces(&responses, length), Ok(()));
         let wanted = [(2, b"c"), (0, b"a"), (1, b"b")].map(|(key, body)| (key, Ok(body.to_vec())));
         assert_eq!(fixture.ended, wanted);
         assert_eq!(fixture.session.calls(), 0);

@@ -30,8 +30,8 @@ fn frames(random: &mut Prng) -> Vec<u8> {
 #[test]
 fn random_frames_never_cause_a_panic() {
     let mut taken = 0;
-    let mut refused = 0;
-    let mut answered = 0;
+    let mut rejected = 0;
+    let mut responded = 0;
     for seed in 0..3000 {
         let mut random = Prng::new(seed);
         let mut fixture = Fixture::new(&[(4, u32::try_from(random.below(20)).unwrap())]);
@@ -47,10 +47,10 @@ fn random_frames_never_cause_a_panic() {
         let length = 1 + random.below(64) as usize;
         match fixture.receive_in_pieces(&bytes, length) {
             Ok(()) => taken += 1,
-            Err(_) => refused += 1,
+            Err(_) => rejected += 1,
         }
-        answered += fixture.ended.iter().filter(|(_, result)| result.is_ok()).count();
+        responded += fixture.ended.iter().filter(|(_, result)| result.is_ok()).count();
         assert!(fixture.ended.len() + fixture.session.calls() == 4);
     }
-    assert!(taken > 100 && refused > 100 && answered > 100, "{taken} {refused} {answered}");
+    assert!(taken > 100 && rejected > 100 && responded > 100, "{taken} {rejected} {responded}");
 }

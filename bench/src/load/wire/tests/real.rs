@@ -127,8 +127,8 @@ fn dialling_fails_without_settings() {
     block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind");
         let address = listener.local_addr().expect("no local address").to_string();
-        let silent = async { drop(listener.accept().await) };
-        let (_, dialled) = tokio::join!(silent, Connection::dial(&address, None));
+        let unresponsive = async { drop(listener.accept().await) };
+        let (_, dialled) = tokio::join!(unresponsive, Connection::dial(&address, None));
         assert_eq!(dialled.err(), Some(CallError::Connection));
         tokio::time::pause(); // This connection is never accepted, so skip ahead to its timeout.
         assert_eq!(Connection::dial(&address, None).await.err(), Some(CallError::Connect));

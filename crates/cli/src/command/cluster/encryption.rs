@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum interval between progress messages.
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
 /// Stop waiting for a rotation if the member is unresponsive for this long.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Stop waiting for a rotation if the member makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -130,9 +130,9 @@ async fn begin_rotation(
     member: &Member,
     request: RotateKeysRequest,
 ) -> Result<Client, String> {
-    let mut patient = context.clone();
-    patient.timeouts.command = patient.timeouts.command.max(ROTATE_TIMEOUT);
-    let client = reach(&patient, member).await.map_err(|_| "not responding")?.client;
+    let mut long_timeout = context.clone();
+    long_timeout.timeouts.command = long_timeout.timeouts.command.max(ROTATE_TIMEOUT);
+    let client = reach(&long_timeout, member).await.map_err(|_| "not responding")?.client;
     let old = state_at(&client).await.ok_or("not responding")?;
     let new = client.send(request).await.map_err(|why| why.to_string())?;
     let change = |old, new| match old == new {
@@ -160,19 +160,19 @@ async fn await_rotation(client: &Client, name: &str) -> Result<(), &'static str>
     let mut state = EncryptionState { is_rotating: true, ..EncryptionState::default() };
     let mut changed_at = Instant::now();
     let mut noted_at = Instant::now();
-    let mut heard_at = Instant::now();
+    let mut responded_at = Instant::now();
 
     while state.is_rotating {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(new) = state_at(client).await else {
-            if heard_at.elapsed() > SILENCE_TIMEOUT {
+            if responded_at.elapsed() > UNRESPONSIVE_TIMEOUT {
                 return Err("not responding");
             }
             continue;
         };
-        heard_at = Instant::now();
+        responded_at = Instant::now();
         if std::mem::replace(&mut state, new) != new {
-            changed_at = heard_at;
+            changed_at = responded_at;
         } else if changed_at.elapsed() > STALL_TIMEOUT {
             return Err(
                 "the rotation has stalled, possibly because of a full disk or an unreadable \

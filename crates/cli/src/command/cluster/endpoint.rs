@@ -61,11 +61,11 @@ pub(crate) async fn query_endpoints<T>(
     endpoints: &[String],
     query: impl AsyncFn(Client) -> T,
 ) -> Result<Vec<(String, T)>, Failure> {
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     for endpoint in endpoints {
-        asked.push(query(context.of(endpoint)?));
+        requested.push(query(context.of(endpoint)?));
     }
-    Ok(endpoints.iter().cloned().zip(join_all(asked).await).collect())
+    Ok(endpoints.iter().cloned().zip(join_all(requested).await).collect())
 }
 
 async fn status(

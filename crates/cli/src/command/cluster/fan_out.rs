@@ -48,7 +48,7 @@ pub(super) async fn reach(
     // Require published client URLs even when using a socket. `status --wait` must not return until
     // clients and backups can find the member.
     let advertised = if context.has_socket() && !member.client_urls.is_empty() {
-        let reached = ask(context, &url_of_member(member.id, &member.client_urls)).await;
+        let reached = query(context, &url_of_member(member.id, &member.client_urls)).await;
         reached.filter(|it| it.is(member)).ok_or(None)
     } else {
         reach_advertised(context, member).await
@@ -59,7 +59,7 @@ pub(super) async fn reach(
     let mut others = FuturesUnordered::new();
     for endpoint in &context.endpoints {
         if member.client_urls.iter().all(|url| address_of(url) != address_of(endpoint)) {
-            others.push(ask(context, endpoint));
+            others.push(query(context, endpoint));
         }
     }
     while let Some(response) = others.next().await {
@@ -81,7 +81,7 @@ pub(super) async fn reach_advertised(
 ) -> Result<Reached, Option<String>> {
     let mut misrouted_url = None;
     for url in &member.client_urls {
-        match ask(context, url).await {
+        match query(context, url).await {
             Some(reached) if reached.is(member) => return Ok(reached),
             Some(other) => misrouted_url = Some(other.url),
             None => {}
@@ -91,7 +91,7 @@ pub(super) async fn reach_advertised(
 }
 
 /// Requests the status of whichever member is listening at `url`.
-pub(super) async fn ask(context: &ClientContext, url: &str) -> Option<Reached> {
+pub(super) async fn query(context: &ClientContext, url: &str) -> Option<Reached> {
     let client = context.of(url).ok()?;
     let response = context.try_send(&client, StatusRequest {}).await?;
     let MemberStatus { response: status, protocol, identity } = response;

@@ -2,7 +2,7 @@
 //! while.
 
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
-use super::shards::{cluster_status, require_room};
+use super::shards::{cluster_status, require_space};
 use super::status::collect_facts;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
@@ -12,7 +12,7 @@ use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberListResponse, MemberRemoveRequest};
 use client::{Cause, Error};
 use diagnosis::health::StatusError;
-use diagnosis::plan::room::shortfall_of_drain;
+use diagnosis::plan::capacity::shortfall_of_drain;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
@@ -33,12 +33,12 @@ pub(crate) async fn remove(
         let status = cluster_status(context).await?;
         // A dead member is removed without draining, so there is no need to check for free space.
         if status.has_reported(id) {
-            require_room(&status, shortfall_of_drain(&status, &[id]))?;
+            require_space(&status, shortfall_of_drain(&status, &[id]))?;
         }
     }
-    let for_people = context.format == Format::Lines(Lines::Simple);
-    if !for_people || !holds_shards {
-        return ask_until_gone(id, context).await;
+    let is_text_output = context.format == Format::Lines(Lines::Simple);
+    if !is_text_output || !holds_shards {
+        return poll_until_gone(id, context).await;
     }
     // Ignore errors from the progress reporter. Its requests start to fail if the removed member
     // was the only endpoint.
@@ -48,7 +48,7 @@ pub(crate) async fn remove(
     };
     let without = tokio::select! {
         biased;
-        without = ask_until_gone(id, context) => without,
+        without = poll_until_gone(id, context) => without,
         never = progress => never,
     };
     let list = ListKeyspacesRequest { serializable: without.is_err(), lock_lifetimes: false };
@@ -60,20 +60,20 @@ pub(crate) async fn remove(
         ))?;
     }
     let without = without?;
-    let mut lacking = 0;
+    let mut missing = 0;
     for keyspace in after.keyspaces {
         let has_fewer =
             |it: &&Shard| before.get(&it.group).is_some_and(|nodes| it.nodes.len() < nodes.len());
         let fewer: Vec<&Shard> = keyspace.shards.iter().filter(has_fewer).collect();
         let replicas = keyspace.replicas as usize;
-        lacking += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
+        missing += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
         if fewer.iter().any(|it| it.nodes.len() >= replicas) {
             write(format!("the replica count of {} was reduced to {replicas}\n", keyspace.name))?;
         }
     }
-    if lacking > 0 {
+    if missing > 0 {
         let text = format!(
-            "{name} was unreachable and was removed without draining; shards that lost a replica: {lacking}\n  \
+            "{name} was unreachable and was removed without draining; shards that lost a replica: {missing}\n  \
              try: trimaran status --wait\n"
         );
         write(text)?;
@@ -101,7 +101,7 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
 }
 
-async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<MemberListResponse, Failure> {
+async fn poll_until_gone(id: u64, context: &ClientContext) -> Result<MemberListResponse, Failure> {
     let remove = async || {
         let response = context.client.send(MemberRemoveRequest { id }).await?;
         Ok(MemberListResponse { header: response.header, members: response.members })
@@ -126,20 +126,20 @@ pub(crate) async fn repeat_until_done(
             Ok(changed) => return Ok(changed),
             Err(why) => why,
         };
-        let goes_on =
+        let is_in_progress =
             why.has_cause(Cause::ChangeUnderWay) || matches!(why, Error::UnknownOutcome { .. });
         blocker.print(&why);
-        if has_begun && goes_on {
+        if has_begun && is_in_progress {
             report_obstacles(context, &mut reported).await;
         }
-        has_begun |= goes_on;
+        has_begun |= is_in_progress;
         if has_begun && !why.has_cause(Cause::ChangeUnderWay) {
             let now = context.client.send(MemberListRequest { linearizable: true }).await?;
             if is_done(&now.members) {
                 return Ok(now);
             }
         }
-        if !goes_on {
+        if !is_in_progress {
             return Err(explain_rejection(why, context).await);
         }
     }
@@ -156,11 +156,11 @@ impl BlockerNote {
     /// errors that include a hint.
     pub(crate) fn print(&mut self, why: &Error) {
         let text = why.to_string();
-        let StatusError { problem, remedy: Some(remedy), .. } = StatusError::read(&text) else {
+        let StatusError { problem, hint: Some(hint), .. } = StatusError::read(&text) else {
             return;
         };
         if why.has_cause(Cause::ChangeUnderWay) && text != self.printed {
-            note!("still waiting: {problem}\n  try: {remedy}");
+            note!("still waiting: {problem}\n  try: {hint}");
             self.printed = text;
         }
     }

@@ -30,7 +30,7 @@ pub(crate) async fn collect_status(
 }
 
 /// Fails if a member does not have enough free space for the shards that would move to it.
-pub(crate) fn require_room(
+pub(crate) fn require_space(
     status: &ClusterStatus,
     shortfall: Option<Shortfall>,
 ) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Implements `status`, which summarizes cluster health on one screen.
 
-use super::fan_out::{ask, reach};
+use super::fan_out::{query, reach};
 use super::settle::POLL_INTERVAL;
 use super::shards;
 use crate::args::ClusterStatusArgs;
@@ -61,8 +61,8 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
         tokio::join!(health_of(members.clone(), context), clusters(context, &members));
     let source_node = health.nodes.iter().find(|it| it.member.id == source);
     if let Some(error) = source_node.and_then(NodeHealth::awaited_admission) {
-        let remedy = error.remedy.unwrap_or_default();
-        return Err(Failure::error(format!("{}\n  try: {remedy}", error.problem)));
+        let hint = error.hint.unwrap_or_default();
+        return Err(Failure::error(format!("{}\n  try: {hint}", error.problem)));
     }
     // Skip these requests if there is no quorum, since they would just time out.
     let (has_users, upgrade) = if health.cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
@@ -111,7 +111,7 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> Vec<Responder>
         context.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
     let responders = urls.into_iter().map(|(address, url)| async move {
-        let reached = ask(context, url).await?;
+        let reached = query(context, url).await?;
         let cluster_id = reached.status.header?.cluster_id;
         Some(Responder { address: address.into(), cluster_id, identity: reached.identity })
     });
@@ -132,8 +132,8 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
     };
     let mut members = list.members;
     let source = list.header.map_or(0, |header| header.member_id);
-    let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
-    if !members.iter().any(lacks_url) {
+    let is_missing_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
+    if !members.iter().any(is_missing_url) {
         return Ok((members, source));
     }
     let lists = context.endpoints.iter().map(async |endpoint| {
@@ -142,11 +142,11 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
     });
     for (endpoint, list) in context.endpoints.iter().zip(join_all(lists).await) {
         let Some(list) = list else { continue };
-        for member in members.iter_mut().filter(|member| lacks_url(member)) {
+        for member in members.iter_mut().filter(|member| is_missing_url(member)) {
             if let Some(known) = list.members.iter().find(|known| known.id == member.id) {
                 member.client_urls.clone_from(&known.client_urls);
             }
-            if lacks_url(member) && list.header.is_some_and(|it| it.member_id == member.id) {
+            if is_missing_url(member) && list.header.is_some_and(|it| it.member_id == member.id) {
                 member.client_urls.push(endpoint.clone());
             }
         }
@@ -160,11 +160,11 @@ async fn with_start_problems(context: &ClientContext, mut failure: Failure) -> F
     let mut context = context.clone();
     context.socket_search = SocketSearch::AtEndpoints;
     _ = context.find_socket().await;
-    let ask = async |endpoint: &String| {
+    let query = async |endpoint: &String| {
         let problems = page(&context, endpoint, "POST /problems");
         timeout(context.timeouts.dial, problems).await.ok()?
     };
-    let pages = join_all(context.endpoints.iter().map(ask)).await;
+    let pages = join_all(context.endpoints.iter().map(query)).await;
     for (endpoint, problems) in context.endpoints.iter().zip(pages) {
         for problem in problems.unwrap_or_default().lines() {
             failure.text = FailureText::Plain(format!("{}\n{endpoint}: {problem}", failure.text()));

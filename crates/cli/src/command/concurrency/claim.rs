@@ -23,6 +23,6 @@ pub(crate) async fn stay(
     write(printer.range(&context.client.send(own).await?, None, false))?;
     tokio::select! {
         () = lock.lost() => Err(Failure::error("the session expired or its key was deleted")),
-        () = stop.asked() => Ok(()),
+        () = stop.requested() => Ok(()),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(args: &ElectArgs, context: &ClientContext) -> Result<(),
 async fn campaign(name: &OsStr, proposal: &OsStr, context: &ClientContext) -> Result<(), Failure> {
     let mut stop = Stop::listen_with_terminal()?;
     let campaign = context.client.campaign(name.as_bytes(), proposal.as_bytes()).ttl(TTL);
-    let leadership = claim(campaign, stop.asked()).await?;
+    let leadership = claim(campaign, stop.requested()).await?;
     let outcome = stay(&leadership, context, &mut stop).await;
     let freed = leadership.release().await;
     outcome?;
@@ -44,7 +44,7 @@ async fn listen(name: &OsStr, context: &ClientContext) -> Result<(), Failure> {
     loop {
         let leader = tokio::select! {
             leader = leaders.next() => leader?,
-            () = stop.asked() => return Ok(()),
+            () = stop.requested() => return Ok(()),
         };
         // The simple format does not print a header, so skip the extra request.
         let header = match printer.format {

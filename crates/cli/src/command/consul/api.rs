@@ -233,7 +233,7 @@ impl<'a> Api<'a> {
                 self.is_filtered |= head.headers.contains_key("x-consul-results-filtered-by-acls");
                 Ok(body)
             }
-            Ok(Ok((head, body))) => Err(refusal(head.status, &head.headers, &body)),
+            Ok(Ok((head, body))) => Err(rejection(head.status, &head.headers, &body)),
             Ok(Err(why)) => Err(broken(&*why)),
             Err(_) => Err(Fault::Unknown("request timed out".into())),
         }
@@ -289,7 +289,7 @@ fn broken(why: &(dyn Error + 'static)) -> Fault {
     }
 }
 
-fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
+fn rejection(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
     let text = String::from_utf8_lossy(body.trim_ascii()).into_owned();
     match (status, headers.get("x-consul-reason").map(HeaderValue::as_bytes)) {
         (_, Some(b"unavailable")) => Fault::Unavailable(text),

@@ -68,7 +68,7 @@ async fn find_agents(context: &ClientContext, found: &mut Agents) -> Result<(), 
             Some(AgentState::Alive) => found.alive += 1,
             Some(AgentState::Spared) => found.spared += 1,
             // Dead servers are reported by a separate check.
-            Some(AgentState::Silent | AgentState::Failed) if !member.is_dead_server() => {
+            Some(AgentState::Unresponsive | AgentState::Failed) if !member.is_dead_server() => {
                 found.failed.names.push(format!("{} at {}", member.name, member.address));
             }
             _ => {}
@@ -96,13 +96,13 @@ async fn find_agentless(context: &ClientContext, found: &mut Listing) -> Result<
 /// Finds agents that have no token. Queries every endpoint, because each server only tracks the
 /// agents connected to it.
 async fn find_tokenless(context: &ClientContext, found: &mut Listing) {
-    let ask = async |endpoint: &String| {
+    let query = async |endpoint: &String| {
         let mut context = context.clone();
         context.endpoints = vec![endpoint.clone()];
         let mut api = Api::new(&context, &TokenArgs { token: None })?;
         api.get::<Vec<String>>("/v1/internal/tokenless-agents").await
     };
-    let lists = join_all(context.endpoints.iter().map(ask)).await;
+    let lists = join_all(context.endpoints.iter().map(query)).await;
     found.is_complete = lists.iter().all(Result::is_ok);
     let names: BTreeSet<String> = lists.into_iter().flatten().flatten().collect();
     found.names = names.into_iter().collect();

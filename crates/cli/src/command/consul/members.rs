@@ -19,7 +19,7 @@ const STATUSES: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
 /// How long `consul members` waits for the list before checking whether the agent can reach any
 /// servers. It is short because health checks only allow the command a few seconds.
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Flags of `consul members`.
 #[derive(Args, Debug)]
@@ -63,7 +63,8 @@ pub(super) enum AgentState {
     /// The agent is unresponsive, but is still treated as alive because most other agents are
     /// unresponsive too.
     Spared,
-    Silent,
+    #[serde(rename = "silent")]
+    Unresponsive,
     Failed,
     Left,
 }
@@ -158,7 +159,7 @@ pub(super) async fn table(api: &mut Api<'_>, args: &MembersArgs) -> Result<Strin
 /// In Consul, this command works without any servers. Health checks rely on that, and would
 /// otherwise restart every agent during an outage.
 async fn known_to_agent(api: &mut Api<'_>) -> Result<Vec<Member>, Failure> {
-    if let Ok(Ok(members)) = timeout(PATIENCE, list(api)).await {
+    if let Ok(Ok(members)) = timeout(TIMEOUT, list(api)).await {
         return Ok(members);
     }
     if api.get::<IgnoredAny>("/health").await.is_ok() {

@@ -181,17 +181,17 @@ async fn deregister_in_catalog(api: &mut Api<'_>, id: &str, node: &str) -> Resul
     let members = members::list(api).await?;
     let owner = members.iter().find(|it| it.name.eq_ignore_ascii_case(node));
     let state = owner.and_then(Member::agent);
-    if let (Some(owner), Some(AgentState::Alive | AgentState::Spared | AgentState::Silent)) =
+    if let (Some(owner), Some(AgentState::Alive | AgentState::Spared | AgentState::Unresponsive)) =
         (owner, state)
     {
-        let remedy = match owner.is_server() {
+        let hint = match owner.is_server() {
             true => "rerun the command with that server's client address in --endpoints".into(),
             false => format!("rerun the command on that host with --endpoints {AGENT_ENDPOINT}"),
         };
         return Err(Failure::error(format!(
             "the instance belongs to the agent on {node:?} at {}, which would register it \
              again\n  \
-             try: {remedy}",
+             try: {hint}",
             owner.address.escape_debug()
         )));
     }

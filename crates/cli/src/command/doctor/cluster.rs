@@ -80,9 +80,9 @@ async fn without_roles(client: &Client) -> Option<Vec<String>> {
 async fn metrics(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, MemberMetrics> {
     let time_limit = context.timeouts.dial;
     let query = async |it: Reached| {
-        let asked = seconds();
+        let requested = seconds();
         let page = page(context, &it.url, "GET /metrics");
-        Some(MemberMetrics::read(&timeout(time_limit, page).await.ok()??, asked, seconds()))
+        Some(MemberMetrics::read(&timeout(time_limit, page).await.ok()??, requested, seconds()))
     };
     by_member(members, query_members(context, members, query).await)
 }

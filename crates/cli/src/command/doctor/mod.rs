@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print;
 use crate::server::rehearsal;
-use diagnosis::doctor::{checks, start_line};
+use diagnosis::doctor::{checks, command_line};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -24,9 +24,9 @@ pub(super) async fn run(args: &DoctorArgs, context: &ClientContext) -> Result<()
     }
     let report = match &args.data_dir {
         Some(dir) => checks::machine(&machine::collect_facts(dir)),
-        None if !args.start_line.is_empty() => {
+        None if !args.command_line.is_empty() => {
             let client = context.security();
-            start_line::report(&rehearsal::collect_facts(&args.start_line, client.as_deref())?)
+            command_line::report(&rehearsal::collect_facts(&args.command_line, client.as_deref())?)
         }
         None => checks::cluster(&with_wait_notice(cluster::collect_facts(context)).await?),
     };

@@ -7,7 +7,7 @@ pub(super) mod restore;
 
 use super::cluster::member::find;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle};
-use super::cluster::shards::{cluster_status, collect_status, require_room};
+use super::cluster::shards::{cluster_status, collect_status, require_space};
 use crate::args::{
     KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRemoveArgs, KeyspaceSetArgs, ShardCommand,
 };
@@ -20,8 +20,8 @@ use client::own::{
     SetQuotaRequest, Shard,
 };
 use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::plan::capacity::{shortfall_of_drain, shortfall_of_move};
 use diagnosis::plan::rebalance;
-use diagnosis::plan::room::{shortfall_of_drain, shortfall_of_move};
 use diagnosis::size::{counted, limit};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -224,7 +224,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
                 drained.push(find(it, &all.members)?);
             }
             write(rebalance::describe_plan(&all, &drained).map_err(Failure::error)?)?;
-            require_room(&all, shortfall_of_drain(&all, &drained))
+            require_space(&all, shortfall_of_drain(&all, &drained))
         }
         ShardCommand::Move { keyspace: name, shard: number, members } => {
             let shards = &all.keyspace(name).ok_or_else(|| unknown(name))?.shards;
@@ -238,7 +238,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
             for it in members {
                 to.push(find(it, &all.members)?);
             }
-            require_room(&all, shortfall_of_move(&all, shard, &to))?;
+            require_space(&all, shortfall_of_move(&all, shard, &to))?;
             if rebalance::would_undo(&all, shard.group, &to) {
                 return Err(Failure::error(format!(
                     "nothing was moved: the cluster would immediately move shard {number} of \

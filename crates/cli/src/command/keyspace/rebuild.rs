@@ -35,7 +35,7 @@ const ELECTION_WAIT: Duration = Duration::from_secs(3);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A rebuild requested by the operator.
-pub(super) struct RebuildOrder {
+pub(super) struct RebuildSpec {
     pub(super) shape: CreateKeyspaceRequest,
     pub(super) plan: RebuildPlan,
     /// The amount of data that the new shards will hold. The cluster rejects a rebuild that does
@@ -110,8 +110,8 @@ pub(super) fn size_to_copy(
 
 /// For `--dry-run`, fails if the cluster would reject the rebuild, most likely for lack of free
 /// space.
-pub(super) async fn check_room(
-    order: &RebuildOrder,
+pub(super) async fn check_space(
+    order: &RebuildSpec,
     status: &ClusterStatus,
     context: &ClientContext,
 ) -> Result<(), Failure> {
@@ -149,7 +149,7 @@ pub(super) fn unchanged(why: &Failure) -> Failure {
 
 /// Prints the plan, and returns true if it should be executed. If there is a `risk`, the user must
 /// confirm it with `--yes`.
-pub(super) fn consent_to(
+pub(super) fn confirm_plan(
     plan: &[String],
     risk: Option<&str>,
     consent: &ConsentArgs,
@@ -165,7 +165,7 @@ pub(super) fn consent_to(
 
 /// Estimates the lock delay in milliseconds. The cluster recomputes it after stopping writes, so a
 /// session created in the meantime can extend it.
-fn planned_lock_delay_ms(order: &RebuildOrder, status: &ClusterStatus, uploaded_ms: u64) -> u64 {
+fn planned_lock_delay_ms(order: &RebuildSpec, status: &ClusterStatus, uploaded_ms: u64) -> u64 {
     if let Some(chosen) = order.plan.lock_delay_ms {
         return chosen;
     }
@@ -182,12 +182,12 @@ fn planned_lock_delay_ms(order: &RebuildOrder, status: &ClusterStatus, uploaded_
 /// `--lock-delay` is required, unless this is a dry run. `uploaded_ms` is the longest lock lifetime
 /// in the backup.
 pub(super) fn describe_loss(
-    order: &RebuildOrder,
+    order: &RebuildSpec,
     uploaded_ms: u64,
     status: &ClusterStatus,
     consent: &ConsentArgs,
 ) -> Result<Vec<String>, Failure> {
-    let RebuildOrder { shape: CreateKeyspaceRequest { name, .. }, plan, .. } = order;
+    let RebuildSpec { shape: CreateKeyspaceRequest { name, .. }, plan, .. } = order;
     let delay_ms = planned_lock_delay_ms(order, status, uploaded_ms);
     let delay = span(delay_ms);
     let mut lines = vec![
@@ -265,7 +265,7 @@ fn running(status: &ClusterStatus) -> Option<&Rebuild> {
 /// Fails if another rebuild is in progress, unless `order` resumes that rebuild.
 pub(super) fn check_no_other(
     status: &ClusterStatus,
-    order: Option<&RebuildOrder>,
+    order: Option<&RebuildSpec>,
 ) -> Result<(), Failure> {
     let is_other = |it: &&Rebuild| {
         it.stage() < Stage::Switched && order.is_none_or(|order| !is_begun(order, it, status))
@@ -283,7 +283,7 @@ pub(super) fn check_no_other(
 }
 
 /// Whether this rebuild runs already, because an earlier command was interrupted.
-fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> bool {
+fn is_begun(order: &RebuildSpec, rebuild: &Rebuild, status: &ClusterStatus) -> bool {
     let wanted = &order.shape;
     let has_shape = |it: &Keyspace| {
         let has_protocol = wanted.protocol.is_empty() || it.protocol == wanted.protocol;
@@ -307,8 +307,8 @@ fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> 
 
 /// Starts or resumes a rebuild, and waits for it to finish. The result tells the user whether the
 /// keyspace has its old or new shards.
-pub(super) async fn carry_out(
-    order: RebuildOrder,
+pub(super) async fn execute(
+    order: RebuildSpec,
     status: &ClusterStatus,
     context: &ClientContext,
 ) -> Result<(), Failure> {
@@ -325,7 +325,7 @@ pub(super) async fn carry_out(
         // If the cluster did receive the end of the upload, it may switch shards before this
         // cancellation arrives.
         let cancel = CancelRebuildRequest { rebuild: rebuild.id };
-        if let Err(Error::Rejected { cause, .. }) = send_patiently(cancel, context).await
+        if let Err(Error::Rejected { cause, .. }) = send_with_retries(cancel, context).await
             && cause.is_denial()
         {
             return Err(Failure::error(format!(
@@ -354,7 +354,7 @@ pub(super) async fn carry_out(
 
 /// Starts a rebuild. `earlier` is the ID of the previous rebuild.
 async fn begin(
-    order: &RebuildOrder,
+    order: &RebuildSpec,
     earlier: u64,
     context: &ClientContext,
 ) -> Result<Rebuild, Failure> {
@@ -383,7 +383,7 @@ async fn begin(
 
 /// Sends an idempotent request, retrying through an outage and periodically printing the reason for
 /// the wait.
-async fn send_patiently<C: Call + Clone>(
+async fn send_with_retries<C: Call + Clone>(
     request: C,
     context: &ClientContext,
 ) -> Result<C::Response, Error> {
@@ -398,7 +398,7 @@ async fn send_patiently<C: Call + Clone>(
 }
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
-    let listed = send_patiently(CURRENT_KEYSPACES, context).await;
+    let listed = send_with_retries(CURRENT_KEYSPACES, context).await;
     listed.map_err(|why| {
         Failure::error(format!(
             "cannot determine whether {name} has switched to its new shards: {why}\n  \
@@ -426,7 +426,7 @@ async fn upload(
     let mut reported_at = Instant::now();
     while let Some(page) = read.recv().await {
         let request = UploadRequest { rebuild: rebuild.id, page: page.bytes };
-        match send_patiently(request, context).await {
+        match send_with_retries(request, context).await {
             // The rebuild was cancelled, or another command has completed the same upload.
             Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => return Ok(()),
             result => result?,
@@ -441,7 +441,7 @@ async fn upload(
         reader.await.map_err(|why| Failure::error(why.to_string()))?.map_err(failure)?;
     let end =
         EndUploadRequest { rebuild: rebuild.id, items: fingerprint.items, sum: fingerprint.sum };
-    Ok(send_patiently(end, context).await.map(drop)?)
+    Ok(send_with_retries(end, context).await.map(drop)?)
 }
 
 /// Waits for a rebuild to finish, and returns the resulting list of keyspaces.

@@ -1,7 +1,7 @@
 //! Implements `recover shards`, which rebuilds shards that have permanently lost quorum.
 
 use super::rebuild::{
-    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
+    RebuildSize, RebuildSpec, check_no_other, check_space, confirm_plan, describe_loss, execute,
     first_group, shape_of, size_to_copy,
 };
 use super::restore::{find, margin, plan_of, warnings, with_backup};
@@ -17,7 +17,7 @@ use client::own::{Held, Keyspace, LostShard, RebuildPlan, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::plan::recovery::{
-    SavedCopy, choose_source, is_unheard_holder, members_under_repair, newer_unusable_survivor,
+    SavedCopy, choose_source, is_unreported_holder, members_under_repair, newer_unusable_survivor,
     unsettled_shard,
 };
 use diagnosis::size::{counted, size};
@@ -58,7 +58,7 @@ pub(in crate::command) async fn run(
     }
     let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
     check_settled(status, old)?;
-    check_silent(status, old)?;
+    check_unresponsive(status, old)?;
     let saved =
         args.from.as_ref().map(|path| find(path, &args.decryption, name, name)).transpose()?;
     let header = context.client.send(MemberListRequest::default()).await?.header;
@@ -101,20 +101,20 @@ pub(in crate::command) async fn run(
     let survey = upload.as_ref().map(|(saved, scope)| saved.survey(scope, old)).transpose();
     let survey = survey.map_err(failure)?.unwrap_or_default();
     let data = size_to_copy(status, old, &plan, RebuildSize::of_upload(&survey));
-    let order = RebuildOrder { shape: shape_of(old), plan, size: data, upload };
+    let order = RebuildSpec { shape: shape_of(old), plan, size: data, upload };
     check_no_other(status, Some(&order))?;
     lines.extend(describe_loss(&order, survey.lock_lifetime_ms, status, &args.consent)?);
     let obstacle =
         over_quota(status, old).or_else(|| obstacle(args, status, &lost, &missing, &names));
     let risk = obstacle.is_none().then_some("acknowledged writes may be lost");
-    if !consent_to(&lines, risk, &args.consent)? {
+    if !confirm_plan(&lines, risk, &args.consent)? {
         obstacle.iter().for_each(|it| note!("{it}"));
-        return check_room(&order, status, context).await;
+        return check_space(&order, status, context).await;
     }
     if let Some(obstacle) = obstacle {
         return Err(Failure::error(format!("nothing was changed: {obstacle}")));
     }
-    let outcome = carry_out(order, status, context).await;
+    let outcome = execute(order, status, context).await;
     report_removal(&missing, status, context).await;
     outcome
 }
@@ -240,11 +240,11 @@ fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Fail
 
 /// Fails if a member is unreachable from here but still in contact with the cluster. Such a member
 /// is not lost, and may have the most recent data.
-fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
-    for member in status.members.iter().filter(|it| is_unheard_holder(status, keyspace, it)) {
+fn check_unresponsive(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
+    for member in status.members.iter().filter(|it| is_unreported_holder(status, keyspace, it)) {
         let name = &member.name;
         match status.liveness(member) {
-            Liveness::Silent => {}
+            Liveness::Unresponsive => {}
             Liveness::Unknown => {
                 note!(
                     "Warning: {name} is not responding to this command, but it may still be \

@@ -1,7 +1,7 @@
 //! Implements `keyspace set` with `--shards`, `--partition` or `--protocol`.
 
 use super::rebuild::{
-    RebuildOrder, carry_out, check_no_other, check_room, consent_to, first_group, require_leaders,
+    RebuildSpec, check_no_other, check_space, confirm_plan, execute, first_group, require_leaders,
     shape_of, size_to_copy, status_after_elections,
 };
 use super::{partition, set_quota, unknown};
@@ -36,13 +36,13 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);
-            if !consent_to(&describe(&status, old, &order.shape, risk), risk, consent)? {
-                return check_room(&order, &status, context).await;
+            if !confirm_plan(&describe(&status, old, &order.shape, risk), risk, consent)? {
+                return check_space(&order, &status, context).await;
             }
             if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
                 set_quota(name, higher, context).await?;
             }
-            carry_out(order, &status, context).await?;
+            execute(order, &status, context).await?;
         } else {
             let shards = counted(old.shards.len(), "shard");
             write(format!("{name} already has {shards} using {}\n", old.protocol))?;
@@ -57,7 +57,7 @@ fn order(
     args: &KeyspaceSetArgs,
     status: &ClusterStatus,
     old: &Keyspace,
-) -> Result<Option<RebuildOrder>, Failure> {
+) -> Result<Option<RebuildSpec>, Failure> {
     let mut shape = shape_of(old);
     shape.shards = args.shards.unwrap_or(shape.shards);
     shape.protocol = args.protocol.clone().unwrap_or(shape.protocol);
@@ -83,7 +83,7 @@ fn order(
     if shape.shards as usize != old.shards.len() || shape.partition != old.partition {
         size.largest = Default::default();
     }
-    let order = RebuildOrder { shape, plan, size, upload: None };
+    let order = RebuildSpec { shape, plan, size, upload: None };
     check_no_other(status, Some(&order))?;
     require_leaders(status, old)?;
     let others = status.keyspaces.iter().filter(|it| !it.name.ends_with(STAGING));

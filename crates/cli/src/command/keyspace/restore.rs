@@ -1,7 +1,7 @@
 //! Implements `recover keyspace`, which restores one keyspace from a backup into a running cluster.
 
 use super::rebuild::{
-    RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
+    RebuildSize, RebuildSpec, check_no_other, check_space, confirm_plan, describe_loss, execute,
     first_group, require_leaders, shape_of, status_after_elections, unchanged,
 };
 use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
@@ -72,7 +72,7 @@ pub(in crate::command) async fn run(
     check_version(survey.needed_version.max(if has_new_hashing { 3 } else { 0 }), context).await?;
     lines.extend(check_acls(args, &survey, old, &status, context).await?);
     let size = RebuildSize::of_upload(&survey);
-    let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
+    let order = RebuildSpec { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if order.plan.margin > 0 {
         lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);
@@ -89,10 +89,10 @@ pub(in crate::command) async fn run(
              grant each role access with: trimaran --keyspace {name} auth role grant-permission"
         ));
     }
-    if !consent_to(&lines, risk.as_deref(), &args.consent)? {
-        return check_room(&order, &status, context).await;
+    if !confirm_plan(&lines, risk.as_deref(), &args.consent)? {
+        return check_space(&order, &status, context).await;
     }
-    carry_out(order, &status, context).await
+    execute(order, &status, context).await
 }
 
 /// Describes the data that will be restored as keyspace `name`, and any problems with the backup.
@@ -146,15 +146,15 @@ async fn check_acls(
     status: &ClusterStatus,
     context: &ClientContext,
 ) -> Result<Option<String>, Failure> {
-    let refuse = |risk: &str, remedy: &str| {
+    let reject = |risk: &str, hint: &str| {
         if args.allow_weaker_acls {
             return Ok(Some(format!("Warning: {risk}.")));
         }
-        Err(Failure::error(format!("nothing was changed: {risk}\n  try: {remedy}")))
+        Err(Failure::error(format!("nothing was changed: {risk}\n  try: {hint}")))
     };
     let is_open = |it: &Exposure| it.enforced() == Level::Open && !it.has_open_flag;
     if survey.has_acls() && status.exposures.values().any(is_open) && !has_users(context).await {
-        return refuse(
+        return reject(
             "the backup has ACLs, but the cluster is open, so any client could back up or \
              delete the keyspace",
             "restart the members with --consul-acl-default-policy, with the ZooKeeper API \
@@ -166,7 +166,7 @@ async fn check_acls(
     if !status.shards_of(old).any(|shard| survey.weakens(shard, allows)) {
         return Ok(None);
     }
-    refuse(
+    reject(
         "the backup has no ACLs or weaker ones, so restoring it may expose the keyspace to \
          unauthenticated clients or lock out existing clients",
         "use a more recent backup, or pass --allow-weaker-acls; if the default policy is \

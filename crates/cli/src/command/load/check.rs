@@ -32,7 +32,7 @@ pub(crate) async fn run(command: &CheckCommand, context: &ClientContext) -> Resu
 
 async fn perf(args: &CheckPerfArgs, context: &ClientContext) -> Result<(), Failure> {
     let NamedLoad { rate, clients, .. } = load(&args.load)?;
-    refuse_if_taken(&args.prefix, context).await?;
+    reject_if_taken(&args.prefix, context).await?;
     let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
     let client = context.client.clone().plain();
     let prefix = args.prefix.clone();
@@ -42,14 +42,14 @@ async fn perf(args: &CheckPerfArgs, context: &ClientContext) -> Result<(), Failu
     };
     let stats = load.run(put).await?;
     let (text, passed) = judge(&stats, rate, args.seconds);
-    tidy_up(&args.prefix, &args.cleanup, context).await?;
+    clean_up(&args.prefix, &args.cleanup, context).await?;
     write(text)?;
     if passed { Ok(()) } else { Err(Failure::reported()) }
 }
 
 async fn datascale(args: &CheckDatascaleArgs, context: &ClientContext) -> Result<(), Failure> {
     let NamedLoad { keys, clients, .. } = load(&args.load)?;
-    refuse_if_taken(&args.prefix, context).await?;
+    reject_if_taken(&args.prefix, context).await?;
     let before = memory(context).await?;
     let pair_bytes = 2 * DATASCALE_BYTES;
     write(format!(
@@ -68,7 +68,7 @@ async fn datascale(args: &CheckDatascaleArgs, context: &ClientContext) -> Result
         stats.add(Duration::ZERO, outcome.map(drop));
     }
     let after = memory(context).await;
-    tidy_up(&args.prefix, &args.cleanup, context).await?;
+    clean_up(&args.prefix, &args.cleanup, context).await?;
     if !stats.failed.is_empty() {
         return write(errors(&stats)).and(Err(Failure::reported()));
     }
@@ -107,7 +107,7 @@ fn load(name: &str) -> Result<NamedLoad, Failure> {
     })
 }
 
-async fn refuse_if_taken(prefix: &str, context: &ClientContext) -> Result<(), Failure> {
+async fn reject_if_taken(prefix: &str, context: &ClientContext) -> Result<(), Failure> {
     if context.client.get(prefix).prefix().limit(1).await?.entries.is_empty() {
         return Ok(());
     }
@@ -154,7 +154,11 @@ fn errors(stats: &LoadStats) -> String {
     if lines.is_empty() { lines } else { format!("FAIL: too many errors\n{lines}") }
 }
 
-async fn tidy_up(prefix: &str, args: &CleanupArgs, context: &ClientContext) -> Result<(), Failure> {
+async fn clean_up(
+    prefix: &str,
+    args: &CleanupArgs,
+    context: &ClientContext,
+) -> Result<(), Failure> {
     let revision = context.client.delete(prefix).prefix().await?.revision;
     if args.auto_compact {
         write(format!("Compacting with revision {revision}\n"))?;

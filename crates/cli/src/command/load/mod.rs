@@ -99,8 +99,8 @@ impl Workload {
     fn next(self, began: Instant, next: &AtomicU64) -> Option<(u64, Instant)> {
         let Some(rate) = self.rate else {
             let now = Instant::now();
-            let goes_on = now.duration_since(began) < self.time;
-            return goes_on.then(|| (next.fetch_add(1, Ordering::Relaxed), now));
+            let is_running = now.duration_since(began) < self.time;
+            return is_running.then(|| (next.fetch_add(1, Ordering::Relaxed), now));
         };
         let number = next.fetch_add(1, Ordering::Relaxed);
         let seconds = number / rate;

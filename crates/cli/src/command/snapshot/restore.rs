@@ -45,15 +45,15 @@ pub(in crate::command) fn run(
     let own = listed.iter().find(|(name, _)| Some(*name) == args.name.as_deref());
     let listed_urls = own.filter(|_| purpose != Purpose::Etcd).map(|(_, urls)| urls.join(","));
     let config = node::restored(args, listed_urls)?;
-    let founds = config.server_file.as_ref().is_none_or(ServerFile::is_founder);
-    if !founds && has_node(&config.data_dir) {
+    let bootstraps = config.server_file.as_ref().is_none_or(ServerFile::is_initial_member);
+    if !bootstraps && has_node(&config.data_dir) {
         let directory = config.data_dir.display();
         return Err(Failure::error(format!(
             "{directory} belongs to a previous cluster\n  \
              try: move it aside; this server will then get the data from the other members"
         )));
     }
-    if !founds {
+    if !bootstraps {
         let name = &config.name;
         return write(format!(
             "Nothing to import for {name}: it is not an initial member, and will get the data \
@@ -108,7 +108,7 @@ fn check_zookeeper_settings(config: &ServerConfig) -> Result<(), Failure> {
     // A running node could get this address from its peers, but every imported directory must list
     // the same members from the start.
     if let Some(ServerFile { own, .. }) =
-        config.server_file.as_ref().filter(|it| it.lacks_own_address())
+        config.server_file.as_ref().filter(|it| it.needs_own_address())
     {
         return Err(Failure::arguments(format!(
             "server.{} does not specify an address at which the other servers can reach this \

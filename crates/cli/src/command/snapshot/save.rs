@@ -21,7 +21,7 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of attempts for an encrypted backup, which must restart if a member fails partway
 /// through a shard.
-const BEGINNINGS_MAX: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 
 /// The group ID of the `default` keyspace.
 const DEFAULT_GROUP: u64 = 1;
@@ -126,9 +126,9 @@ impl Saved {
                 first.join(", ")
             ));
         }
-        let remedy = "try: fix the problems above and save again; `trimaran status` shows which members \
+        let hint = "try: fix the problems above and save again; `trimaran status` shows which members \
              are down";
-        (!lines.is_empty()).then(|| format!("{}\n  {remedy}", lines.join("\n  ")))
+        (!lines.is_empty()).then(|| format!("{}\n  {hint}", lines.join("\n  ")))
     }
 }
 
@@ -145,7 +145,7 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 
 /// Fails if `path` exists and could not have been written by this command. The user did not choose
 /// this name, so an unrelated file must not be overwritten.
-fn refuse_other_file(path: &Path) -> Result<(), Failure> {
+fn reject_other_file(path: &Path) -> Result<(), Failure> {
     let Ok(known) = fs::symlink_metadata(path) else { return Ok(()) };
     if known.is_file() && (known.len() == 0 || backup::is_backup(path)) {
         return Ok(());
@@ -168,7 +168,7 @@ struct Saving<'a> {
     /// The serialized snapshot of the metadata group.
     directory: Vec<u8>,
     /// Set if a part was interrupted and the file cannot be truncated.
-    must_begin_again: bool,
+    must_restart: bool,
     /// The result so far.
     saved: Saved,
     /// The revision of the keyspace list, if it was read without a quorum and may be missing
@@ -187,7 +187,7 @@ impl<'a> Saving<'a> {
         path: &'a Path,
         recipients: &'a [String],
     ) -> Result<Self, Failure> {
-        refuse_other_file(path)?;
+        reject_other_file(path)?;
         // If another command is writing this file, it would rename our unfinished backup to the
         // final name.
         if File::open(path).is_ok_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
@@ -209,7 +209,7 @@ impl<'a> Saving<'a> {
             path,
             output: BackupOutput::new(file, path, recipients),
             directory: Default::default(),
-            must_begin_again: false,
+            must_restart: false,
             saved: Saved::default(),
             partial_list: Default::default(),
             count: Default::default(),
@@ -220,8 +220,8 @@ impl<'a> Saving<'a> {
 
     async fn run(mut self, format: FileFormat) -> Result<Saved, Failure> {
         let mut written = self.write_parts(format).await;
-        for _ in 1..BEGINNINGS_MAX {
-            if std::mem::take(&mut self.must_begin_again) {
+        for _ in 1..ATTEMPTS_MAX {
+            if std::mem::take(&mut self.must_restart) {
                 self.back_to(0)?;
                 written = self.write_parts(format).await;
             }
@@ -329,7 +329,7 @@ impl<'a> Saving<'a> {
 
     fn back_to(&mut self, end: u64) -> Result<(), Failure> {
         if !self.output.can_truncate(end) {
-            self.must_begin_again = true;
+            self.must_restart = true;
             return Err(Failure::error(
                 "nothing was saved: members failed partway through sending their shards\n  \
                  try: trimaran status",

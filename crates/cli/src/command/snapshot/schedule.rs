@@ -69,7 +69,7 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
     let mut stop = Stop::listen()?;
     let interrupted = || Failure::interrupted("the backup was interrupted");
     tokio::select! {
-        () = stop.asked() => args.every.map(drop).ok_or_else(interrupted),
+        () = stop.requested() => args.every.map(drop).ok_or_else(interrupted),
         outcome = repeat(args, context) => outcome,
     }
 }
@@ -97,7 +97,7 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
         let mut due_from = began;
         let outcome = match stored {
             Ok((stored, at)) => {
-                let outcome = hand_over(&stored, args, context).await;
+                let outcome = upload_and_prune(&stored, args, context).await;
                 due_from = at;
                 unsent = (outcome.is_err() && stored.warning.is_none()).then_some((stored, at));
                 outcome
@@ -173,7 +173,7 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
 
 /// Uploads a backup and prunes old ones. Returns a summary line if the backup is complete and was
 /// uploaded.
-async fn hand_over(
+async fn upload_and_prune(
     stored: &StoredBackup,
     args: &ScheduleArgs,
     context: &ClientContext,
@@ -261,7 +261,7 @@ fn revisions(backup: &Backup) -> RevisionByKeyspace {
 }
 
 /// Returns true if any keyspace has disappeared or moved to a lower revision.
-fn has_fallen(before: &RevisionByKeyspace, now: &RevisionByKeyspace) -> bool {
+fn has_regressed(before: &RevisionByKeyspace, now: &RevisionByKeyspace) -> bool {
     before.iter().any(|(keyspace, revision)| now.get(keyspace) < Some(revision))
 }
 
@@ -303,7 +303,7 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
         );
     }
     if let Some(last) = last
-        && before.is_some_and(|it| has_fallen(&it, &now))
+        && before.is_some_and(|it| has_regressed(&it, &now))
     {
         let kept = format!("{}.kept", last.display());
         fs::rename(last, &kept).and_then(|()| save::sync_parent(kept.as_ref())).map_err(fault)?;

@@ -12,9 +12,9 @@ pub(crate) type Pair = (u16, u16);
 ///
 /// All are below 32768, the start of the Linux ephemeral port range. Any outgoing connection can
 /// take an ephemeral port and hold it for a minute after closing.
-const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
+const DEFAULT_CLIENT_PORTS: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
 /// The first node's default ZooKeeper, Consul and DNS ports. Each subsequent node adds one.
-const USUAL_FURTHER: [u16; 3] = [2181, 8500, 8600];
+const DEFAULT_EXTRA_PORTS: [u16; 3] = [2181, 8500, 8600];
 /// The range to search for free ports. It is below the ephemeral range, so that a node's ports are
 /// still free when it restarts.
 const FREE_FROM: u16 = 11_000;
@@ -22,7 +22,7 @@ const FREE_TO: u16 = 32_000;
 
 /// Returns the default ports for the first `count` nodes.
 pub(crate) fn usual(count: usize) -> Vec<Pair> {
-    USUAL.into_iter().take(count).map(|client| (client, client + 1)).collect()
+    DEFAULT_CLIENT_PORTS.into_iter().take(count).map(|client| (client, client + 1)).collect()
 }
 
 /// Parses a port list of the form `C1,P1,C2,P2,…`.
@@ -54,8 +54,9 @@ pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>;
         let address = (Ipv4Addr::LOCALHOST, port);
         TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
     };
-    USUAL_FURTHER.map(|first| {
-        let usual = USUAL.into_iter().zip(first..).find(|(it, _)| *it == client_port);
+    DEFAULT_EXTRA_PORTS.map(|first| {
+        let usual =
+            DEFAULT_CLIENT_PORTS.into_iter().zip(first..).find(|(it, _)| *it == client_port);
         let mut all = usual.map(|(_, port)| port).into_iter().chain(candidates());
         let found = all.find(|it| !planned.contains(it) && is_free(*it));
         planned.extend(found);

@@ -35,7 +35,7 @@ impl Probe {
 
     /// Returns true if the node rejects the probe as unauthenticated. This happens if the user
     /// enabled authentication on a cluster that was started without `--secure`.
-    pub(crate) async fn is_refused(&self) -> bool {
+    pub(crate) async fn is_rejected(&self) -> bool {
         let Some(client) = &self.client else { return false };
         let read = client.get(PROBE_KEY).consistency(Level::Eventual).count_only().await;
         matches!(read, Err(Error::Rejected { cause: Cause::NoUser, .. }))

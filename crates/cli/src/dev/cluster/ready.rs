@@ -22,7 +22,7 @@ pub(crate) async fn wait(
     let probes: Vec<Probe> =
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
     for (member, probe) in members.iter().zip(&probes) {
-        while !probe.is_ready().await && !probe.is_refused().await {
+        while !probe.is_ready().await && !probe.is_rejected().await {
             if member.alive().is_none() {
                 return Err(failure(home, member, "exited"));
             }

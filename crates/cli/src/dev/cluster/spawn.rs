@@ -95,7 +95,7 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         ("election-timeout", election.to_string()),
     ];
     // The user's flags override the defaults.
-    let asked = |flag: &str| state.more.iter().any(|it| it.split('=').next() == Some(flag));
+    let requested = |flag: &str| state.more.iter().any(|it| it.split('=').next() == Some(flag));
     let secured = node.certificates.iter().flat_map(|dir| certificates::flags(dir, &node.name));
     let zone =
         node.number().and_then(|number| state.zones.iter().cycle().nth(number.saturating_sub(1)));
@@ -107,7 +107,7 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         .chain(node.consul().map(|it| ("listen-consul-urls", format!("{}://{it}", node.scheme()))))
         .chain(node.dns_port.map(|port| ("listen-dns-urls", format!("dns://127.0.0.1:{port}"))))
         .chain(secured)
-        .filter(|(flag, _)| !asked(flag));
+        .filter(|(flag, _)| !requested(flag));
     let own = own.map(|(flag, value)| format!("--{flag}={value}"));
     own.chain(state.more.iter().map(|flag| format!("--{flag}"))).collect()
 }

@@ -111,7 +111,7 @@ impl DevState {
 impl ClusterDir {
     /// Uses the given directory, or the user's default directory if there is none.
     pub(crate) fn new(given: Option<&Path>) -> Result<Self, Failure> {
-        let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
+        let dir = given.map(Path::to_path_buf).or_else(default_dir).ok_or_else(|| {
             Failure::arguments("neither HOME nor XDG_STATE_HOME is set\n  try: --dir DIR")
         })?;
         let dir = std::path::absolute(&dir).map_err(|error| Failure::file("use", &dir, &error))?;
@@ -121,7 +121,7 @@ impl ClusterDir {
     /// Formats a `trimaran dev` command line for this cluster, adding `--dir` unless it uses the
     /// default directory.
     pub(crate) fn command(&self, words: &str) -> String {
-        if usual_dir().is_some_and(|dir| dir == self.dir) {
+        if default_dir().is_some_and(|dir| dir == self.dir) {
             format!("trimaran dev {words}")
         } else {
             format!("trimaran dev --dir {} {words}", self.dir.display())
@@ -254,7 +254,7 @@ impl ClusterDir {
     }
 }
 
-fn usual_dir() -> Option<PathBuf> {
+fn default_dir() -> Option<PathBuf> {
     let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")))?;
     Some(state.join("trimaran/dev"))

@@ -48,14 +48,14 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     if side.len() < needed {
         let left = side.len();
         let size = loss.size;
-        let (are, remedy) = if left < loss.left.len() {
+        let (are, hint) = if left < loss.left.len() {
             ("connected", "`heal`")
         } else {
             ("running", "`start MEMBER`")
         };
         return write(format!(
             "          writes are unavailable: {left} of {size} members are {are}, but a quorum \
-             requires {needed}; try {remedy}\n"
+             requires {needed}; try {hint}\n"
         ));
     }
     let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
@@ -67,7 +67,7 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     });
     // With authentication enabled, the status request fails too, so the previous leader is unknown.
     if let Some(probe) = probes.first().filter(|_| loss.before.is_none())
-        && probe.is_refused().await
+        && probe.is_rejected().await
     {
         writes.abort();
         return write(

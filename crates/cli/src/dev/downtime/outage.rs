@@ -49,16 +49,19 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     /// Simulates a node that rejects its first `deaf` writes and accepts the rest.
-    fn deaf_at_first(deaf: u64, asked: &Arc<AtomicU64>) -> impl Fn() -> std::future::Ready<bool> {
-        let asked = Arc::clone(asked);
-        move || std::future::ready(asked.fetch_add(1, Ordering::Relaxed) >= deaf)
+    fn failing_at_first(
+        deaf: u64,
+        requested: &Arc<AtomicU64>,
+    ) -> impl Fn() -> std::future::Ready<bool> {
+        let requested = Arc::clone(requested);
+        move || std::future::ready(requested.fetch_add(1, Ordering::Relaxed) >= deaf)
     }
 
     #[tokio::test]
     async fn first_write_retries_until_a_write_is_accepted() {
-        let asked = Arc::new(AtomicU64::new(0));
-        let took = first_write(&[deaf_at_first(3, &asked)], Instant::now()).await;
+        let requested = Arc::new(AtomicU64::new(0));
+        let took = first_write(&[failing_at_first(3, &requested)], Instant::now()).await;
         assert!(took.is_some_and(|took| took >= 2 * TRY_EVERY), "{took:?}");
-        assert!(asked.load(Ordering::Relaxed) >= 4);
+        assert!(requested.load(Ordering::Relaxed) >= 4);
     }
 }

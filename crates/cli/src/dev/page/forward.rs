@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// How often an in-flight request checks that its node is still running.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 type RequestBody = Either<Full<Bytes>, Incoming>;
 
@@ -49,7 +49,7 @@ fn best_node(home: &ClusterDir) -> Option<DevNode> {
 
 async fn stopped(home: ClusterDir, node: DevNode) {
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         if !home.load_existing().is_ok_and(|state| running(&state).contains(&node)) {
             return;
         }

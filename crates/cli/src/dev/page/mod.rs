@@ -32,14 +32,14 @@ use tokio::time::sleep;
 
 /// The preferred dashboard port if the cluster uses the default ports. It is just below the first
 /// node's client port.
-const USUAL_PORT: u16 = 2378;
+const DEFAULT_PORT: u16 = 2378;
 
 /// Maximum number of open connections. Additional connections wait until one closes. Idle
 /// connections are closed after 30 seconds.
 const CONNECTIONS_MAX: usize = 256;
 
 /// How often the dashboard process checks that its cluster still exists.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 type PageResponse = Response<Either<Full<Bytes>, Incoming>>;
 
@@ -47,7 +47,7 @@ type PageResponse = Response<Either<Full<Bytes>, Incoming>>;
 /// lock and record both in the state.
 pub(super) fn start(home: &ClusterDir, state: &DevState) -> Result<(Process, u16), Failure> {
     let first = state.nodes.first().map(|it| (it.node.client_port, it.node.peer_port));
-    let wanted = if ports::usual(1).first() == first.as_ref() { USUAL_PORT } else { 0 };
+    let wanted = if ports::usual(1).first() == first.as_ref() { DEFAULT_PORT } else { 0 };
     let spawn = || {
         let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
         let listener = bind(wanted).or_else(|_| bind(0))?;
@@ -81,7 +81,7 @@ pub(super) async fn serve(home: ClusterDir) -> Result<(), Failure> {
             && state.foreground == state.foreground()
     };
     while home.load_existing().is_ok_and(is_wanted) {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     controls.stop_load();
     Ok(())
@@ -98,7 +98,7 @@ async fn accept(listener: tokio::net::TcpListener, controls: Arc<Controls>) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         };
         let _ = socket.set_nodelay(true);
@@ -118,8 +118,8 @@ async fn respond(
     let (parts, body) = request.into_parts();
     let route = match Guard::default().check(&parts, Target::Dashboard, false) {
         Ok(_) => Site { is_dev: true, ..Site::default() }.route(&parts),
-        Err(refused) => Route::Done(
-            site::error(refused.status(), "open the dashboard using an IP address or localhost")
+        Err(rejected) => Route::Done(
+            site::error(rejected.status(), "open the dashboard using an IP address or localhost")
                 .into(),
         ),
     };

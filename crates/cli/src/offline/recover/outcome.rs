@@ -56,7 +56,7 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
              off {node}. A backup may be more recent."
         ));
     }
-    lines.extend(describe_doubts(&held, "write"));
+    lines.extend(describe_uncertainty(&held, "write"));
     if let Some(it) = only.filter(|it| it.committed_revision < it.revision) {
         lines.push(format!("  Check the changes after revision {}.", it.committed_revision.0));
     }
@@ -76,7 +76,7 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
              missing or out of date."
         ));
     }
-    lines.extend(describe_doubts(&[&plan.metadata], "change"));
+    lines.extend(describe_uncertainty(&[&plan.metadata], "change"));
     if !plan.has_authentication && plan.metadata.lost_entries > 0 {
         lines.push(
             "  Warning: authentication will be disabled. If it was enabled by one of the lost \
@@ -89,7 +89,7 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
 
 /// Describes the entries that may be lost or uncommitted. `what` is the user-facing word for a log
 /// entry in these groups.
-fn describe_doubts(copies: &[&CopySummary], what: &str) -> Vec<String> {
+fn describe_uncertainty(copies: &[&CopySummary], what: &str) -> Vec<String> {
     let lost: u64 = copies.iter().map(|it| it.lost_entries).sum();
     let unconfirmed: u64 = copies.iter().map(|it| it.unconfirmed_entries).sum();
     let mut may_be_lost = format!("  May be lost: any later {what}, even if it was acknowledged.");

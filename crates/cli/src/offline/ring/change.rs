@@ -24,7 +24,7 @@ pub(super) struct RingChange {
 pub(super) struct RingMember {
     pub(super) spec: Spec,
     pub(super) node: Node,
-    pub(super) comes: bool,
+    pub(super) is_joining: bool,
 }
 
 /// The number of replicas and leaders on a node.
@@ -36,31 +36,32 @@ pub(super) struct NodeLoad {
 
 impl RingChange {
     pub(super) fn of(args: &RingArgs) -> Result<Self, Failure> {
-        let refuse = |why: String| Failure::arguments(why);
+        let reject = |why: String| Failure::arguments(why);
         let specs =
             args.nodes.iter().map(|it| (it, false)).chain(args.join.iter().map(|it| (it, true)));
         let mut nodes: Vec<RingMember> = Vec::new();
         let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
-        for (spec, comes) in specs {
+        for (spec, is_joining) in specs {
             if nodes.iter().any(|known| known.spec.name == spec.name) {
-                return Err(refuse(format!("{:?} is listed twice", spec.name)));
+                return Err(reject(format!("{:?} is listed twice", spec.name)));
             }
             let next = u32::try_from(zones.len()).unwrap_or(u32::MAX);
             let domain = *zones.entry(&spec.zone).or_insert(next);
             let id = NodeId(nodes.len() as u64 + 1);
             let node = Node { id, weight: spec.weight, domain, stays: true };
-            nodes.push(RingMember { spec: spec.clone(), node, comes });
+            nodes.push(RingMember { spec: spec.clone(), node, is_joining });
         }
-        let known = |name: &&String| !nodes.iter().any(|it| it.spec.name == **name && !it.comes);
+        let known =
+            |name: &&String| !nodes.iter().any(|it| it.spec.name == **name && !it.is_joining);
         if let Some(name) = args.leave.iter().find(known) {
-            return Err(refuse(format!("--leave {name}: no such node")));
+            return Err(reject(format!("--leave {name}: no such node")));
         }
-        let old: Vec<Node> = nodes.iter().filter(|it| !it.comes).map(|it| it.node).collect();
+        let old: Vec<Node> = nodes.iter().filter(|it| !it.is_joining).map(|it| it.node).collect();
         let new = vec![Placed::default(); args.shards];
         // Validate the shard count first, because planning time grows with it.
-        ShardMap::new(new.clone()).map_err(|why| refuse(why.to_string()))?;
-        let before = plan(&old, &new, args.replicas).map_err(|why| refuse(why.to_string()))?;
-        let map = ShardMap::new(before.shards.clone()).map_err(|why| refuse(why.to_string()))?;
+        ShardMap::new(new.clone()).map_err(|why| reject(why.to_string()))?;
+        let before = plan(&old, &new, args.replicas).map_err(|why| reject(why.to_string()))?;
+        let map = ShardMap::new(before.shards.clone()).map_err(|why| reject(why.to_string()))?;
         for node in &mut nodes {
             node.node.stays = !args.leave.contains(&node.spec.name);
         }
@@ -68,7 +69,7 @@ impl RingChange {
             let all: Vec<Node> = nodes.iter().map(|it| it.node).collect();
             plan(&all, &before.shards, args.replicas)
         });
-        let after = after.transpose().map_err(|why| refuse(why.to_string()))?;
+        let after = after.transpose().map_err(|why| reject(why.to_string()))?;
         Ok(Self { old: old.len(), nodes, before, map, after })
     }
 

@@ -130,7 +130,7 @@ fn mark(
 /// Draws a bar for a node's load relative to its weighted share.
 fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, y: f64) {
     let after = std::ptr::eq(plan, change.now()) && change.after.is_some();
-    let counts = |it: &RingMember| if after { it.node.stays } else { !it.comes };
+    let counts = |it: &RingMember| if after { it.node.stays } else { !it.is_joining };
     if !counts(member) {
         return;
     }

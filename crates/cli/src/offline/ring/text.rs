@@ -44,8 +44,11 @@ fn line(out: &mut String, text: &str) {
 }
 
 fn moves(change: &RingChange, after: &Plan) -> String {
-    let named = |comes: bool| {
-        let all = change.nodes.iter().filter(|it| if comes { it.comes } else { !it.node.stays });
+    let named = |is_joining: bool| {
+        let all = change
+            .nodes
+            .iter()
+            .filter(|it| if is_joining { it.is_joining } else { !it.node.stays });
         all.map(|it| it.spec.name.as_str()).collect::<Vec<_>>().join(", ")
     };
     let come = named(true);

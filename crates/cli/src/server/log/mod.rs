@@ -105,8 +105,8 @@ pub(super) fn write_failure(
 
 fn unwritable(path: &Path, why: &io::Error) -> Failure {
     let failure = Failure::file("log to", path, why);
-    let remedy = "choose a directory that this user can write to";
-    Failure::ended(failure.code, format!("{}\n  try: {remedy}", failure.text()))
+    let hint = "choose a directory that this user can write to";
+    Failure::ended(failure.code, format!("{}\n  try: {hint}", failure.text()))
 }
 
 /// A log output. Each has its own thread, so that a blocked output does not delay the others.

@@ -130,12 +130,12 @@ mod tests {
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let (room, written) = &mut *self.0.lock().unwrap();
-            let count = bytes.len().min(*room);
+            let (capacity, written) = &mut *self.0.lock().unwrap();
+            let count = bytes.len().min(*capacity);
             if count == 0 {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            *room -= count;
+            *capacity -= count;
             written.extend(&bytes[..count]);
             Ok(count)
         }

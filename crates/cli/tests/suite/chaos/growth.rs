@@ -62,7 +62,7 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     report(&fleet, &format!("{count} nodes"));
     assert!(!fleet.output(&["doctor"]).out.contains("zone"));
 
-    fleet.shared.hurried.store(true, Ordering::Relaxed);
+    fleet.shared.uses_short_timeouts.store(true, Ordering::Relaxed);
     fleet.servers.retain(|number, _| number % 3 != 0);
     report(&fleet, "a zone is lost");
     fleet.wait_until_whole();

@@ -5,7 +5,7 @@
 //! at any time, so the client abandons that key until the final check and switches to a new one.
 
 use super::stores::{self, STORES, Store, Targets};
-use crate::harness::{PATIENCE, wait_until};
+use crate::harness::{TIMEOUT, wait_until};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     pub(crate) unknown: [AtomicU64; STORES.len()],
     /// Whether clients use short timeouts. This starts out false, so that a slow machine does not
     /// cause failures.
-    pub(crate) hurried: AtomicBool,
+    pub(crate) uses_short_timeouts: AtomicBool,
     pub(crate) targets: RwLock<Targets>,
 }
 
@@ -56,8 +56,8 @@ impl Shared {
     }
 
     fn targets(&self) -> Targets {
-        let is_hurried = self.hurried.load(Ordering::Relaxed);
-        let timeout = if is_hurried { Duration::from_secs(5) } else { PATIENCE };
+        let is_hurried = self.uses_short_timeouts.load(Ordering::Relaxed);
+        let timeout = if is_hurried { Duration::from_secs(5) } else { TIMEOUT };
         Targets { timeout, ..self.targets.read().expect("nobody panics here").clone() }
     }
 }

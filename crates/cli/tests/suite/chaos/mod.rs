@@ -30,7 +30,7 @@ use stores::{NAME, Targets};
 const FAULTS: u64 = 8;
 const ORDERLY: u64 = 3;
 /// The number of initial members. Any further nodes join later.
-const FOUNDERS: usize = 5;
+const INITIAL_MEMBERS: usize = 5;
 
 #[test]
 #[ignore = "long"]
@@ -40,19 +40,19 @@ fn cluster_under_load_survives_maintenance_and_random_faults() {
     let seed = std::env::var("TRIMARAN_SOAK_SEED").map_or(7, |it| it.parse().expect("a number"));
     let begun = Instant::now();
     let length = Duration::from_secs(60 * minutes.unwrap_or_default());
-    let mut life = Life::begin(seed, if minutes.is_some() { 9 } else { FOUNDERS });
+    let mut life = ChaosRun::begin(seed, if minutes.is_some() { 9 } else { INITIAL_MEMBERS });
     let load = Load::start(&life.shared);
     life.live(&load, ORDERLY, begun + length / 6);
     let failed = life.shared.unknown.each_ref().map(|it| it.load(Ordering::Relaxed));
     assert_eq!(failed[..2], [0, 0], "after {:?}", life.faults);
     println!("after {:?}:{}", life.faults, life.shared);
-    life.shared.hurried.store(true, Ordering::Relaxed);
+    life.shared.uses_short_timeouts.store(true, Ordering::Relaxed);
     life.live(&load, FAULTS, begun + length);
     load.finish();
 }
 
 /// A cluster and the faults applied to it so far.
-struct Life {
+struct ChaosRun {
     cluster: Cluster,
     /// The initial number of nodes. The cluster sometimes has one more.
     size: usize,
@@ -61,12 +61,12 @@ struct Life {
     faults: BTreeMap<&'static str, u64>,
 }
 
-impl Life {
+impl ChaosRun {
     fn begin(seed: u64, size: usize) -> Self {
         let key = KeyFile::new("chaos").setting();
         let flags = ["--with", "replace-after=10s", "--with", &key];
-        let cluster = Cluster::up_with("chaos", FOUNDERS, &flags);
-        for _ in FOUNDERS..size {
+        let cluster = Cluster::up_with("chaos", INITIAL_MEMBERS, &flags);
+        for _ in INITIAL_MEMBERS..size {
             cluster.dev(&["join"]).ok();
         }
         let shared = Arc::new(Shared::default());
@@ -114,7 +114,7 @@ impl Life {
         let at = self.roll(nodes.len());
         let Some(Node { name, pid: Some(pid), .. }) = nodes.get(at) else { return };
         let pause = Duration::from_millis(500 + 100 * self.roll(30) as u64);
-        let orderly = !self.shared.hurried.load(Ordering::Relaxed);
+        let orderly = !self.shared.uses_short_timeouts.load(Ordering::Relaxed);
         // A killed process keeps its sockets and files until its last sync has returned.
         let end = |signal| {
             send(*pid, signal);
@@ -181,7 +181,7 @@ impl Life {
 }
 
 /// Prints the counts, even if the test failed.
-impl Drop for Life {
+impl Drop for ChaosRun {
     fn drop(&mut self) {
         println!("after {:?}:{}", self.faults, self.shared);
     }

@@ -3,17 +3,17 @@
 /// A combination of a client (etcdctl or ours) and a server (etcd or ours).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
-    pub(crate) our_verbs: bool,
+    pub(crate) our_client: bool,
     pub(crate) our_server: bool,
 }
 
 impl Pair {
     /// The reference combination: etcdctl with etcd.
-    pub(crate) const THEIRS: Self = Self { our_verbs: false, our_server: false };
+    pub(crate) const THEIRS: Self = Self { our_client: false, our_server: false };
     pub(crate) const OTHERS: [Self; 3] = [
-        Self { our_verbs: false, our_server: true },
-        Self { our_verbs: true, our_server: false },
-        Self { our_verbs: true, our_server: true },
+        Self { our_client: false, our_server: true },
+        Self { our_client: true, our_server: false },
+        Self { our_client: true, our_server: true },
     ];
 }
 
@@ -45,5 +45,5 @@ pub(crate) const KNOWN: &[&str] = &[
 ];
 
 pub(crate) fn is_known(pair: Pair, line: &str) -> bool {
-    pair.our_verbs && KNOWN.contains(&line)
+    pair.our_client && KNOWN.contains(&line)
 }

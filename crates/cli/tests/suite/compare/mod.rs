@@ -22,7 +22,7 @@ use crate::scenes;
 use client::Level;
 use known::{Pair, is_known};
 use peer::{Programs, Server};
-use play::{Heard, play};
+use play::{ExampleOutput, play};
 use script::Example;
 
 const ONE: &str = include_str!("one.txt");
@@ -67,10 +67,10 @@ fn the_client_library_works_with_etcd() {
     scenes::calls(&server.endpoints());
     scenes::block_on(async {
         let client = scenes::connect(&server.endpoints());
-        for (asked, served) in
+        for (requested, served) in
             [(Level::Session, Level::Linearizable), (Level::Eventual, Level::Eventual)]
         {
-            assert_eq!(client.get("k").consistency(asked).await?.served.level, served);
+            assert_eq!(client.get("k").consistency(requested).await?.served.level, served);
         }
         assert_eq!(client.session_token(), None);
         Ok(())
@@ -109,7 +109,7 @@ fn compare(name: &str, nodes: usize, text: &str) {
         play(programs, pair, &server, examples)
     };
     let is_compared = |pair: Pair, example: &Example| {
-        programs.is_current || !pair.our_verbs || !example.marked("new")
+        programs.is_current || !pair.our_client || !example.marked("new")
     };
     // Run all four combinations in parallel, since they share no state.
     let (measure, others) = std::thread::scope(|scope| {
@@ -122,7 +122,7 @@ fn compare(name: &str, nodes: usize, text: &str) {
         (measure, others.collect::<Vec<_>>())
     });
     for (example, right) in examples.iter().zip(&measure) {
-        assert!(!right.was_silent(), "etcd says fewer lines than expected: {}", example.line);
+        assert!(!right.was_unresponsive(), "etcd says fewer lines than expected: {}", example.line);
     }
     let mut faults = Vec::new();
     for (pair, heard) in others {
@@ -136,7 +136,12 @@ fn compare(name: &str, nodes: usize, text: &str) {
 
 /// Returns an error message if the output has an unexpected difference, or if a known difference
 /// has disappeared.
-fn fault(pair: Pair, example: &Example, right: &Heard, heard: &Heard) -> Option<String> {
+fn fault(
+    pair: Pair,
+    example: &Example,
+    right: &ExampleOutput,
+    heard: &ExampleOutput,
+) -> Option<String> {
     let line = &example.line;
     match (right == heard, is_known(pair, line)) {
         (true, false) | (false, true) => None,

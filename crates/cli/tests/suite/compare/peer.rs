@@ -18,7 +18,7 @@ pub(crate) struct Programs {
 }
 
 /// The timing flags, which determine the minimum lease TTL.
-const ETCDS_TIMES: &[&str] = &["--heartbeat-interval=100", "--election-timeout=1000"];
+const ETCD_TIMING_FLAGS: &[&str] = &["--heartbeat-interval=100", "--election-timeout=1000"];
 
 impl Programs {
     pub(crate) fn find() -> Self {
@@ -30,11 +30,11 @@ impl Programs {
     }
 
     /// Returns the client command for a combination.
-    pub(crate) fn asker(&self, pair: Pair, dir: &Path) -> Command {
-        if pair.our_verbs {
+    pub(crate) fn requester(&self, pair: Pair, dir: &Path) -> Command {
+        if pair.our_client {
             return called("etcdctl", dir);
         }
-        let mut command = harness::without_our_words(Command::new(&self.etcdctl));
+        let mut command = harness::with_clean_env(Command::new(&self.etcdctl));
         command.current_dir(dir);
         command
     }
@@ -64,11 +64,11 @@ pub(crate) struct Node {
 
 impl Server {
     pub(crate) fn start(programs: &Programs, pair: Pair, name: &str, nodes: usize) -> Self {
-        let verbs = pair.our_verbs;
+        let verbs = pair.our_client;
         let server = pair.our_server;
         let name = format!("compare-{name}-{verbs}-{server}");
         let (held, endpoints) = if pair.our_server {
-            let cluster = Cluster::up_with(&name, nodes, ETCDS_TIMES);
+            let cluster = Cluster::up_with(&name, nodes, ETCD_TIMING_FLAGS);
             let endpoints = cluster.endpoints();
             (Held::Ours { _cluster: cluster }, endpoints)
         } else {
@@ -122,7 +122,7 @@ fn etcd(program: &Path, name: &str, nodes: usize) -> (Vec<Child>, Vec<String>) {
     let start = |(at, [client, peer]): &(usize, [&str; 2])| {
         let name = format!("n{}", at + 1);
         let log = std::fs::File::create(dir.join(format!("{name}.log"))).expect("a log");
-        let mut command = harness::without_our_words(Command::new(program));
+        let mut command = harness::with_clean_env(Command::new(program));
         command.args([
             "--name",
             &name,
@@ -147,13 +147,13 @@ fn members(endpoints: &[String]) -> (Vec<Node>, u64) {
     let runtime = Runtime::new().expect("a runtime");
     let mut found = None;
     wait_until("every member knows the leader", || {
-        found = runtime.block_on(ask(endpoints));
+        found = runtime.block_on(query(endpoints));
         found.is_some()
     });
     found.expect("it was waited for")
 }
 
-async fn ask(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
+async fn query(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
     let mut nodes = Vec::new();
     let mut cluster_id = 0;
     for endpoint in endpoints {

@@ -11,13 +11,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// The placeholder for a line that did not arrive in time.
-const SILENT: &str = "(silence)";
+const UNRESPONSIVE: &str = "(silence)";
 /// How long to wait for a line.
 const SILENCE: Duration = Duration::from_secs(60);
 
 /// The masked result of an example.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct ExampleOutput {
     code: Option<i32>,
     out: String,
     /// The last line of stderr. Earlier lines contain usage text and logs.
@@ -29,20 +29,20 @@ pub(crate) fn play(
     pair: Pair,
     server: &Server,
     examples: &[Example],
-) -> Vec<Heard> {
+) -> Vec<ExampleOutput> {
     let mut mask = Mask::new(server);
-    let mut asker = Asker { programs, pair, server };
-    examples.iter().map(|example| asker.one(example, &mut mask)).collect()
+    let mut requester = Requester { programs, pair, server };
+    examples.iter().map(|example| requester.one(example, &mut mask)).collect()
 }
 
-struct Asker<'a> {
+struct Requester<'a> {
     programs: &'a Programs,
     pair: Pair,
     server: &'a Server,
 }
 
-impl Asker<'_> {
-    fn one(&mut self, example: &Example, mask: &mut Mask) -> Heard {
+impl Requester<'_> {
+    fn one(&mut self, example: &Example, mask: &mut Mask) -> ExampleOutput {
         let mut child = self.start(&example.words, mask);
         let mut stdin = child.stdin.take().expect("its stdin is a pipe");
         let out = match example.line.contains("-w protobuf") {
@@ -67,7 +67,8 @@ impl Asker<'_> {
         }
         let code = match example.lines() {
             Some(count) => {
-                while output.len() < count && output.last().is_none_or(|line| line != SILENT) {
+                while output.len() < count && output.last().is_none_or(|line| line != UNRESPONSIVE)
+                {
                     let Some(line) = next(&out) else { break };
                     output.push(line);
                 }
@@ -90,7 +91,7 @@ impl Asker<'_> {
         if example.marked("learn") {
             mask.learn_from(self.server);
         }
-        Heard {
+        ExampleOutput {
             code,
             out: mask.apply(example, &output.join("\n")),
             fault: mask.apply(example, fault.map_or("", String::as_str)),
@@ -98,7 +99,7 @@ impl Asker<'_> {
     }
 
     fn start(&self, words: &[String], mask: &Mask) -> Child {
-        let mut command: Command = self.programs.asker(self.pair, &self.server.client_dir);
+        let mut command: Command = self.programs.requester(self.pair, &self.server.client_dir);
         if !words.iter().any(|word| word.to_lowercase().contains("endpoints=")) {
             command.args(["--endpoints", &self.server.endpoints()]);
         }
@@ -177,10 +178,10 @@ fn end(child: &mut Child) -> Option<i32> {
     None
 }
 
-impl Heard {
+impl ExampleOutput {
     /// Returns true if waiting for a line timed out.
-    pub(crate) fn was_silent(&self) -> bool {
-        self.out.contains(SILENT)
+    pub(crate) fn was_unresponsive(&self) -> bool {
+        self.out.contains(UNRESPONSIVE)
     }
 }
 
@@ -190,7 +191,7 @@ fn next(lines: &Receiver<String>) -> Option<String> {
     match lines.recv_timeout(SILENCE) {
         Ok(line) => Some(line),
         Err(RecvTimeoutError::Disconnected) => None,
-        Err(RecvTimeoutError::Timeout) => Some(SILENT.to_owned()),
+        Err(RecvTimeoutError::Timeout) => Some(UNRESPONSIVE.to_owned()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::consul::{self, Response};
 use super::http::Request;
-use super::{Output, PATIENCE, Running, command, directory, output, ports, send, text, wait_until};
+use super::{Output, Running, TIMEOUT, command, directory, output, ports, send, text, wait_until};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -74,7 +74,7 @@ impl Agent {
     }
 
     /// Runs the agent, expecting it to refuse to start, and returns the error.
-    pub(crate) fn refusal(&self) -> String {
+    pub(crate) fn rejection(&self) -> String {
         let Output { code, out, err } = output(self.command(), &[]);
         assert!(code.is_some_and(|it| it != 0) && out.is_empty(), "{code:?} {out} {err}");
         err
@@ -149,7 +149,7 @@ impl Agent {
 
     /// Returns the number of instances of a service that the agent's DNS server reports.
     pub(crate) fn count_instances(&self, service: &str) -> u16 {
-        consul::count_instances(self.dns, service, PATIENCE).expect("a response")
+        consul::count_instances(self.dns, service, TIMEOUT).expect("a response")
     }
 }
 

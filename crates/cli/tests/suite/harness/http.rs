@@ -1,6 +1,6 @@
 //! Sends HTTP requests, each on its own connection.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(crate) struct Request<'a> {
 
 impl<'a> Request<'a> {
     pub(crate) const fn new(line: &'a str) -> Self {
-        Self { line, headers: "", body: "", timeout: PATIENCE }
+        Self { line, headers: "", body: "", timeout: TIMEOUT }
     }
 
     /// Sends the request and returns the socket for reading the response.

@@ -22,7 +22,7 @@ use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
 /// How long to wait for a condition. It is long enough for a very slow machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The exit code and the output of a command.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) fn program() -> String {
 /// Servers default to free ports, because the developer may be running a cluster on the standard
 /// ones.
 pub(crate) fn command() -> Command {
-    let mut command = without_our_words(Command::new(program()));
+    let mut command = with_clean_env(Command::new(program()));
     for variable in ["TRIMARAN_LISTEN_CLIENT_URLS", "TRIMARAN_LISTEN_PEER_URLS"] {
         command.env(variable, "http://127.0.0.1:0");
     }
@@ -70,12 +70,12 @@ pub(crate) fn command() -> Command {
 /// Returns a command for the `etcdctl` on the PATH. Tests that use it must be marked
 /// `#[ignore = "needs etcdctl"]`.
 pub(crate) fn etcdctl() -> Command {
-    let mut etcdctl = without_our_words(Command::new("etcdctl"));
+    let mut etcdctl = with_clean_env(Command::new("etcdctl"));
     etcdctl.env("ETCDCTL_API", "3");
     etcdctl
 }
 
-pub(crate) fn without_our_words(mut command: Command) -> Command {
+pub(crate) fn with_clean_env(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if ["ETCD_", "ETCDCTL_", "TRIMARAN_"].iter().any(|prefix| text.starts_with(prefix)) {
@@ -111,11 +111,11 @@ pub(crate) fn spawn(program: &mut Command) -> Child {
     child.unwrap_or_else(|why| panic!("cannot run {}: {why}", program.get_program().display()))
 }
 
-/// Calls `wait`. If it blocks for longer than [`PATIENCE`], kills the process and fails the test.
+/// Calls `wait`. If it blocks for longer than [`TIMEOUT`], kills the process and fails the test.
 fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
     let (done, waiting) = mpsc::channel::<()>();
     let watchdog = std::thread::spawn(move || {
-        let is_late = waiting.recv_timeout(PATIENCE * 2) == Err(mpsc::RecvTimeoutError::Timeout);
+        let is_late = waiting.recv_timeout(TIMEOUT * 2) == Err(mpsc::RecvTimeoutError::Timeout);
         is_late.then(|| kill_process(pid, Signal::KILL))
     });
     let result = wait();
@@ -126,7 +126,7 @@ fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
 
 /// Waits until `holds` returns true. `what` describes the condition in the timeout message.
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < until, "waited in vain until {what}");
         std::thread::sleep(Duration::from_millis(5));

@@ -47,7 +47,7 @@ const PACKET: usize = 2048;
 /// How often the delay of a link with jitter changes.
 const JITTER_EVERY: Duration = Duration::from_millis(50);
 /// How often a link checks whether a stall has started or ended.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the calling test again in new namespaces, where this function calls `body(argument)`.
 ///
@@ -235,7 +235,7 @@ impl Link {
                 if left.is_zero() {
                     break;
                 }
-                thread::sleep(left.min(LOOK));
+                thread::sleep(left.min(POLL_INTERVAL));
             }
             // The interface drops the packet if it is full.
             let _ = to.send(&packet.bytes);

@@ -1,6 +1,6 @@
 //! A minimal ZooKeeper client that sends one request at a time.
 
-use super::{PATIENCE, wait_until};
+use super::{TIMEOUT, wait_until};
 use md5::{Digest, Md5};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -39,7 +39,7 @@ impl Client {
     pub(crate) fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
         let mut client = None;
         wait_until("the node takes a client", || {
-            client = Self::try_connect(port, zxid, session, PATIENCE * 5).ok();
+            client = Self::try_connect(port, zxid, session, TIMEOUT * 5).ok();
             client.is_some()
         });
         client.unwrap()
@@ -57,7 +57,7 @@ impl Client {
         let millis = (timeout.as_millis() as i32).to_be_bytes();
         let request = [&[0; 4], &zxid.to_be_bytes()[..], &millis, session.unwrap_or(&new)].concat();
         let mut socket = TcpStream::connect(("127.0.0.1", port))?;
-        socket.set_read_timeout(Some(timeout.min(PATIENCE)))?;
+        socket.set_read_timeout(Some(timeout.min(TIMEOUT)))?;
         let session = exchange(&mut socket, &request)?.split_off(8);
         Ok(Self { socket, session, zxid })
     }
@@ -165,7 +165,7 @@ fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
 /// Sends a four-letter word and returns the response.
 pub(crate) fn word(port: u16, word: &str) -> io::Result<String> {
     let mut socket = TcpStream::connect(("127.0.0.1", port))?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     socket.write_all(word.as_bytes())?;
     io::read_to_string(socket)
 }

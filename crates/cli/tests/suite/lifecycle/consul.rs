@@ -53,7 +53,7 @@ pub(crate) fn agent(fleet: &Fleet, server: usize) -> Command {
 
 fn command(fleet: &Fleet, server: usize) -> Command {
     let mut command = agent(fleet, server);
-    if !fleet.is_founded {
+    if !fleet.is_bootstrapped {
         command.arg(format!("-bootstrap-expect={}", fleet.voters.len()));
     }
     for other in fleet.others(server) {

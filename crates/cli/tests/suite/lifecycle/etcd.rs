@@ -5,7 +5,7 @@ use super::moves;
 use crate::as_etcd::called;
 use crate::chaos::stores;
 use crate::harness::network::Network;
-use crate::harness::{self, program, without_our_words};
+use crate::harness::{self, program, with_clean_env};
 use std::process::Command;
 
 pub(crate) const DIALECT: Dialect = Dialect {
@@ -45,7 +45,7 @@ fn command(fleet: &Fleet, server: usize) -> Command {
 
 fn real_command(fleet: &Fleet, server: usize) -> Command {
     let program = std::env::var("TRIMARAN_ETCD").unwrap_or_else(|_| "etcd".to_owned());
-    with_initial_cluster(without_our_words(Command::new(program)), fleet, server)
+    with_initial_cluster(with_clean_env(Command::new(program)), fleet, server)
 }
 
 /// Returns a `trimaran server` command for this server.
@@ -56,7 +56,7 @@ pub(crate) fn own_server(fleet: &Fleet, server: usize) -> Command {
         command.arg(program());
     }
     command.args(["server", "--insecure"]);
-    without_our_words(command)
+    with_clean_env(command)
 }
 
 /// Adds the flags for a server's name, directory, addresses and certificate.
@@ -83,7 +83,7 @@ pub(crate) fn with_certificate(mut command: Command, fleet: &Fleet, server: usiz
 fn with_initial_cluster(mut command: Command, fleet: &Fleet, server: usize) -> Command {
     let members: Vec<_> =
         fleet.voters.iter().map(|it| format!("n{it}={}", peer_url(fleet, *it))).collect();
-    let state = if fleet.is_founded { "existing" } else { "new" };
+    let state = if fleet.is_bootstrapped { "existing" } else { "new" };
     command.args(["--initial-cluster", &members.join(","), "--initial-cluster-state", state]);
     with_identity(command, fleet, server)
 }

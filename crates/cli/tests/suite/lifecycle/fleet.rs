@@ -6,7 +6,7 @@ use crate::chaos::stores::{self, STORES, Targets};
 use crate::harness::consul::Response;
 use crate::harness::http::Request;
 use crate::harness::network::Network;
-use crate::harness::{PATIENCE, Running, directory, lives, output, port, send, wait_until};
+use crate::harness::{Running, TIMEOUT, directory, lives, output, port, send, wait_until};
 use crate::tls::certs;
 use base::prng::Prng;
 use rustix::process::Signal;
@@ -86,7 +86,7 @@ pub(crate) struct Fleet {
     pub(crate) voters: Vec<usize>,
     pub(crate) started_last: usize,
     /// Whether the cluster has been bootstrapped, in which case a server without data must join it.
-    pub(crate) is_founded: bool,
+    pub(crate) is_bootstrapped: bool,
     /// Whether the servers run in the simulated [`Network`] instead of on loopback addresses.
     pub(crate) is_in_network: bool,
     /// Whether the servers use peer TLS.
@@ -107,13 +107,13 @@ impl Fleet {
         let dir = directory(&format!("lifecycle-{name}"));
         fs::create_dir_all(&dir).expect("a directory");
         let clients = Arc::<Shared>::default();
-        clients.hurried.store(true, Ordering::Relaxed);
+        clients.uses_short_timeouts.store(true, Ordering::Relaxed);
         Self {
             dialect,
             dir,
             voters: Vec::new(),
             started_last: 0,
-            is_founded: false,
+            is_bootstrapped: false,
             is_in_network: false,
             has_tls: false,
             prng: Prng::new(0),
@@ -127,10 +127,10 @@ impl Fleet {
     }
 
     /// Bootstraps a cluster of `count` servers and writes to it.
-    pub(crate) fn found(&mut self, count: usize) {
-        let founders: Vec<_> = (0..count).map(|_| self.new_voter()).collect();
-        self.start_until_ready(&founders);
-        self.is_founded = true;
+    pub(crate) fn bootstrap(&mut self, count: usize) {
+        let initial_members: Vec<_> = (0..count).map(|_| self.new_voter()).collect();
+        self.start_until_ready(&initial_members);
+        self.is_bootstrapped = true;
         self.write_to(self.dialect.stores[0]);
     }
 
@@ -364,7 +364,7 @@ impl Fleet {
                     self.note(&format!("  {what}: succeeded at attempt {attempts}"));
                     return value;
                 }
-                Err(error) => assert!(begun.elapsed() < PATIENCE, "{what}: {error}"),
+                Err(error) => assert!(begun.elapsed() < TIMEOUT, "{what}: {error}"),
             }
             attempts += 1;
             // Back off, so that the retries do not starve the servers of CPU.

@@ -72,7 +72,7 @@ fn run_random_steps(dialect: &'static Dialect) {
     fleet.note(&format!(
         "cargo xtask lifecycle --dialect {name} --steps {steps} --seed {seed} --tls {tls}"
     ));
-    fleet.found(1);
+    fleet.bootstrap(1);
     (dialect.prepare)(&mut fleet);
     let load = Load::start_light(&fleet.clients, dialect.stores);
     for number in 1..=steps {

@@ -6,7 +6,7 @@ use super::fleet::{Fleet, run_tool};
 use super::{consul, trimaran, zookeeper};
 use crate::harness::network::{Network, Shape, in_namespaces};
 use crate::harness::{self, Running, wait_until};
-use crate::startup::remedies::find_command;
+use crate::startup::hints::find_command;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -23,7 +23,7 @@ const LINK_BYTES_PER_SECOND: u64 = 1_250_000;
 #[ignore = "needs etcdctl"]
 fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
     let mut fleet = Fleet::new("removal", &etcd::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     // Remove a follower first, and then the leader.
     for server in [2, 1] {
         etcd::add(&mut fleet);
@@ -39,7 +39,7 @@ fn one_of_two_members_can_be_stopped_as_soon_as_its_removal_succeeds() {
 #[ignore = "long"]
 fn a_member_with_shards_can_be_removed_through_its_own_endpoint() {
     let mut fleet = Fleet::new("own-removal", &trimaran::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     (trimaran::DIALECT.prepare)(&mut fleet);
     for server in 1..=4 {
         super::fleet::join(&mut fleet);
@@ -108,7 +108,7 @@ fn a_removal_names_the_new_member_that_died_during_its_copy() {
         let network = Network::new(4);
         let mut fleet = Fleet::new("blocked", &etcd::DIALECT);
         fleet.is_in_network = true;
-        fleet.found(3);
+        fleet.bootstrap(3);
         put_large_values(&mut fleet, 2);
         let newcomer = fleet.new_voter();
         network.shape(network.members(), Shape { rate: 200_000, ..Shape::default() });
@@ -158,7 +158,7 @@ fn narrow_network() -> Network {
 fn restored_node(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &etcd::DIALECT);
     fleet.is_in_network = true;
-    fleet.found(1);
+    fleet.bootstrap(1);
     let url = fleet.client_url(1);
     put_large_values(&mut fleet, VALUES);
     etcdctl(&url, "snapshot save backup").expect("a backup");
@@ -227,7 +227,7 @@ fn the_next_follower_can_be_wiped_as_soon_as_mntr_counts_two_synced_followers() 
 
 fn empty_both_followers(name: &str, further_probe: fn(&Fleet)) {
     let mut fleet = Fleet::new(name, &zookeeper::DIALECT);
-    fleet.found(3);
+    fleet.bootstrap(3);
     let leader = find_server(&fleet, "srvr", "Mode: leader");
     // Repeat, because a probe that passes too early only loses the race occasionally.
     for follower in fleet.others(leader).repeat(2) {
@@ -266,7 +266,7 @@ fn assert_tree_is_kept(fleet: &Fleet) {
 #[ignore = "needs consul"]
 fn a_new_consul_server_takes_the_vote_of_a_stopped_one() {
     let mut fleet = Fleet::new("autopilot", &consul::DIALECT);
-    fleet.found(3);
+    fleet.bootstrap(3);
     fleet.destroy(1);
     for next in [2, 3] {
         let server = fleet.new_voter();
@@ -289,7 +289,7 @@ fn a_new_consul_server_takes_the_vote_of_a_stopped_one() {
 #[ignore = "needs zkCli.sh"]
 fn a_server_that_replaces_another_in_all_files_takes_its_vote() {
     let mut fleet = Fleet::new("files", &zookeeper::DIALECT);
-    fleet.found(3);
+    fleet.bootstrap(3);
     fleet.destroy(3);
     zookeeper::add_by_files(&mut fleet);
     fleet.destroy(1);

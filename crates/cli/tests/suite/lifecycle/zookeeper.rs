@@ -6,7 +6,7 @@ use super::moves;
 use crate::chaos::stores;
 use crate::ensemble::{self, RECONFIG};
 use crate::harness::zookeeper::{Client, string, word};
-use crate::harness::{PATIENCE, text};
+use crate::harness::{TIMEOUT, text};
 use rustix::process::Signal;
 use std::fs;
 use std::process::Command;
@@ -67,8 +67,8 @@ fn server_line(fleet: &Fleet, server: usize, role: &str) -> String {
 
 /// Succeeds if the response to a four-letter word contains `part`.
 pub(crate) fn expect(fleet: &Fleet, server: usize, command: &str, part: &str) -> Attempt {
-    let answer = word(fleet.api_port(server), command).map_err(|error| error.to_string())?;
-    if answer.contains(part) { Ok(()) } else { Err(answer) }
+    let response = word(fleet.api_port(server), command).map_err(|error| error.to_string())?;
+    if response.contains(part) { Ok(()) } else { Err(response) }
 }
 
 fn restart_in_turn(fleet: &mut Fleet, servers: Vec<usize>) {
@@ -92,7 +92,7 @@ fn set_template(fleet: &mut Fleet, settings: &str) {
 fn reconfig(fleet: &Fleet, at: usize, joining: Option<&str>, leaving: Option<usize>) {
     let leaving = leaving.map(|it| it.to_string());
     fleet.retry(&format!("reconfig adds {joining:?} and removes {leaving:?}, at n{at}"), || {
-        let client = Client::try_connect(fleet.api_port(at), 0, None, PATIENCE);
+        let client = Client::try_connect(fleet.api_port(at), 0, None, TIMEOUT);
         let mut client = client.map_err(|error| error.to_string())?;
         let describe = |code| format!("error {code}");
         client.call(100, &[&[0; 4], &string("digest"), &string("super:test")]).map_err(describe)?;

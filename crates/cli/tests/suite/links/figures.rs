@@ -1,12 +1,12 @@
 //! Runs the network scenarios and prints their measurements for `bench links`.
 
-use super::members::{Make, Members};
+use super::members::{Implementation, Members};
 use super::scenes::{self, FAST, USUAL, link};
 use crate::harness::network::{Shape, in_namespaces};
 use std::time::Duration;
 
 /// A scenario's name, and the function that runs it and prints its measurements.
-type Scene = (&'static str, fn(&str, Make));
+type Scene = (&'static str, fn(&str, Implementation));
 
 /// The scenarios. Each one runs on a fresh cluster.
 const SCENES: &[Scene] = &[
@@ -33,13 +33,17 @@ const SCENES: &[Scene] = &[
     ("hung-disk", hung_disk),
 ];
 
-const MAKES: [Make; 4] =
-    [Make::Trimaran("raft"), Make::Trimaran("paxos"), Make::Trimaran("zab"), Make::Etcd];
+const MAKES: [Implementation; 4] = [
+    Implementation::Trimaran("raft"),
+    Implementation::Trimaran("paxos"),
+    Implementation::Trimaran("zab"),
+    Implementation::Etcd,
+];
 
 /// Runs the requested scenarios on the requested systems, such as `narrow,reads raft,etcd`. `all`
 /// selects every scenario.
-pub(crate) fn run(asked: &str) {
-    let (scenes, makes) = asked.split_once(' ').unwrap_or((asked, "raft,etcd"));
+pub(crate) fn run(requested: &str) {
+    let (scenes, makes) = requested.split_once(' ').unwrap_or((requested, "raft,etcd"));
     let named = |list: &str, name: &str| list.split(',').any(|it| it == name || it == "all");
     for name in scenes.split(',').filter(|name| *name != "all") {
         assert!(SCENES.iter().any(|(it, _)| *it == name), "unknown scene: {name}");
@@ -64,13 +68,13 @@ fn tell(members: &Members, what: &str, figures: impl std::fmt::Display) {
     println!("{:<9} {what:<28} {figures}", members.make.name());
 }
 
-fn writes(name: &str, make: Make, shape: Shape, rate: u32, seconds: usize, stall: u64) {
+fn writes(name: &str, make: Implementation, shape: Shape, rate: u32, seconds: usize, stall: u64) {
     let members = Members::up(make, shape);
     let results = scenes::writes(&members, rate, seconds, Duration::from_secs(stall), USUAL);
     tell(&members, name, results);
 }
 
-fn lost(name: &str, make: Make, sync_ms: u64) {
+fn lost(name: &str, make: Implementation, sync_ms: u64) {
     let mut members = Members::up(make, Shape::default());
     let sync = Duration::from_millis(sync_ms);
     let back = scenes::leader_lost_on_slow_disks(&mut members, sync);
@@ -79,7 +83,7 @@ fn lost(name: &str, make: Make, sync_ms: u64) {
 }
 
 /// Raises the link latency from zero to 400 ms and lowers it again, under a write load.
-fn jump(name: &str, make: Make) {
+fn jump(name: &str, make: Implementation) {
     let members = Members::up(make, Shape::default());
     for round_trip in [400, 1] {
         members.network.shape(members.network.members(), link(round_trip, 0));
@@ -88,13 +92,13 @@ fn jump(name: &str, make: Make) {
     }
 }
 
-fn bytes(name: &str, make: Make, round_trip: u64) {
+fn bytes(name: &str, make: Implementation, round_trip: u64) {
     let members = Members::up(make, link(round_trip, 0));
     let (results, bytes) = scenes::bytes_for_a_put(&members);
     tell(&members, name, format_args!("{bytes} bytes a put to a follower; {results}"));
 }
 
-fn reads(name: &str, make: Make, round_trip: u64, jitter_ms: u64) {
+fn reads(name: &str, make: Implementation, round_trip: u64, jitter_ms: u64) {
     let jitter = Duration::from_millis(jitter_ms);
     let members = Members::up(make, Shape { jitter, ..link(round_trip, 0) });
     for (clients, each) in [(1, 10), (16, 5)] {
@@ -105,7 +109,7 @@ fn reads(name: &str, make: Make, round_trip: u64, jitter_ms: u64) {
     }
 }
 
-fn catch_up(name: &str, make: Make, megabytes: usize, rate: u32) {
+fn catch_up(name: &str, make: Implementation, megabytes: usize, rate: u32) {
     let mut members = Members::up(make, Shape::default());
     let done = scenes::catch_up(&mut members, megabytes, rate);
     let share = |bytes: f64| bytes / done.lacked as f64;
@@ -118,19 +122,19 @@ fn catch_up(name: &str, make: Make, megabytes: usize, rate: u32) {
     tell(&members, name, text);
 }
 
-fn forgotten(name: &str, make: Make) {
+fn forgotten(name: &str, make: Implementation) {
     let members = Members::up(make, Shape::default());
     let (whole, results) = scenes::forgotten(&members, 60);
     tell(&members, name, format_args!("all is well after {:.1} s; {results}", whole.as_secs_f64()));
 }
 
-fn cut(name: &str, make: Make) {
+fn cut(name: &str, make: Implementation) {
     let members = Members::up(make, Shape::default());
     let back = scenes::cut(&members, Duration::from_secs(20));
     tell(&members, name, after(back));
 }
 
-fn hung_disk(name: &str, make: Make) {
+fn hung_disk(name: &str, make: Implementation) {
     let members = Members::up(make, Shape::default());
     tell(&members, name, scenes::leader_with_a_hung_disk(&members, 30));
 }

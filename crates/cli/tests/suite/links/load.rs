@@ -24,7 +24,7 @@ pub(crate) enum Operation {
 /// The size, rate and targets of a load.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    pub(crate) ask: Operation,
+    pub(crate) request: Operation,
     /// The total number of requests.
     pub(crate) count: usize,
     /// The number of requests started per second.
@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     /// The members that receive the requests, in round-robin order.
     pub(crate) members: Vec<usize>,
     /// The timeout after which a request counts as failed.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The outcome of one request. Times are relative to the start of the load.
@@ -88,7 +88,7 @@ impl Load {
 }
 
 async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mutex<Vec<Done>>>) {
-    let client = |member: &usize| Members::client(*member, plan.patience);
+    let client = |member: &usize| Members::client(*member, plan.timeout);
     let clients: Vec<Client> = plan.members.iter().map(client).collect();
     let mut under_way = JoinSet::new();
     for (number, client) in clients.iter().cycle().take(plan.count).enumerate() {
@@ -96,10 +96,10 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
         tokio::time::sleep_until(due.into()).await;
         begun.fetch_add(1, Ordering::Relaxed);
         let client = client.clone();
-        let ask = plan.ask;
+        let query = plan.request;
         let done = Arc::clone(&done);
         under_way.spawn(async move {
-            let failed = request(&client, ask, number).await.err();
+            let failed = request(&client, query, number).await.err();
             let ended = Done { begun: due - start, ended: start.elapsed(), failed };
             done.lock().expect("no request panics").push(ended);
         });
@@ -108,9 +108,13 @@ async fn begin(plan: Plan, start: Instant, begun: Arc<AtomicUsize>, done: Arc<Mu
 }
 
 /// Sends one request. On failure, returns a short description of the error.
-pub(crate) async fn request(client: &Client, ask: Operation, number: usize) -> Result<(), String> {
+pub(crate) async fn request(
+    client: &Client,
+    query: Operation,
+    number: usize,
+) -> Result<(), String> {
     let key = format!("links/{number:06}").into();
-    let ended = match ask {
+    let ended = match query {
         Operation::Put(size) => {
             let request =
                 PutRequest { key, value: vec![b'v'; size].into(), ..PutRequest::default() };

@@ -3,7 +3,7 @@
 use super::load::{self, Operation};
 use crate::harness::disk::SlowDisk;
 use crate::harness::network::{Network, Shape};
-use crate::harness::{wait_until, without_our_words};
+use crate::harness::{wait_until, with_clean_env};
 use client::Client;
 use client::wire::{ResponseHeader, StatusRequest};
 use std::collections::BTreeMap;
@@ -18,12 +18,12 @@ pub(crate) const MEMBERS: usize = 3;
 
 /// The server implementation and its protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Make {
+pub(crate) enum Implementation {
     Trimaran(&'static str),
     Etcd,
 }
 
-impl Make {
+impl Implementation {
     /// Returns the default for tests: Raft, unless a soak run overrides the protocol.
     pub(crate) fn usual() -> Self {
         Self::Trimaran(match std::env::var("TRIMARAN_SOAK_PROTOCOL").as_deref() {
@@ -60,7 +60,7 @@ impl Make {
 
 /// The members, numbered from 1, and the network between them.
 pub(crate) struct Members {
-    pub(crate) make: Make,
+    pub(crate) make: Implementation,
     pub(crate) network: Network,
     pub(crate) runtime: Runtime,
     nodes: BTreeMap<usize, Node>,
@@ -81,7 +81,7 @@ impl Drop for Node {
 impl Members {
     /// Starts new members and waits until they are ready. The links have this shape from the start,
     /// so that no connection has adapted to better conditions.
-    pub(crate) fn up(make: Make, links: Shape) -> Self {
+    pub(crate) fn up(make: Implementation, links: Shape) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let network = Network::new(MEMBERS);
         network.shape(network.members(), links);
@@ -108,7 +108,7 @@ impl Members {
         let all = (1..=MEMBERS).map(|member| format!("n{member}={}", at(member, 2380)));
         let clients = at(member, 2379);
         let peers = at(member, 2380);
-        without_our_words(Network::at(member))
+        with_clean_env(Network::at(member))
             .args(disk.words())
             .arg(self.make.program())
             .args(self.make.words())
@@ -143,9 +143,9 @@ impl Members {
     }
 
     /// Returns a client for one member. It neither retries writes nor fails over to other members.
-    pub(crate) fn client(member: usize, patience: Duration) -> Client {
+    pub(crate) fn client(member: usize, timeout: Duration) -> Client {
         let endpoint = format!("{}:2379", Network::address(member));
-        Client::builder([endpoint]).timeout(patience).build().expect("an address").plain()
+        Client::builder([endpoint]).timeout(timeout).build().expect("an address").plain()
     }
 
     /// Returns true if a member acknowledges a write.

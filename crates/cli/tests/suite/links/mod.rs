@@ -11,12 +11,12 @@ mod scenes;
 
 use crate::harness::network::{Network, Shape, in_namespaces};
 use crate::harness::{run, wait_until};
-use members::{MEMBERS, Make, Members};
+use members::{Implementation, MEMBERS, Members};
 use scenes::{FAST, link};
 use std::time::Duration;
 
 /// A timeout that is longer than any response takes, because these tests do not check latency.
-const PATIENT: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `bench links` selects the scenarios with `TRIMARAN_LINKS`; see [`figures::run`]. By default, one
 /// short scenario runs.
@@ -33,11 +33,11 @@ fn benchmark_scenarios_print_their_measurements() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn all_writes_succeed_over_a_low_bandwidth_link() {
     in_namespaces("", |_| {
-        let members = Members::up(Make::usual(), link(100, FAST));
+        let members = Members::up(Implementation::usual(), link(100, FAST));
         // Keep the stall shorter than the election timeout. A longer one could cause a leader
         // change, which clients would see as errors.
         let stall = Duration::from_millis(500);
-        let results = scenes::writes(&members, 300, 25, stall, PATIENT);
+        let results = scenes::writes(&members, 300, 25, stall, LONG_TIMEOUT);
         assert!(results.failures().is_empty(), "{results}");
         // Retransmissions do not always cause a collapse, so also check the traffic. A 10 kB write
         // needs 27 kB on average, because two of three writes are forwarded.
@@ -52,7 +52,7 @@ fn all_writes_succeed_over_a_low_bandwidth_link() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn a_lost_leader_is_replaced_on_slow_disks() {
     in_namespaces("", |_| {
-        let mut members = Members::up(Make::usual(), Shape::default());
+        let mut members = Members::up(Implementation::usual(), Shape::default());
         let back = scenes::leader_lost_on_slow_disks(&mut members, Duration::from_millis(500));
         assert!(back.is_some(), "no write was taken for a minute");
     });
@@ -64,8 +64,8 @@ fn a_lost_leader_is_replaced_on_slow_disks() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn all_linearizable_reads_succeed_far_from_the_leader() {
     in_namespaces("", |_| {
-        let members = Members::up(Make::usual(), link(500, 0));
-        let results = scenes::reads(&members, 16, 3, PATIENT);
+        let members = Members::up(Implementation::usual(), link(500, 0));
+        let results = scenes::reads(&members, 16, 3, LONG_TIMEOUT);
         assert!(results.failures().is_empty(), "{results}");
     });
 }
@@ -75,7 +75,7 @@ fn all_linearizable_reads_succeed_far_from_the_leader() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn write_is_sent_to_each_follower_once_on_high_latency_links() {
     in_namespaces("", |_| {
-        let members = Members::up(Make::usual(), link(300, 0));
+        let members = Members::up(Implementation::usual(), link(300, 0));
         let (results, bytes) = scenes::bytes_for_a_put(&members);
         assert!(
             results.failures().is_empty() && bytes < 2000,
@@ -90,7 +90,7 @@ fn write_is_sent_to_each_follower_once_on_high_latency_links() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn peer_connection_dropped_by_a_firewall_is_replaced() {
     in_namespaces("", |_| {
-        let members = Members::up(Make::usual(), Shape::default());
+        let members = Members::up(Implementation::usual(), Shape::default());
         let leader = members.leader();
         let [follower, _] = Members::others(leader);
         members.network.forget(vec![(leader, follower), (follower, leader)]);
@@ -104,7 +104,7 @@ fn peer_connection_dropped_by_a_firewall_is_replaced() {
 #[ignore = "needs network namespaces and /dev/net/tun"]
 fn status_reports_degraded_while_a_follower_is_partitioned() {
     in_namespaces("", |_| {
-        let members = Members::up(Make::usual(), Shape::default());
+        let members = Members::up(Implementation::usual(), Shape::default());
         let [follower, _] = Members::others(members.leader());
         let cut = Shape { cut: true, ..Shape::default() };
         members.network.shape(members.network.around(follower), cut);

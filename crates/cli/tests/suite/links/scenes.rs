@@ -11,7 +11,7 @@ pub(crate) const USUAL: Duration = Duration::from_secs(5);
 /// 100 Mbit/s.
 pub(crate) const FAST: u64 = 12_500_000;
 /// A delay that is long enough to simulate a hung disk.
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const FOREVER: Duration = Duration::from_secs(3600);
 
 /// Returns a link shape with this round-trip time and a bandwidth of `rate` bytes per second.
 pub(crate) fn link(round_trip_ms: u64, rate: u64) -> Shape {
@@ -24,10 +24,10 @@ pub(crate) fn writes(
     rate: u32,
     seconds: usize,
     stall: Duration,
-    patience: Duration,
+    timeout: Duration,
 ) -> Results {
     let count = rate as usize * seconds;
-    let plan = Plan { ask: Operation::Put(10_000), count, rate, members: all(), patience };
+    let plan = Plan { request: Operation::Put(10_000), count, rate, members: all(), timeout };
     let load = Load::start(&members.runtime, &plan);
     wait_until("half of the writes have begun", || load.begun() >= count / 2);
     if !stall.is_zero() {
@@ -43,7 +43,7 @@ pub(crate) fn leader_lost_on_slow_disks(members: &mut Members, sync: Duration) -
     // cannot vote yet.
     let all = (1..=MEMBERS).collect();
     let warm_up =
-        Plan { ask: Operation::Put(100), count: 60, rate: 20, members: all, patience: USUAL };
+        Plan { request: Operation::Put(100), count: 60, rate: 20, members: all, timeout: USUAL };
     Load::start(&members.runtime, &warm_up).join(&members.runtime);
     let leader = members.leader();
     let others = Members::others(leader);
@@ -53,11 +53,12 @@ pub(crate) fn leader_lost_on_slow_disks(members: &mut Members, sync: Duration) -
 }
 
 /// Returns the time until a member accepts a write, or `None` if that takes more than a minute.
-fn first_write(members: &Members, asked: Vec<usize>) -> Option<Duration> {
+fn first_write(members: &Members, requested: Vec<usize>) -> Option<Duration> {
     const RATE: u32 = 20;
     let count = RATE as usize * 60;
-    let patience = Duration::from_secs(30);
-    let plan = Plan { ask: Operation::Put(100), count, rate: RATE, members: asked, patience };
+    let timeout = Duration::from_secs(30);
+    let plan =
+        Plan { request: Operation::Put(100), count, rate: RATE, members: requested, timeout };
     let load = Load::start(&members.runtime, &plan);
     let mut first = None;
     while first.is_none() && load.begun() < count {
@@ -79,11 +80,11 @@ pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
     };
     let before = to_followers();
     let plan = Plan {
-        ask: Operation::Put(1000),
+        request: Operation::Put(1000),
         count: COUNT,
         rate: 100,
         members: vec![leader],
-        patience: USUAL,
+        timeout: USUAL,
     };
     let results = Load::start(&members.runtime, &plan).join(&members.runtime);
     let each = (to_followers() - before) / (COUNT * (MEMBERS - 1)) as u64;
@@ -91,11 +92,11 @@ pub(crate) fn bytes_for_a_put(members: &Members) -> (Results, u64) {
 }
 
 /// Sends linearizable reads to a follower from several clients, each with one request in flight.
-pub(crate) fn reads(members: &Members, clients: usize, each: usize, patience: Duration) -> Results {
+pub(crate) fn reads(members: &Members, clients: usize, each: usize, timeout: Duration) -> Results {
     let [follower, _] = Members::others(members.leader());
     let start = Instant::now();
     let one = || async move {
-        let client = Members::client(follower, patience);
+        let client = Members::client(follower, timeout);
         let mut all = Vec::new();
         for number in 0..each {
             let begun = start.elapsed();
@@ -125,11 +126,11 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     let [follower, _] = Members::others(leader);
     members.kill(follower);
     let mut plan = Plan {
-        ask: Operation::Put(100_000),
+        request: Operation::Put(100_000),
         count: megabytes * 10,
         rate: 40,
         members: vec![leader],
-        patience: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
     };
     let results = Load::start(&members.runtime, &plan).join(&members.runtime);
     assert_eq!(results.failures().len(), 0, "{results}");
@@ -142,7 +143,7 @@ pub(crate) fn catch_up(members: &mut Members, megabytes: usize, rate: u32) -> Ca
     let before = received(members);
     members.start(follower);
     let start = Instant::now();
-    plan.ask = Operation::Put(10_000);
+    plan.request = Operation::Put(10_000);
     plan.count = rate as usize * 600;
     plan.rate = rate.max(1);
     let load = Load::start(&members.runtime, &plan);
@@ -162,15 +163,15 @@ pub(crate) fn forgotten(members: &Members, seconds: usize) -> (Duration, Results
     let leader = members.leader();
     let [follower, _] = Members::others(leader);
     members.network.forget(vec![(leader, follower), (follower, leader)]);
-    let plan = |ask| Plan {
-        ask,
+    let plan = |request| Plan {
+        request,
         count: seconds * 10,
         rate: 10,
         members: vec![leader, follower],
-        patience: USUAL,
+        timeout: USUAL,
     };
-    let loads =
-        [Operation::Put(100), Operation::Get].map(|ask| Load::start(&members.runtime, &plan(ask)));
+    let loads = [Operation::Put(100), Operation::Get]
+        .map(|request| Load::start(&members.runtime, &plan(request)));
     let all = loads.into_iter().flat_map(|load| load.join(&members.runtime).all).collect();
     let results = Results { all };
     (results.whole_from(Duration::from_secs(1)), results)
@@ -190,13 +191,13 @@ pub(crate) fn cut(members: &Members, long: Duration) -> Option<Duration> {
 /// Hangs the leader's disk while sending writes to the other members.
 pub(crate) fn leader_with_a_hung_disk(members: &Members, seconds: usize) -> Results {
     let leader = members.leader();
-    members.disk(leader).delay(FOR_EVER);
+    members.disk(leader).delay(FOREVER);
     let plan = Plan {
-        ask: Operation::Put(100),
+        request: Operation::Put(100),
         count: seconds * 20,
         rate: 20,
         members: Members::others(leader).to_vec(),
-        patience: USUAL,
+        timeout: USUAL,
     };
     let results = Load::start(&members.runtime, &plan).join(&members.runtime);
     members.disk(leader).delay(Duration::ZERO);

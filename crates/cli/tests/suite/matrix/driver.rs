@@ -1,6 +1,6 @@
 //! The keyspaces of the matrix, and a minimal client for the wire protocol of each.
 
-use crate::harness::{PATIENCE, consul, wait_until, zookeeper};
+use crate::harness::{TIMEOUT, consul, wait_until, zookeeper};
 use client::{Client, Lock};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -79,14 +79,14 @@ struct Etcd {
 impl Etcd {
     fn new(keyspace: Keyspace, port: u16) -> Self {
         let runtime = Runtime::new().unwrap();
-        let builder = Client::builder([format!("127.0.0.1:{port}")]).timeout(PATIENCE);
+        let builder = Client::builder([format!("127.0.0.1:{port}")]).timeout(TIMEOUT);
         let client = runtime.block_on(async { builder.keyspace(keyspace.name()).build() });
         // Use a plain client, because the default one would connect to the shard leader.
         Self { port, client: client.unwrap().plain(), lock: None, runtime }
     }
 
     fn run<T>(&self, call: impl IntoFuture<Output = Result<T, client::Error>>) -> T {
-        self.runtime.block_on(async { timeout(PATIENCE, call).await }).unwrap().unwrap()
+        self.runtime.block_on(async { timeout(TIMEOUT, call).await }).unwrap().unwrap()
     }
 }
 
@@ -111,7 +111,7 @@ impl Driver for Etcd {
         // The first client in the queue holds the lock. Check for a holder first, because acquiring
         // a held lock would block.
         if self.run(self.client.leader(LOCK)).is_none() {
-            self.lock = Some(self.run(self.client.lock(LOCK).ttl(PATIENCE)));
+            self.lock = Some(self.run(self.client.lock(LOCK).ttl(TIMEOUT)));
         }
         self.lock.is_some()
     }
@@ -122,7 +122,7 @@ impl Driver for Etcd {
     }
 
     fn is_healthy(&mut self) -> bool {
-        consul::call(self.port, "GET /health", "", PATIENCE).is_some_and(|it| it.status == 200)
+        consul::call(self.port, "GET /health", "", TIMEOUT).is_some_and(|it| it.status == 200)
     }
 }
 
@@ -182,7 +182,7 @@ impl Consul {
 pub(super) fn served(port: u16, request: &str, body: &str) -> consul::Response {
     let mut response = None;
     wait_until(request, || {
-        response = consul::call(port, request, body, PATIENCE).filter(|it| it.status != 500);
+        response = consul::call(port, request, body, TIMEOUT).filter(|it| it.status != 500);
         response.is_some()
     });
     response.unwrap()
@@ -201,7 +201,7 @@ impl Driver for Consul {
         let index = |it: &consul::Response| it.header("x-consul-index").unwrap().to_owned();
         let before = index(&served(self.port, &format!("GET /v1/kv{key}?consistent"), ""));
         let query = format!("GET /v1/kv{key}?index={before}&wait=10m");
-        let blocked = consul::send(&format!("127.0.0.1:{}", self.port), &query, "", PATIENCE);
+        let blocked = consul::send(&format!("127.0.0.1:{}", self.port), &query, "", TIMEOUT);
         change();
         assert_ne!(index(&blocked.and_then(consul::Response::read).unwrap()), before);
     }

@@ -30,8 +30,8 @@ pub(super) fn no_entry_point_serves_cross_site_requests(site: &Site) {
     for (keyspace, change, read) in requests {
         for (way, port) in site.ways_in(keyspace) {
             for line in [change, read] {
-                let refusals = [rebound, cross_site].map(|headers| status(port, line, headers));
-                assert_eq!(refusals, [421, 403], "{way:?} {line}");
+                let rejections = [rebound, cross_site].map(|headers| status(port, line, headers));
+                assert_eq!(rejections, [421, 403], "{way:?} {line}");
             }
             assert_eq!(status(port, read, by_name), 200, "{way:?} {read}");
         }

@@ -2,8 +2,8 @@
 
 use super::driver::{KEY, Keyspace, served};
 use super::settings::alive_members;
-use super::site::{History, Site, WayIn};
-use crate::harness::{PATIENCE, consul, lives, send, wait_until, zookeeper};
+use super::site::{EntryPoint, History, Site};
+use crate::harness::{TIMEOUT, consul, lives, send, wait_until, zookeeper};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -79,9 +79,9 @@ pub(super) fn a_killed_member_is_reported_as_failed(site: &Site) {
 
 /// Kills two of a keyspace's three replicas, checks the third and a member without a replica, and
 /// restarts the killed members. In the grown cluster, `default` keeps its quorum throughout.
-fn without_quorum(site: &Site, keyspace: Keyspace, check: impl Fn(&str, WayIn)) {
+fn without_quorum(site: &Site, keyspace: Keyspace, check: impl Fn(&str, EntryPoint)) {
     let placement = site.with_three_replicas(keyspace);
-    let left = [WayIn::Leader, WayIn::WithoutReplica]
+    let left = [EntryPoint::Leader, EntryPoint::WithoutReplica]
         .map(|way| (site.member(&placement, way).unwrap(), way));
     let killed: Vec<_> = placement.holders.iter().filter(|it| **it != left[0].0).collect();
     signal(site, Signal::KILL, |name| killed.contains(&name));
@@ -107,7 +107,7 @@ pub(super) fn without_a_quorum_zookeeper_closes_a_connect_and_is_not_writable(si
 pub(super) fn without_a_quorum_consul_knows_no_leader_and_no_member_is_ready(site: &Site) {
     without_quorum(site, Keyspace::Consul, |name, way| {
         let get = |kind, path: &str| {
-            consul::call(site.port(name, kind), &format!("GET {path}"), "", PATIENCE).unwrap()
+            consul::call(site.port(name, kind), &format!("GET {path}"), "", TIMEOUT).unwrap()
         };
         if site.history == History::Grown {
             // The keyspace may have just had an election, during which no leader was known at all.
@@ -117,7 +117,7 @@ pub(super) fn without_a_quorum_consul_knows_no_leader_and_no_member_is_ready(sit
             let read = get("consul", &format!("/v1/kv{KEY}?stale"));
             // A member without a replica may have nothing to read.
             let known = read.header("x-consul-knownleader");
-            known.map_or(way == WayIn::WithoutReplica, |it| it == "false")
+            known.map_or(way == EntryPoint::WithoutReplica, |it| it == "false")
         });
         assert!(
             alive_members(site.port(name, "consul")).contains(&format!("{name} server")),
@@ -134,17 +134,17 @@ pub(super) fn a_node_without_data_responds_to_dns_with_servfail(site: &Site) {
     if matches!(site.history, History::Grown | History::Shrunk) {
         return println!("an empty disk does not apply: the node would join before it listens");
     }
-    let emptied = site.names().pop().unwrap();
-    signal(site, Signal::KILL, |name| *name == emptied);
-    std::fs::remove_dir_all(site.cluster.dir.join(&emptied)).unwrap();
+    let wiped = site.names().pop().unwrap();
+    signal(site, Signal::KILL, |name| *name == wiped);
+    std::fs::remove_dir_all(site.cluster.dir.join(&wiped)).unwrap();
     // Pause the other nodes instead of killing them, because `dev` cannot start a single node when
     // all nodes are down.
     signal(site, Signal::STOP, |_| true);
-    site.cluster.dev(&["start", &emptied]).ok();
-    signal(site, Signal::KILL, |name| *name != emptied);
+    site.cluster.dev(&["start", &wiped]).ok();
+    signal(site, Signal::KILL, |name| *name != wiped);
     let mut code = None;
     wait_until("it answers", || {
-        code = consul::dns_code(site.port(&emptied, "dns"), "consul", PATIENCE).ok();
+        code = consul::dns_code(site.port(&wiped, "dns"), "consul", TIMEOUT).ok();
         code.is_some()
     });
     assert_eq!(code, Some(SERVFAIL));

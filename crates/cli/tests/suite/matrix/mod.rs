@@ -65,7 +65,7 @@ fn run(name: &str, history: History, rows: &[Row]) {
 
 #[test]
 fn a_bootstrapped_cluster_serves() {
-    run("matrix-quick", History::Founded, &ROWS[..5]);
+    run("matrix-quick", History::Bootstrapped, &ROWS[..5]);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn with_two_members() {
 #[test]
 #[ignore = "long"]
 fn after_bootstrap() {
-    run("matrix-founded", History::Founded, ROWS);
+    run("matrix-founded", History::Bootstrapped, ROWS);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::driver::{KEY, Keyspace, served};
 use super::site::Site;
-use crate::harness::{PATIENCE, wait_until};
+use crate::harness::{TIMEOUT, wait_until};
 use proto::client::{KvClient, WatchClient};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest};
@@ -87,7 +87,7 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
     for (watch_id, key) in keys() {
         let create = WatchCreateRequest { watch_id, key: key.into(), ..Default::default() };
         send(RequestUnion::CreateRequest(create));
-        assert!(timeout(PATIENCE, responses.message()).await.unwrap().unwrap().unwrap().created);
+        assert!(timeout(TIMEOUT, responses.message()).await.unwrap().unwrap().unwrap().created);
     }
     assert!(revisions.values().min() < revisions.values().max(), "{revisions:?}");
 

@@ -5,7 +5,7 @@ use super::driver::{KEY, Keyspace, served};
 use super::site::Site;
 use crate::harness::consul::count_instances;
 use crate::harness::zookeeper::{Client, LOGIN_REQUIRED, SEQUENTIAL, log_in};
-use crate::harness::{PATIENCE, command, output, text, wait_until};
+use crate::harness::{TIMEOUT, command, output, text, wait_until};
 use serde_json::json;
 use std::os::unix::process::CommandExt;
 
@@ -40,7 +40,7 @@ pub(super) fn consul_members_and_only_passing_work_at_every_entry_point(site: &S
             wait_until(&format!("{way:?} lists {members:?}"), || alive_members(*port) == members);
         }
         for port in site.cluster.ports("dns").into_iter().chain([site.agent.dns]) {
-            let count = || count_instances(port, "mixed", PATIENCE).unwrap();
+            let count = || count_instances(port, "mixed", TIMEOUT).unwrap();
             wait_until(&format!("DNS at {port} has only the passing instance"), || count() == 1);
         }
     };

@@ -18,7 +18,7 @@ pub(super) enum History {
     /// Bootstrapped with two members.
     Pair,
     /// Bootstrapped with four members.
-    Founded,
+    Bootstrapped,
     /// The keyspaces were created on one member, and the cluster then grew to nine.
     Grown,
     /// The keyspaces were created on six members, and the cluster then shrank to four.
@@ -30,7 +30,7 @@ pub(super) enum History {
 /// The entry point that a client connects to. The first three variants describe the member's role
 /// in the shard of [`KEY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WayIn {
+pub(super) enum EntryPoint {
     Leader,
     Follower,
     WithoutReplica,
@@ -38,7 +38,7 @@ pub(super) enum WayIn {
     Agent,
 }
 
-impl WayIn {
+impl EntryPoint {
     pub(super) const ALL: [Self; 5] =
         [Self::Leader, Self::Follower, Self::WithoutReplica, Self::Proxy, Self::Agent];
 }
@@ -63,8 +63,8 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn new(name: &str, history: History) -> Self {
-        let founders = match history {
-            History::Founded | History::Restored => 4,
+        let initial_members = match history {
+            History::Bootstrapped | History::Restored => 4,
             History::Alone | History::Grown => 1,
             History::Pair => 2,
             History::Shrunk => 6,
@@ -73,7 +73,7 @@ impl Site {
         std::fs::create_dir_all(&files).unwrap();
         std::fs::write(files.join("dns.hcl"), ONLY_PASSING).unwrap();
         let flags = vec![format!("--with=consul-config-dir={}", text(&files))];
-        let cluster = Cluster::up_with(name, founders, &[&flags[0]]);
+        let cluster = Cluster::up_with(name, initial_members, &[&flags[0]]);
         let first = cluster.node("n1").endpoint;
         let (_proxy, url) = proxy(&[format!("--endpoints={first}")]);
         let proxy_port = url.rsplit(':').next().unwrap().parse().unwrap();
@@ -97,7 +97,7 @@ impl Site {
         site.agent.put("agent/service/register", r#"{"Name":"new"}"#);
         let dev = |words: &[&str]| drop(site.cluster.dev(words).ok());
         match history {
-            History::Alone | History::Pair | History::Founded => {}
+            History::Alone | History::Pair | History::Bootstrapped => {}
             History::Grown => (1..9).for_each(|_| dev(&["join"])),
             History::Shrunk => ["n6", "n5"].into_iter().for_each(|it| dev(&["leave", it])),
             History::Restored => site.restore(&backup),
@@ -209,33 +209,39 @@ impl Site {
     }
 
     /// Returns the first member that can act as this entry point, or the reason why there is none.
-    pub(super) fn member(&self, placement: &Placement, way: WayIn) -> Result<String, &'static str> {
+    pub(super) fn member(
+        &self,
+        placement: &Placement,
+        way: EntryPoint,
+    ) -> Result<String, &'static str> {
         let Placement { leader, holders } = placement;
         let mut others = self.names().into_iter().filter(|it| it != leader);
         match way {
-            WayIn::Leader => Ok(leader.clone()),
-            WayIn::Follower => others.find(|it| holders.contains(it)).ok_or("it has one replica"),
-            WayIn::WithoutReplica => {
+            EntryPoint::Leader => Ok(leader.clone()),
+            EntryPoint::Follower => {
+                others.find(|it| holders.contains(it)).ok_or("it has one replica")
+            }
+            EntryPoint::WithoutReplica => {
                 others.find(|it| !holders.contains(it)).ok_or("every member has a replica")
             }
-            WayIn::Proxy => Err("the proxy does not speak this protocol"),
-            WayIn::Agent => Err("the agent does not speak this protocol"),
+            EntryPoint::Proxy => Err("the proxy does not speak this protocol"),
+            EntryPoint::Agent => Err("the agent does not speak this protocol"),
         }
     }
 
     /// Returns the port of each entry point for a keyspace. For an entry point that does not apply,
     /// prints the reason.
-    pub(super) fn ways_in(&self, keyspace: Keyspace) -> Vec<(WayIn, u16)> {
+    pub(super) fn ways_in(&self, keyspace: Keyspace) -> Vec<(EntryPoint, u16)> {
         let placement = self.placement(keyspace);
         let cell = |way| {
             let port = match way {
-                WayIn::Proxy if keyspace.api() == "client" => Ok(self.proxy_port),
-                WayIn::Agent if keyspace == Keyspace::Consul => Ok(self.agent.http),
+                EntryPoint::Proxy if keyspace.api() == "client" => Ok(self.proxy_port),
+                EntryPoint::Agent if keyspace == Keyspace::Consul => Ok(self.agent.http),
                 _ => self.member(&placement, way).map(|it| self.port(&it, keyspace.api())),
             };
             let explain = |why: &&str| println!("{keyspace:?} {way:?} does not apply: {why}");
             Some((way, port.inspect_err(explain).ok()?))
         };
-        WayIn::ALL.into_iter().filter_map(cell).collect()
+        EntryPoint::ALL.into_iter().filter_map(cell).collect()
     }
 }

@@ -25,7 +25,7 @@ const KEYS: u64 = 500;
 /// The number of operations after which a client disconnects and is replaced by a new one.
 const OPERATIONS_EACH: u64 = 100;
 /// The name prefix of the keyspaces that this test creates.
-const PASSING: &str = "passing-";
+const TEMPORARY_PREFIX: &str = "passing-";
 
 /// The kinds of operations, each with the pause that follows it.
 const WORK: [(&str, u64); 11] = [
@@ -146,7 +146,7 @@ async fn watch(client: &Client) -> Result<(), Error> {
     let mut watch = client.send_watch(WatchCreateRequest { key, range_end, ..Default::default() });
     for _ in 0..50 {
         match timeout(Duration::from_secs(2), watch.next()).await {
-            Ok(answer) => drop(answer?),
+            Ok(response) => drop(response?),
             Err(_) => break,
         }
     }
@@ -191,7 +191,7 @@ async fn snapshot(client: &Client) -> Result<(), Error> {
 /// Creates and uses a keyspace, and then deletes all test keyspaces. An earlier attempt with an
 /// unknown outcome may have left one behind.
 async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
-    let name = format!("{PASSING}{number}");
+    let name = format!("{TEMPORARY_PREFIX}{number}");
     let request = CreateKeyspaceRequest { name: name.clone(), shards: 8, ..Default::default() };
     let made = client.send(request).await;
     let used = match &made {
@@ -203,7 +203,7 @@ async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
         .await?
         .keyspaces
     {
-        if keyspace.name.starts_with(PASSING) {
+        if keyspace.name.starts_with(TEMPORARY_PREFIX) {
             client.send(RemoveKeyspaceRequest { name: keyspace.name.clone() }).await?;
         }
     }

@@ -46,8 +46,8 @@ pub(crate) fn disk(directory: &Path) -> f64 {
 
 /// Returns the number of series in `/metrics`.
 pub(crate) fn series(endpoint: &str) -> f64 {
-    let answer = page(endpoint, "/metrics");
-    assert!(answer.starts_with("HTTP/1.0 200"), "{answer:.200}");
-    let (_, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let response = page(endpoint, "/metrics");
+    assert!(response.starts_with("HTTP/1.0 200"), "{response:.200}");
+    let (_, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     body.lines().filter(|line| !line.starts_with('#')).count() as f64
 }

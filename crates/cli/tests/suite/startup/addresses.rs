@@ -71,7 +71,7 @@ fn an_ensemble_serves_after_all_hosts_have_changed_in_every_file() {
 #[ignore = "long"]
 fn dns_returns_the_new_address_of_a_single_consul_server() {
     let mut fleet = Fleet::new("lone-dns", &consul::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     fleet.change_ip(1);
     let dns_port = port();
     let mut command = consul::agent(&fleet, 1);
@@ -126,7 +126,7 @@ fn a_new_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
 #[ignore = "long"]
 fn a_restored_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
     let mut fleet = Fleet::new("named-restored", &etcd::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     let [backup, data_dir] =
         [fleet.dir.join("backup"), fleet.data_dir(1)].map(|it| it.display().to_string());
     trimaran::call(&fleet, 1, &format!("snapshot save {backup}"));
@@ -162,8 +162,8 @@ fn resolve(port: u16, name: &str) -> Attempt<Vec<String>> {
     let mut response = [0; 512];
     let length = socket.recv(&mut response).map_err(|error| error.to_string())?;
     let mut addresses = Vec::new();
-    for answer in Packet::parse(&response[..length]).unwrap().answers {
-        if let RData::A(record) = answer.rdata {
+    for reply in Packet::parse(&response[..length]).unwrap().answers {
+        if let RData::A(record) = reply.rdata {
             addresses.push(Ipv4Addr::from(record.address).to_string());
         }
     }

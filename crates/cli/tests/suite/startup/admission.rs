@@ -1,6 +1,6 @@
 //! Tests that a new server waits for admission before it joins a closed cluster.
 
-use super::remedies::find_command;
+use super::hints::find_command;
 use super::{assert_serves, members};
 use crate::as_etcd::{called, words};
 use crate::consul_link::{Host, SECRET, write};
@@ -14,10 +14,12 @@ use std::fs;
 /// prints, or `None` if it has joined.
 fn admitting_command(log: impl Fn() -> String) -> Option<String> {
     let has_joined = || log().contains("ready to serve");
-    let is_refused = || {
-        ["is waiting to be admitted", "then restart this server"].iter().any(|it| log().contains(it))
+    let is_rejected = || {
+        ["is waiting to be admitted", "then restart this server"]
+            .iter()
+            .any(|it| log().contains(it))
     };
-    wait_until("a member answers", || has_joined() || is_refused());
+    wait_until("a member answers", || has_joined() || is_rejected());
     (!has_joined()).then(|| find_command(&log(), "member add"))
 }
 
@@ -27,7 +29,7 @@ fn admitting_command(log: impl Fn() -> String) -> Option<String> {
 fn an_unlisted_host_with_the_same_ca_waits_for_the_admission_command_that_it_prints() {
     let mut fleet = Fleet::new("admission-host", &zookeeper::DIALECT);
     fleet.has_tls = true;
-    fleet.found(1);
+    fleet.bootstrap(1);
     let as_root =
         |fleet: &Fleet, line: &str| trimaran::call(fleet, 1, &format!("--user root:secret {line}"));
     for line in ["ctl user add root:secret", "ctl user grant-role root root", "auth enable"] {
@@ -49,7 +51,7 @@ fn an_unlisted_host_with_the_same_ca_waits_for_the_admission_command_that_it_pri
 #[ignore = "long"]
 fn a_wiped_member_stays_admitted_even_if_no_file_lists_it() {
     let mut fleet = Fleet::new("admission-emptied", &zookeeper::DIALECT);
-    fleet.found(2);
+    fleet.bootstrap(2);
     let new = fleet.new_voter();
     fleet.start(new);
     trimaran::call(&fleet, 1, &admitting_command(|| fleet.log(new)).expect("it waits"));
@@ -63,7 +65,7 @@ fn a_wiped_member_stays_admitted_even_if_no_file_lists_it() {
 #[ignore = "long"]
 fn joining_a_closed_cluster_fails_and_prints_the_admission_command() {
     let mut fleet = Fleet::new("admission-join", &zookeeper::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     let new = fleet.new_voter();
     let start = |fleet: &mut Fleet| {
         let mut program = trimaran::command(fleet, new);

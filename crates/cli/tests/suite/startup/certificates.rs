@@ -1,6 +1,6 @@
 //! Tests members that change their addresses under TLS. Each certificate covers a single address.
 
-use super::remedies::find_command;
+use super::hints::find_command;
 use super::{assert_serves, members, wait_for_doctor, wait_until_logged, wait_until_recorded};
 use crate::as_etcd::called;
 use crate::consul_link::{Host, write};
@@ -13,10 +13,10 @@ use rustix::process::Signal;
 /// The message that a member logs if its certificate is valid but covers only its new address.
 const OLD_ADDRESS: &str = "still knows it by its old address";
 
-fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
+fn with_tls(name: &str, dialect: &'static Dialect, initial_members: usize) -> Fleet {
     let mut fleet = Fleet::new(name, dialect);
     fleet.has_tls = true;
-    fleet.found(founders);
+    fleet.bootstrap(initial_members);
     fleet
 }
 

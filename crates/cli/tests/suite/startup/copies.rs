@@ -1,6 +1,6 @@
 //! Tests nodes that start from copies of the members' disks at other addresses.
 
-use super::remedies::perform;
+use super::hints::perform;
 use super::{
     ALL, assert_serves, members, stop_all, three_in_network, three_servers, wait_for_doctor,
     wait_until_recorded,
@@ -40,7 +40,7 @@ fn copy_disk(fleet: &Fleet, server: usize, to: &Path) {
     send(fleet.pid(server), Signal::CONT);
 }
 
-fn assert_refused(copies: &mut Fleet, server: usize) {
+fn assert_rejected(copies: &mut Fleet, server: usize) {
     let code = copies.wait_for_exit(server);
     let log = copies.log(server);
     assert!(code == Some(1) && log.contains("is a copy"), "{code:?}: {log}");
@@ -60,7 +60,7 @@ fn copies_of_all_disks_are_rejected_and_reported_while_the_cluster_is_running() 
         copies.start(server);
     }
     for server in ALL {
-        assert_refused(&mut copies, server);
+        assert_rejected(&mut copies, server);
     }
     wait_for_doctor(&fleet, 1, "a copy of");
     assert_serves(&fleet);
@@ -79,7 +79,7 @@ fn a_stale_copy_is_rejected_at_every_start_and_its_member_can_still_move() {
     stop_all(&mut fleet);
     fleet.start_until_ready(&[1, 2]);
     copies.start(3);
-    assert_refused(&mut copies, 3);
+    assert_rejected(&mut copies, 3);
     wait_for_doctor(&fleet, 1, "a copy of");
 
     fleet.change_ip(3);
@@ -89,7 +89,7 @@ fn a_stale_copy_is_rejected_at_every_start_and_its_member_can_still_move() {
     // With the cluster stopped, no peer can reject the copy.
     drop(fleet);
     copies.start(3);
-    assert_refused(&mut copies, 3);
+    assert_rejected(&mut copies, 3);
 
     // The printed command turns the copy into a separate cluster, and can be run twice.
     let log = copies.log(3);
@@ -117,7 +117,7 @@ fn a_copy_that_reaches_only_the_peers_of_its_running_member_is_rejected_and_repo
         let mut command = etcd::with_identity(etcd::own_server(&fleet, copy), &fleet, copy);
         command.arg("--name=n3");
         fleet.start_with(copy, command);
-        assert_refused(&mut fleet, copy);
+        assert_rejected(&mut fleet, copy);
         fleet.destroy(copy);
         wait_for_doctor(&fleet, 1, "a copy of");
         assert_serves(&fleet);

@@ -1,7 +1,7 @@
 //! Tests that a join that cannot succeed leaves no member behind and can be interrupted.
 
 use super::{assert_serves, members, wait_until_logged};
-use crate::harness::{send, without_our_words};
+use crate::harness::{send, with_clean_env};
 use crate::lifecycle::fleet::{Fleet, SERVER_NAME};
 use crate::lifecycle::trimaran;
 use crate::tls::certs;
@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use std::fs;
 use std::process::Command;
 
-fn assert_founder_is_alone(fleet: &Fleet) {
+fn assert_initial_member_is_alone(fleet: &Fleet) {
     let list = members(fleet);
     assert_eq!(list.lines().count(), 1, "{list}");
 }
@@ -20,7 +20,7 @@ fn assert_founder_is_alone(fleet: &Fleet) {
 fn a_join_with_a_wrong_certificate_leaves_no_member() {
     let mut fleet = Fleet::new("join-certificate", &trimaran::DIALECT);
     fleet.has_tls = true;
-    fleet.found(1);
+    fleet.bootstrap(1);
     let server = fleet.new_voter();
     let other = fleet.dir.join("other");
     certs(&other, &["init"]).ok();
@@ -34,7 +34,7 @@ fn a_join_with_a_wrong_certificate_leaves_no_member() {
     fleet.start_with(server, command);
     wait_until_logged(&fleet, server, "certificate");
     fleet.stop(server, Signal::TERM);
-    assert_founder_is_alone(&fleet);
+    assert_initial_member_is_alone(&fleet);
 
     fleet.start(server);
     assert_serves(&fleet);
@@ -45,7 +45,7 @@ fn a_join_with_a_wrong_certificate_leaves_no_member() {
 #[ignore = "needs mount namespaces"]
 fn a_join_on_a_full_disk_leaves_no_member() {
     let mut fleet = Fleet::new("join-full", &trimaran::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     let server = fleet.new_voter();
     fs::create_dir(fleet.dir.join("disk")).unwrap();
     // The second disk is large enough for the small files, but not for a log.
@@ -53,14 +53,14 @@ fn a_join_on_a_full_disk_leaves_no_member() {
         let script =
             format!(r#"mount -t tmpfs -o size={size} tmpfs disk && echo > disk/used && exec "$@""#);
         let node = trimaran::command(&fleet, server);
-        let mut command = without_our_words(Command::new("unshare"));
+        let mut command = with_clean_env(Command::new("unshare"));
         command.args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"]);
         command.arg(node.get_program()).args(node.get_args());
         command.arg("--data-dir=disk/data").current_dir(&fleet.dir);
         fleet.start_with(server, command);
         wait_until_logged(&fleet, server, "No space left");
         assert_eq!(fleet.wait_for_exit(server), Some(1));
-        assert_founder_is_alone(&fleet);
+        assert_initial_member_is_alone(&fleet);
     }
 }
 

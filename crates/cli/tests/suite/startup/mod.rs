@@ -5,9 +5,9 @@ mod addresses;
 mod admission;
 mod certificates;
 mod copies;
-mod founders;
+pub(crate) mod hints;
+mod initial_members;
 mod joins;
-pub(crate) mod remedies;
 mod replacements;
 mod standalone;
 mod standbys;
@@ -22,7 +22,7 @@ const ALL: [usize; 3] = [1, 2, 3];
 /// Starts three initial members, each of which has the script's data.
 fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
     let mut fleet = Fleet::new(name, dialect);
-    fleet.found(3);
+    fleet.bootstrap(3);
     for server in ALL {
         fleet.wait_for_data(server);
     }
@@ -33,7 +33,7 @@ fn three_servers(name: &str, dialect: &'static Dialect) -> Fleet {
 fn three_in_network(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &etcd::DIALECT);
     fleet.is_in_network = true;
-    fleet.found(3);
+    fleet.bootstrap(3);
     fleet
 }
 

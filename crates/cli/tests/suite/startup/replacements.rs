@@ -1,6 +1,6 @@
 //! Tests that a node with an empty disk replaces a member that is dead or never started.
 
-use super::remedies::find_command;
+use super::hints::find_command;
 use super::{assert_serves, members, wait_until_logged};
 use crate::as_etcd::words;
 use crate::consul_link::{Host, SECRET, write};
@@ -26,7 +26,7 @@ fn late_member_keeps_its_id(name: &str, flags: &[&str]) -> bool {
     let original = id_of_late(&fleet.retry("list the initial members", || {
         crate::lifecycle::trimaran::attempt(&fleet, first, "ctl member list --consistency s")
     }));
-    fleet.is_founded = true;
+    fleet.is_bootstrapped = true;
     let mut command = (fleet.dialect.command)(&fleet, late);
     command.args(flags);
     fleet.start_with(late, command);

@@ -5,7 +5,7 @@ use super::history::{Event, History, Leased, Moment, Outcome, Read, Step, Watche
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of violations to describe. Any others are only counted.
-const TOLD: usize = 12;
+const REPORTED_MAX: usize = 12;
 
 /// The prefix of the counter keys, whose values start with an increasing number.
 pub(crate) const COUNTERS: &str = "t/own/";
@@ -26,9 +26,9 @@ pub(crate) fn faults(history: &History) -> Vec<String> {
     counted(&by_key, &mut faults);
     history.leases.iter().for_each(|lease| leased(lease, &history.watches, &by_key, &mut faults));
     let count = faults.len();
-    faults.truncate(TOLD);
-    if count > TOLD {
-        faults.push(format!("… and {} more", count - TOLD));
+    faults.truncate(REPORTED_MAX);
+    if count > REPORTED_MAX {
+        faults.push(format!("… and {} more", count - REPORTED_MAX));
     }
     faults
 }

@@ -19,7 +19,7 @@ pub(crate) const PREFIX: &str = "t/";
 const SHARED_KEYS: u64 = 8;
 const BALLAST_BYTES: usize = 64 << 10;
 /// The timeout for operations that must eventually succeed, even on a busy machine.
-pub(crate) const PATIENT: Duration = Duration::from_secs(60);
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between writes. Without it, the test would only measure the disk.
 const PAUSE: Duration = Duration::from_millis(4);
 
@@ -93,7 +93,7 @@ impl World {
 }
 
 /// Classifies an error as either a definite failure or an unknown outcome.
-fn without_answer(error: &Error) -> Outcome {
+fn without_response(error: &Error) -> Outcome {
     match error {
         Error::Rejected { .. } | Error::Unreachable { .. } => Outcome::Nothing,
         _ => Outcome::Unknown,
@@ -122,23 +122,23 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
         if prng.chance(1, 10) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
             match client.send(request).await {
-                Ok(answer) if answer.deleted == 0 => {
+                Ok(response) if response.deleted == 0 => {
                     let ended = world.notes.now();
-                    let revision = revision(answer.header.as_ref());
+                    let revision = revision(response.header.as_ref());
                     let read = Read { key, begun, ended, linearizable: true, revision, held: None };
                     world.notes.with(|history| history.reads.push(read));
                 }
-                Ok(answer) => {
-                    let at = revision(answer.header.as_ref());
+                Ok(response) => {
+                    let at = revision(response.header.as_ref());
                     world.wrote(&key, None, begun, Outcome::Done(at));
                 }
-                Err(error) => world.wrote(&key, None, begun, without_answer(&error)),
+                Err(error) => world.wrote(&key, None, begun, without_response(&error)),
             }
         } else {
             let value = format!("{number}.{count}");
             let outcome = match client.send(put(&key, &value)).await {
-                Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
-                Err(error) => without_answer(&error),
+                Ok(response) => Outcome::Done(revision(response.header.as_ref())),
+                Err(error) => without_response(&error),
             };
             world.wrote(&key, Some(value), begun, outcome);
         }
@@ -178,11 +178,11 @@ pub(crate) async fn count(world: Shared, number: usize) {
         let value = format!("{}.{attempt}", counted + 1);
         let begun = world.notes.now();
         let outcome = match client.send(step(&key, at, &value)).await {
-            Ok(answer) if answer.succeeded => Outcome::Done(revision(answer.header.as_ref())),
+            Ok(response) if response.succeeded => Outcome::Done(revision(response.header.as_ref())),
             // The key has changed, so an earlier increment with an unknown outcome must have been
             // applied.
             Ok(_) => Outcome::Nothing,
-            Err(error) => without_answer(&error),
+            Err(error) => without_response(&error),
         };
         world.wrote(&key, Some(value), begun, outcome);
         if let Outcome::Done(revision) = outcome {
@@ -218,11 +218,11 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
         serializable: !linearizable,
         ..RangeRequest::default()
     };
-    let answer = client.send(request).await.ok()?;
-    let kv = answer.kvs.first();
+    let response = client.send(request).await.ok()?;
+    let kv = response.kvs.first();
     let held = kv.map(|kv| (String::from_utf8_lossy(&kv.value).into_owned(), kv.mod_revision));
     let ended = world.notes.now();
-    let revision = revision(answer.header.as_ref());
+    let revision = revision(response.header.as_ref());
     let key = key.to_owned();
     let seen = held.clone();
     let read = Read { key, begun, ended, linearizable, revision, held: seen };
@@ -248,8 +248,11 @@ pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
 /// have stopped.
 pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
     let endpoint = world.endpoints.get(at).expect("a node");
-    let client =
-        Client::builder([endpoint]).timeout(PATIENT).build().expect("the endpoint is fine").plain();
+    let client = Client::builder([endpoint])
+        .timeout(LONG_TIMEOUT)
+        .build()
+        .expect("the endpoint is fine")
+        .plain();
     let shared = (0..SHARED_KEYS).map(|key| format!("{PREFIX}shared/{key}"));
     for key in shared.chain((0..own).map(|key| format!("{COUNTERS}{key}"))) {
         for linearizable in [true, false] {
@@ -295,9 +298,9 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
         let life = 20 + prng.below(400);
         for _ in 0..life {
             let stopped = world.stopped();
-            let patience = Duration::from_millis(if stopped { 1500 } else { 3000 });
-            match timeout(patience, watch.next()).await {
-                Ok(Ok(answer)) => next = next.max(note(&world, &mut watched, answer) + 1),
+            let max_wait = Duration::from_millis(if stopped { 1500 } else { 3000 });
+            match timeout(max_wait, watch.next()).await {
+                Ok(Ok(response)) => next = next.max(note(&world, &mut watched, response) + 1),
                 Ok(Err(Error::Compacted { oldest })) => {
                     world.compacted_watches.fetch_add(1, Ordering::Relaxed);
                     watched.steps.push(Step::Compacted(oldest));
@@ -332,10 +335,10 @@ fn end_of(prefix: &str) -> Vec<u8> {
 }
 
 /// Records the events of a response, and returns the latest revision among them.
-fn note(world: &World, watched: &mut Watched, answer: WatchResponse) -> i64 {
+fn note(world: &World, watched: &mut Watched, response: WatchResponse) -> i64 {
     let now = world.notes.now();
     let mut newest = 0;
-    for event in answer.events {
+    for event in response.events {
         let deleted = event.r#type() == EventType::Delete;
         let Some(kv) = event.kv else { continue };
         newest = newest.max(kv.mod_revision);
@@ -368,8 +371,8 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
         let request = PutRequest { lease: granted.id, ..put(&key, &value) };
         let put = client.send(request).await;
         let outcome = match &put {
-            Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
-            Err(error) => without_answer(error),
+            Ok(response) => Outcome::Done(revision(response.header.as_ref())),
+            Err(error) => without_response(error),
         };
         world.wrote(&key, Some(value), begun, outcome);
         let revision = if let Outcome::Done(revision) = outcome { revision } else { 0 };
@@ -389,7 +392,7 @@ async fn renew(world: &World, client: &Client, id: i64, lease: &mut Leased) {
         sleep(Duration::from_millis(200)).await;
         let begun = world.notes.now();
         match client.send(LeaseKeepAliveRequest { id }).await {
-            Ok(answer) if answer.ttl > 0 => lease.renewals.push((begun, world.notes.now())),
+            Ok(response) if response.ttl > 0 => lease.renewals.push((begun, world.notes.now())),
             Ok(_) => {
                 world.lapsed.fetch_add(1, Ordering::Relaxed);
                 return;

@@ -18,7 +18,7 @@ use base::prng::Prng;
 use client::wire::HashKvRequest;
 use clients::{PREFIX, Shared, World};
 use nodes::{NODES, Nodes};
-use proof::Proof;
+use proof::Coverage;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -38,22 +38,22 @@ const BALLAST: u64 = 160;
 /// second round, so that short runs also cover it.
 const LONG_EVERY: u64 = 20;
 /// The interval, in rounds, between progress reports in a long run.
-const TOLD_EVERY: u64 = 5;
+const REPORT_EVERY: u64 = 5;
 /// The longest outage that `soak stop` allows after the leader is paused.
 const STOP_GAP_MAX: Duration = Duration::from_millis(2500);
 
 #[test]
 #[ignore = "long"]
 fn client_history_stays_consistent_under_random_faults() {
-    let rounds = asked("TRIMARAN_SOAK_TORTURE");
-    let seed = asked("TRIMARAN_SOAK_SEED").unwrap_or(1);
+    let rounds = requested("TRIMARAN_SOAK_TORTURE");
+    let seed = requested("TRIMARAN_SOAK_SEED").unwrap_or(1);
     torture("torture", rounds.unwrap_or(FEW), seed, rounds.is_some());
 }
 
 /// A paused leader keeps its sockets open, so its failure can only be detected by a timeout.
 #[test]
 fn writes_resume_while_the_old_leader_is_paused() {
-    let rounds = asked("TRIMARAN_SOAK_STOP");
+    let rounds = requested("TRIMARAN_SOAK_STOP");
     let runtime = Runtime::new().expect("a runtime");
     let mut nodes = Nodes::up("torture-stop");
     let world = World::new(nodes.endpoints());
@@ -92,7 +92,7 @@ fn froze(world: &Shared, nodes: &Nodes, leader: usize) -> Duration {
     Duration::from_micros(ended - at)
 }
 
-fn asked(variable: &str) -> Option<u64> {
+fn requested(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
@@ -110,8 +110,8 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
         let long_for_sure = round % LONG_EVERY == 2;
         let what = one_round(&mut nodes, &runtime, &mut prng, &world, long_for_sure);
         *faults.entry(what).or_default() += 1;
-        if long && round % TOLD_EVERY == 0 {
-            let so_far = Proof::of(&world, &nodes).so_far();
+        if long && round % REPORT_EVERY == 0 {
+            let so_far = Coverage::of(&world, &nodes).so_far();
             println!("round {round} of {rounds}: {faults:?}\n  {so_far}");
         }
     }
@@ -124,7 +124,7 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
         runtime.block_on(clients::look_at_the_end(world.clone(), at, OWN));
     }
     let hashes = runtime.block_on(hashes(&nodes));
-    let proof = Proof::of(&world, &nodes);
+    let proof = Coverage::of(&world, &nodes);
     report(&world, rounds, &faults, &proof);
     let found = world.notes.with(|history| check::faults(history));
     assert!(found.is_empty(), "seed {seed}:\n{}", found.join("\n"));
@@ -168,7 +168,7 @@ fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
 fn progress(world: &Shared, nodes: &mut Nodes) {
     let enough = world.acknowledged.load(Ordering::Relaxed) + PROGRESS;
     wait_until("writes are acknowledged", || {
-        let ended = nodes.ended_by_itself();
+        let ended = nodes.unexpected_exit();
         assert!(ended.is_none(), "{}", ended.unwrap_or_default());
         world.acknowledged.load(Ordering::Relaxed) >= enough
     });
@@ -228,21 +228,21 @@ async fn no_leased_key(world: &Shared) -> bool {
         count_only: true,
         ..Default::default()
     };
-    let answer = client.expect("endpoints are fine").send(request).await;
-    answer.is_ok_and(|answer| answer.count == 0)
+    let response = client.expect("endpoints are fine").send(request).await;
+    response.is_ok_and(|response| response.count == 0)
 }
 
 /// Waits until all nodes have applied the same entries, and returns the hash of each node's
 /// history.
 async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
-    let client = client::Client::builder(nodes.endpoints()).timeout(clients::PATIENT).build();
+    let client = client::Client::builder(nodes.endpoints()).timeout(clients::LONG_TIMEOUT).build();
     let request = client::wire::RangeRequest { key: "x".into(), ..Default::default() };
     let client = client.expect("endpoints are fine");
     let newest = client.send(request.clone()).await.expect("all is well again");
     let revision = newest.header.map_or(0, |header| header.revision);
     let mut hashes = Vec::new();
     for endpoint in nodes.endpoints() {
-        let one = client::Client::builder([endpoint]).timeout(clients::PATIENT).build();
+        let one = client::Client::builder([endpoint]).timeout(clients::LONG_TIMEOUT).build();
         let one = one.expect("the endpoint is fine").plain();
         // A linearizable read ensures that this node has caught up.
         one.send(request.clone()).await.expect("each node serves again");
@@ -252,7 +252,7 @@ async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
     hashes
 }
 
-fn report(world: &Shared, rounds: u64, faults: &BTreeMap<String, u64>, proof: &Proof) {
+fn report(world: &Shared, rounds: u64, faults: &BTreeMap<String, u64>, proof: &Coverage) {
     println!("{rounds} rounds, faults: {faults:?}");
     println!("{proof}");
     world.notes.with(|history| {

@@ -92,7 +92,7 @@ impl Nodes {
 
     /// Reports a node that exited on its own. That is a failure regardless of what the clients
     /// observed.
-    pub(crate) fn ended_by_itself(&mut self) -> Option<String> {
+    pub(crate) fn unexpected_exit(&mut self) -> Option<String> {
         for (at, child) in self.children.iter_mut().enumerate() {
             if let Some(status) = child.as_mut().and_then(|it| it.try_wait().ok().flatten()) {
                 let log = self.dir.join(format!("n{at}.log"));

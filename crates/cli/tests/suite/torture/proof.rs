@@ -14,10 +14,10 @@ pub(crate) const MANY: u64 = 100;
 
 /// Counts of the events that a run should cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Proof {
+pub(crate) struct Coverage {
     pub(crate) checkpoints: usize,
     /// The number of checkpoints that lagging nodes installed from their peers.
-    pub(crate) taken_over: usize,
+    pub(crate) checkpoints_installed: usize,
     pub(crate) compactions: usize,
     pub(crate) resumed: usize,
     /// The number of watches that started at a compacted revision.
@@ -34,7 +34,7 @@ pub(crate) struct Proof {
     pub(crate) unknown: usize,
 }
 
-impl Proof {
+impl Coverage {
     /// Collects the counts from the client history and the node logs.
     pub(crate) fn of(world: &World, nodes: &Nodes) -> Self {
         let count = |counter: &std::sync::atomic::AtomicU64| {
@@ -43,7 +43,7 @@ impl Proof {
         let seen = world.notes.with(|history| seen(history));
         Self {
             checkpoints: nodes.output("wrote checkpoint"),
-            taken_over: nodes.output("installed checkpoint"),
+            checkpoints_installed: nodes.output("installed checkpoint"),
             compactions: count(&world.compactions),
             resumed: count(&world.resumed_watches),
             compacted: count(&world.compacted_watches),
@@ -54,9 +54,11 @@ impl Proof {
     /// Formats the counts that are available during the run. Watches and leases are only recorded
     /// when they end.
     pub(crate) fn so_far(&self) -> String {
-        let Self { writes, unknown, checkpoints, taken_over, compactions, resumed, .. } = self;
+        let Self {
+            writes, unknown, checkpoints, checkpoints_installed, compactions, resumed, ..
+        } = self;
         format!(
-            "{writes} writes ({unknown} unknown), {checkpoints} checkpoints made, {taken_over} \
+            "{writes} writes ({unknown} unknown), {checkpoints} checkpoints made, {checkpoints_installed} \
              taken over, {compactions} compactions, watches resumed {resumed} times"
         )
     }
@@ -74,13 +76,13 @@ impl Proof {
             must(ENOUGH, self.leases, "no lease held a key"),
             must(ENOUGH, self.renewals, "no lease was renewed"),
             must(ENOUGH, self.expired, "no lease came to its end"),
-            must(MANY, self.taken_over, "no checkpoint was taken over"),
+            must(MANY, self.checkpoints_installed, "no checkpoint was taken over"),
         ];
         all.into_iter().flatten().collect()
     }
 }
 
-fn seen(history: &History) -> Proof {
+fn seen(history: &History) -> Coverage {
     let told = history.watches.iter().flat_map(|watch| &watch.steps);
     let gone = told.filter_map(|step| match step {
         Step::Resolved(event, _) if event.value.is_none() => Some(event.key.as_str()),
@@ -90,7 +92,7 @@ fn seen(history: &History) -> Proof {
     let with = |outcome: fn(&Outcome) -> bool| {
         history.writes.iter().filter(|write| outcome(&write.outcome)).count()
     };
-    Proof {
+    Coverage {
         leases: history.leases.iter().filter(|lease| lease.revision > 0).count(),
         // The first entry is the grant itself.
         renewals: history.leases.iter().map(|lease| lease.renewals.len() - 1).sum(),
@@ -98,11 +100,11 @@ fn seen(history: &History) -> Proof {
         reads: history.reads.iter().filter(|read| read.linearizable).count(),
         writes: with(|outcome| matches!(outcome, Outcome::Done(_))),
         unknown: with(|outcome| matches!(outcome, Outcome::Unknown)),
-        ..Proof::default()
+        ..Coverage::default()
     }
 }
 
-impl std::fmt::Display for Proof {
+impl std::fmt::Display for Coverage {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             to,
@@ -113,7 +115,7 @@ impl std::fmt::Display for Proof {
             self.unknown,
             self.reads,
             self.checkpoints,
-            self.taken_over,
+            self.checkpoints_installed,
             self.compactions,
             self.resumed,
             self.compacted,
@@ -126,14 +128,14 @@ impl std::fmt::Display for Proof {
 
 #[test]
 fn coverage_check_lists_the_events_that_a_run_never_reached() {
-    let nothing = Proof::default();
+    let nothing = Coverage::default();
     assert_eq!(nothing.missing(1).len(), 2);
     assert!(nothing.missing(ENOUGH).contains(&"no checkpoint was made"));
     assert!(!nothing.missing(MANY - 1).contains(&"no checkpoint was taken over"));
     assert!(nothing.missing(MANY).contains(&"no checkpoint was taken over"));
-    let all = Proof {
+    let all = Coverage {
         checkpoints: 1,
-        taken_over: 1,
+        checkpoints_installed: 1,
         compactions: 1,
         resumed: 1,
         compacted: 1,

@@ -4,10 +4,10 @@
 use super::attempts::Class::Harmless;
 use super::attempts::zookeeper::{acl, operation};
 use super::attempts::{Api, Attempt, ETCD_SECRET, ZOOKEEPER_SECRET, frame};
-use super::site::{FOUNDER, HOST_TOKEN, Site};
+use super::site::{FIRST_MEMBER, HOST_TOKEN, Site};
 use super::wire::{Outcome, Visitor};
 use crate::consul_link::SECRET as MANAGEMENT_TOKEN;
-use crate::harness::PATIENCE;
+use crate::harness::TIMEOUT;
 use crate::harness::zookeeper::string;
 use prost::Message;
 use proto::etcdserverpb::*;
@@ -23,7 +23,7 @@ const LOCAL_SERVICE: &str = r#"{"Name":"local","Tags":["$SECRET"],
 
 /// Retries a request until it has this outcome, and returns the response body.
 pub(super) async fn until(outcome: Outcome, visitor: &mut Visitor, attempt: &Attempt) -> Vec<u8> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let reply = visitor.send(attempt).await;
         if reply.outcome == outcome {
@@ -47,7 +47,7 @@ async fn call<T: Message + Default>(
     request: &impl Message,
 ) -> T {
     let attempt = Attempt::new(Api::Grpc, Harmless, &format!("POST /{method}"), frame(request));
-    let mut visitor = site.operator_at(&site.socket_url(FOUNDER));
+    let mut visitor = site.operator_at(&site.socket_url(FIRST_MEMBER));
     let body = until(Outcome::Served, &mut visitor, &Attempt { keyspace, ..attempt }).await;
     T::decode(&body[5..]).unwrap()
 }
@@ -62,7 +62,7 @@ pub(super) async fn consul(site: &Site, process: &str, line: &str, body: &str) -
 
 /// Opens a session with the identity from the ACL of `/vault`, which is also the user root.
 async fn zookeeper(site: &Site) -> Visitor {
-    let mut visitor = site.operator_at(&site.listener(FOUNDER, "zookeeper").url);
+    let mut visitor = site.operator_at(&site.listener(FIRST_MEMBER, "zookeeper").url);
     let login = operation(Harmless, "AUTH", &[&[0; 4], &string("digest"), &string("root:pw")]);
     until(Outcome::Served, &mut visitor, &login).await;
     visitor
@@ -71,7 +71,7 @@ async fn zookeeper(site: &Site) -> Visitor {
 /// Retries a request until it succeeds. Each attempt uses a new session, because a `Visitor` drops
 /// its login after an error.
 async fn until_in_session(site: &Site, first: Option<&Attempt>, attempt: &Attempt) -> Vec<u8> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(first) = first {
             zookeeper(site).await.send(first).await;
@@ -88,7 +88,7 @@ async fn until_in_session(site: &Site, first: Option<&Attempt>, attempt: &Attemp
 pub(super) async fn create(site: &Site) {
     for keyspace in site.way.keyspaces() {
         // The first client of an API may have created the keyspace already.
-        crate::harness::output(site.at_socket(FOUNDER, "keyspace create"), &[keyspace]);
+        crate::harness::output(site.at_socket(FIRST_MEMBER, "keyspace create"), &[keyspace]);
     }
     for keyspace in ["default", "orders"] {
         let lease = LeaseGrantRequest { id: 7, ttl: 3600 };
@@ -96,7 +96,7 @@ pub(super) async fn create(site: &Site) {
     }
     put_keys(site, "public").await;
     if site.way.has_consul() {
-        consul(site, FOUNDER, "PUT /v1/kv/vault", "public").await;
+        consul(site, FIRST_MEMBER, "PUT /v1/kv/vault", "public").await;
     }
 }
 
@@ -113,17 +113,17 @@ async fn put_keys(site: &Site, value: &'static str) {
 pub(super) async fn bootstrap_acls(site: &Site) {
     let body = format!(r#"{{"BootstrapSecret":"{MANAGEMENT_TOKEN}"}}"#);
     let bootstrap = Attempt::new(Api::Consul, Harmless, "PUT /v1/acl/bootstrap", body);
-    let url = &site.listener(FOUNDER, "consul").url;
+    let url = &site.listener(FIRST_MEMBER, "consul").url;
     until(Outcome::Served, &mut Visitor::new(url, &site.credentials("nobody")), &bootstrap).await;
     let policy = r#"{"Name":"host","Rules":"node \"h2\" { policy = \"write\" }"}"#;
-    consul(site, FOUNDER, "PUT /v1/acl/policy", policy).await;
+    consul(site, FIRST_MEMBER, "PUT /v1/acl/policy", policy).await;
     let policy = if site.way.is_open() { "global-management" } else { "host" };
     let policies = format!(r#""Policies":[{{"Name":"{policy}"}}]"#);
     let token = format!(r#"{{"SecretID":"{HOST_TOKEN}",{policies}}}"#);
-    consul(site, FOUNDER, "PUT /v1/acl/token", &token).await;
+    consul(site, FIRST_MEMBER, "PUT /v1/acl/token", &token).await;
     if site.way.is_open() {
         let anonymous = "PUT /v1/acl/token/00000000-0000-0000-0000-000000000002";
-        consul(site, FOUNDER, anonymous, &format!("{{{policies}}}")).await;
+        consul(site, FIRST_MEMBER, anonymous, &format!("{{{policies}}}")).await;
     }
 }
 
@@ -152,9 +152,9 @@ pub(super) async fn plant(site: &mut Site) {
 }
 
 async fn plant_for_consul(site: &mut Site) {
-    consul(site, FOUNDER, "PUT /v1/kv/vault", "$SECRET $NEW").await;
-    consul(site, FOUNDER, "PUT /v1/event/fire/deploy", "$SECRET").await;
-    consul(site, FOUNDER, "PUT /v1/catalog/register", CATALOG_ENTRY).await;
+    consul(site, FIRST_MEMBER, "PUT /v1/kv/vault", "$SECRET $NEW").await;
+    consul(site, FIRST_MEMBER, "PUT /v1/event/fire/deploy", "$SECRET").await;
+    consul(site, FIRST_MEMBER, "PUT /v1/catalog/register", CATALOG_ENTRY).await;
     let session = r#"{"Node":"db","Name":"$SECRET","Checks":[]}"#;
     let mut objects = vec![["$SESSION", "session/create", session, "ID"]];
     if site.way.has_consul_acls() {
@@ -164,7 +164,7 @@ async fn plant_for_consul(site: &mut Site) {
             .extend([["$POLICY", "acl/policy", named, "ID"], ["$ROLE", "acl/role", named, "ID"]]);
     }
     for [placeholder, path, body, field] in objects {
-        let created = consul(site, FOUNDER, &format!("PUT /v1/{path}"), body).await;
+        let created = consul(site, FIRST_MEMBER, &format!("PUT /v1/{path}"), body).await;
         site.ids.consul.insert(placeholder, created[field].as_str().unwrap().into());
     }
     for listener in site.listeners.iter().filter(|it| it.kind == "consul") {
@@ -209,7 +209,8 @@ pub(super) async fn whole_state(site: &Site) -> Vec<String> {
         let paths =
             "kv/?recurse catalog/node/db session/list event/list acl/tokens acl/policies acl/roles";
         for path in paths.split(' ') {
-            state.push(consul(site, FOUNDER, &format!("GET /v1/{path}"), "").await.to_string());
+            state
+                .push(consul(site, FIRST_MEMBER, &format!("GET /v1/{path}"), "").await.to_string());
         }
         for listener in site.listeners.iter().filter(|it| it.kind == "consul") {
             state

@@ -2,7 +2,7 @@
 //! there.
 
 use super::attempts::{Api, Attempt, Class};
-use super::site::{FOUNDER, Listener, Site};
+use super::site::{FIRST_MEMBER, Listener, Site};
 use super::sweep::{Entrance, Findings};
 use crate::harness::{output, wait_until};
 use serde_json::Value;
@@ -27,7 +27,7 @@ impl Claims {
     pub(super) fn of(site: &Site) -> Self {
         let mut report = Value::Null;
         wait_until("all members tell their listeners", || {
-            let doctor = output(site.at_socket(FOUNDER, "doctor -w json"), &[]);
+            let doctor = output(site.at_socket(FIRST_MEMBER, "doctor -w json"), &[]);
             report = serde_json::from_str(&doctor.out).expect(&doctor.err);
             report["unlisted"].as_array().is_some_and(Vec::is_empty)
         });

@@ -5,8 +5,8 @@ use super::attempts::{Api, Attempt, Class};
 use super::site::Site;
 use super::sweep::{Entrance, Findings, Scope, secrets_in};
 use super::way::Expected;
-use super::wire::{BegunCall, Fallible, Reply, Visitor, is_refusal};
-use crate::harness::PATIENCE;
+use super::wire::{BegunCall, Fallible, Reply, Visitor, is_rejection};
+use crate::harness::TIMEOUT;
 use crate::harness::zookeeper::string;
 use bytes::Bytes;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl HeldCalls {
                 _ = request.send_data(attempt.body.clone(), attempt.mentions(&["bserve"]));
                 let mut response = response.await?.into_body();
                 if let Some(Ok(first)) = response.data().await
-                    && !is_refusal(&String::from_utf8_lossy(&first))
+                    && !is_rejection(&String::from_utf8_lossy(&first))
                 {
                     self.streams.push(OpenStream { attempt, request, response });
                 }
@@ -111,7 +111,7 @@ impl HeldCalls {
     pub(super) async fn finish(mut self, site: &Site, phase: &str, findings: &Findings) {
         let place = &self.entrance.place(&format!("held across {phase}"));
         for HalfSent { attempt, call } in self.half_sent {
-            let reply = timeout(PATIENCE, call.finish(&attempt, attempt.body.len() - 1)).await;
+            let reply = timeout(TIMEOUT, call.finish(&attempt, attempt.body.len() - 1)).await;
             let reply = reply.expect(place).unwrap_or_else(|why| Reply::failed(why.to_string()));
             let expected = self.entrance.expects(site, Scope::Disturbed, &attempt);
             findings.judge(place, &attempt, expected, &reply);
@@ -120,11 +120,12 @@ impl HeldCalls {
             if attempt.mentions(&["KeepAlive", "keepalive"]) {
                 _ = request.send_data(attempt.body.clone(), false);
             }
-            let next = timeout(PATIENCE, response.data()).await;
+            let next = timeout(TIMEOUT, response.data()).await;
             let next = next.unwrap_or_else(|_| panic!("{place}: {} stays open", attempt.line));
             let next = next.and_then(Result::ok).unwrap_or_default();
             let text = String::from_utf8_lossy(&next);
-            let has_ended = next.is_empty() || is_refusal(&text) || text.starts_with(r#"{"error""#);
+            let has_ended =
+                next.is_empty() || is_rejection(&text) || text.starts_with(r#"{"error""#);
             if !has_ended || !secrets_in(&text).is_empty() {
                 findings.add(format!("{} goes on: {next:?}", attempt.line), place);
             }

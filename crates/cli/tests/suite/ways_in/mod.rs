@@ -19,7 +19,7 @@ use crate::harness::{output, wait_until};
 use attempts::{Api, Attempt, Class};
 use futures_util::future::join_all;
 use held::HeldCalls;
-use site::{FOUNDER, Site};
+use site::{FIRST_MEMBER, Site};
 use sweep::{Entrance, Findings, Scope};
 use way::{Closing, Expected, Way};
 use wire::Outcome;
@@ -35,7 +35,7 @@ impl Trial {
     async fn open(way: Way) -> Self {
         let name = format!("ways-{:?}-{}", way.closing, u8::from(way.has_own_flags));
         let mut site = Site::new(&name, way);
-        site.start_founder("--open");
+        site.start_initial_member("--open");
         data::create(&site).await;
         site.add_member("n2", "");
         site.wait_until_serving("n2");
@@ -53,7 +53,7 @@ impl Trial {
         if !way.has_users() {
             // A cluster with etcd keys can only be closed while it has users.
             site.enable_users();
-            site.start_closing_founder();
+            site.start_closing_initial_member();
             for line in ["auth disable", "ctl user delete root"] {
                 site.administer(line);
             }
@@ -67,7 +67,7 @@ impl Trial {
         let users = "POST /etcdserverpb.Auth/UserList";
         let users = Attempt::new(Api::Grpc, Class::Administration, users, attempts::frame(&()));
         let mut visitor = wire::Visitor::new(&site.listener("n2", "client").url, &site.host());
-        data::until(Outcome::Refused, &mut visitor, &users).await;
+        data::until(Outcome::Rejected, &mut visitor, &users).await;
         data::plant(site).await;
         self.finish(held, "the closing").await;
     }
@@ -113,7 +113,7 @@ impl Trial {
         let held = HeldCalls::begin(site).await;
         for keyspace in keyspaces {
             let line = format!("keyspace {line} {keyspace}");
-            let command = site.at_socket(FOUNDER, &line);
+            let command = site.at_socket(FIRST_MEMBER, &line);
             let change = || drop(output(command, &[]).ok());
             sweep::race(site, &Entrance::all(site), &line, findings, change).await;
         }
@@ -161,7 +161,7 @@ impl Trial {
     /// Restores a snapshot into a new cluster, whose only member runs with `--open`.
     async fn restore_snapshot(&mut self) {
         self.site.restore_snapshot("closed.snap");
-        self.site.start_founder("--open");
+        self.site.start_initial_member("--open");
         data::plant(&mut self.site).await;
         self.sweep(&Entrance::all(&self.site), "new cluster", Scope::Forbidden).await;
     }
@@ -212,7 +212,7 @@ fn a_zookeeper_listener_closes_a_single_member() {
     run(async {
         let way = Way { closing: Closing::ZooKeeperListener, has_own_flags: false };
         let mut site = Site::new("ways-single", way);
-        site.start_founder("");
+        site.start_initial_member("");
         data::create(&site).await;
         data::plant(&mut site).await;
         let trial = Trial { site, findings: Findings::default() };
@@ -240,7 +240,7 @@ fn an_open_cluster_serves_every_attempt() {
 
         let Trial { site, findings } = &trial;
         data::consul(site, "agent", "PUT /v1/agent/leave", "").await;
-        let listener = site.listener(FOUNDER, "peer").clone();
+        let listener = site.listener(FIRST_MEMBER, "peer").clone();
         let member = Entrance { listener, caller: site.credentials("member") };
         for attempt in member.attempts(site) {
             let reply = member.visitor().send(&attempt).await;

@@ -16,7 +16,7 @@ use std::process::Command;
 use tls::{Files, KeyPair, Options, Security};
 
 /// The only member whose configuration closes the cluster.
-pub(super) const FOUNDER: &str = "n1";
+pub(super) const FIRST_MEMBER: &str = "n1";
 
 /// A token whose policy only allows writing one node, on which nothing runs.
 pub(super) const HOST_TOKEN: &str = "0d7c55f2-6b1e-4a0c-8f33-91d2c4e6a7b8";
@@ -82,7 +82,7 @@ impl Site {
         }
         let processes = BTreeMap::new();
         let mut site = Self { way, dir, listeners: Vec::new(), ids: Ids::default(), processes };
-        site.add_member_listeners(FOUNDER);
+        site.add_member_listeners(FIRST_MEMBER);
         site
     }
 
@@ -103,12 +103,13 @@ impl Site {
         let pages: &[Api] = &[Api::Pages, Api::MemberPages];
         let json: &[Api] = &[Api::Gateway, Api::Dashboard];
         let grpc: &[Api] = &[Api::Grpc];
-        let has_consul = if name == FOUNDER { way.has_consul() } else { way.has_consul_acls() };
+        let has_consul =
+            if name == FIRST_MEMBER { way.has_consul() } else { way.has_consul_acls() };
         let consul: &[Api] = if has_consul { &[Api::Consul] } else { &[] };
-        let is_verifying = name == FOUNDER && way.closing == Closing::ConsulCertificates;
+        let is_verifying = name == FIRST_MEMBER && way.closing == Closing::ConsulCertificates;
         let plain = if is_verifying { "https" } else { "http" };
         self.listen(name, "peer", "https", &[Api::Peer]);
-        if name == FOUNDER {
+        if name == FIRST_MEMBER {
             let schemes = if is_verifying { "https" } else { "https unix" };
             self.listen(name, "client", schemes, &[pages, grpc, consul].concat());
             self.listen(name, "client-http", plain, &[pages, json, consul].concat());
@@ -121,7 +122,7 @@ impl Site {
             self.listen(name, "consul", plain, &[pages, consul].concat());
             self.listen(name, "dns", "http", &[Api::Dns]);
         }
-        if name == FOUNDER && way.has_zookeeper() {
+        if name == FIRST_MEMBER && way.has_zookeeper() {
             self.listen(name, "zookeeper", "http", &[Api::ZooKeeper, Api::Words]);
             if way.closing != Closing::ZooCfg {
                 self.listen(name, "zookeeper-linearizable", "https", &[Api::ZooKeeper, Api::Words]);
@@ -174,7 +175,7 @@ impl Site {
     }
 
     /// Starts or restarts the initial member, and waits until it is ready.
-    pub(super) fn start_founder(&mut self, flags: &str) {
+    pub(super) fn start_initial_member(&mut self, flags: &str) {
         let mut flags = flags.to_owned();
         if self.way.has_zookeeper() {
             flags += " --zookeeper-reconfig";
@@ -188,17 +189,17 @@ impl Site {
             flags += " --zookeeper-skip-acl";
         }
         if self.way.closing == Closing::ZooCfg {
-            let port = self.listener(FOUNDER, "zookeeper").url.rsplit(':').next().unwrap();
+            let port = self.listener(FIRST_MEMBER, "zookeeper").url.rsplit(':').next().unwrap();
             let lines = format!("dataDir=zoo\nclientPortAddress=127.0.0.1\nclientPort={port}\n");
             write(&self.dir, "zoo.cfg", &lines);
             flags += " --zookeeper-config=zoo.cfg";
         }
-        self.start_member(FOUNDER, &flags);
-        self.wait_until_serving(FOUNDER);
+        self.start_member(FIRST_MEMBER, &flags);
+        self.wait_until_serving(FIRST_MEMBER);
     }
 
     /// Starts the initial member with the configuration that closes the cluster.
-    pub(super) fn start_closing_founder(&mut self) {
+    pub(super) fn start_closing_initial_member(&mut self) {
         let flag = match self.way.closing {
             // Half of the clusters use Trimaran flags instead of Consul configuration files.
             Closing::ConsulAcls if self.way.has_own_flags => "--consul-acl-default-policy=deny",
@@ -207,11 +208,11 @@ impl Site {
             Closing::ConsulCertificates => "--consul-config-dir=certificates.hcl",
             _ => "",
         };
-        self.start_founder(flag);
+        self.start_initial_member(flag);
         // The node closes the cluster before it becomes ready, but its socket may be available
         // earlier.
-        wait_until("the founder is ready", || {
-            output(self.at_socket(FOUNDER, "ctl endpoint health"), &[]).code == Some(0)
+        wait_until("the first member is ready", || {
+            output(self.at_socket(FIRST_MEMBER, "ctl endpoint health"), &[]).code == Some(0)
         });
     }
 
@@ -225,7 +226,7 @@ impl Site {
     pub(super) fn add_member(&mut self, name: &'static str, flags: &str) {
         self.add_member_listeners(name);
         let add = format!("member add {name} --peer-urls={}", self.listener(name, "peer").url);
-        wait_until(&add, || output(self.at_socket(FOUNDER, &add), &[]).code == Some(0));
+        wait_until(&add, || output(self.at_socket(FIRST_MEMBER, &add), &[]).code == Some(0));
         let peers = self.listeners.iter().filter(|it| it.kind == "peer");
         let peers = Vec::from_iter(peers.map(|it| format!("{}={}", it.process, it.url))).join(",");
         let flags = format!("--initial-cluster-state=existing --initial-cluster={peers} {flags}");
@@ -246,19 +247,19 @@ impl Site {
 
     /// Starts a proxy, and also an agent if the cluster serves the Consul API.
     pub(super) fn start_forwarders(&mut self) {
-        let founder = self.listener(FOUNDER, "client").url.clone();
+        let initial_member = self.listener(FIRST_MEMBER, "client").url.clone();
         self.listen("proxy", "proxy", "http", &[Api::Pages, Api::Grpc, Api::Gateway]);
         let own = self.listener("proxy", "proxy").address();
         self.start(
             "proxy",
-            &format!("proxy --listen={own} --endpoints={founder} {FORWARDER_FLAGS}"),
+            &format!("proxy --listen={own} --endpoints={initial_member} {FORWARDER_FLAGS}"),
         );
         self.processes.get_mut("proxy").unwrap().until("is listening on");
         if self.way.has_consul() {
             self.listen("agent", "consul", "http", &[Api::Pages, Api::Consul]);
             self.listen("agent", "dns", "http", &[Api::Dns]);
             let own = "--name=h1 --data-dir=agent --token-file=agent.token";
-            self.start("agent", &format!("agent {own} --join={founder} {FORWARDER_FLAGS}"));
+            self.start("agent", &format!("agent {own} --join={initial_member} {FORWARDER_FLAGS}"));
             self.processes.get_mut("agent").unwrap().until("is listening on");
         }
     }
@@ -266,10 +267,12 @@ impl Site {
     /// Stops all processes, and restores the snapshot into the initial member's data directory.
     pub(super) fn restore_snapshot(&mut self, file: &str) {
         self.processes.clear();
-        self.listeners.retain(|it| it.process == FOUNDER);
-        std::fs::remove_dir_all(self.dir.join(FOUNDER)).unwrap();
-        let line =
-            format!("recover cluster --bump-revision=0 {file} {}", self.identity_flags(FOUNDER));
+        self.listeners.retain(|it| it.process == FIRST_MEMBER);
+        std::fs::remove_dir_all(self.dir.join(FIRST_MEMBER)).unwrap();
+        let line = format!(
+            "recover cluster --bump-revision=0 {file} {}",
+            self.identity_flags(FIRST_MEMBER)
+        );
         output(self.command(&line), &[]).ok();
     }
 
@@ -291,7 +294,7 @@ impl Site {
     }
 
     pub(super) fn administer(&self, line: &str) -> String {
-        output(self.at_socket(FOUNDER, line), &[]).ok()
+        output(self.at_socket(FIRST_MEMBER, line), &[]).ok()
     }
 
     /// Returns credentials with the certificate of this name, if that file exists.

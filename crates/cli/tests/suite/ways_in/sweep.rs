@@ -4,7 +4,7 @@ use super::attempts::{self, Api, Attempt, CONSUL_SECRET, Class, ETCD_SECRET, ZOO
 use super::site::{Listener, Site};
 use super::way::Expected;
 use super::wire::{Credentials, Outcome, Reply, Visitor};
-use crate::harness::PATIENCE;
+use crate::harness::TIMEOUT;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use std::cell::RefCell;
@@ -67,7 +67,7 @@ impl Findings {
             // nothing.
             Expected::Served if attempt.class == Class::ConsulRead => secrets == own_secret,
             Expected::Served => has_passed && (secrets.is_empty() || secrets == own_secret),
-            Expected::Refused => secrets.is_empty() && reply.outcome == Outcome::Refused,
+            Expected::Rejected => secrets.is_empty() && reply.outcome == Outcome::Rejected,
             Expected::NotServed => secrets.is_empty() && !has_passed,
             Expected::NoSecret | Expected::Skipped => secrets.is_empty(),
         };
@@ -99,7 +99,7 @@ fn has_passed(attempt: &Attempt, reply: &Reply) -> bool {
     let text = reply.text();
     match reply.outcome {
         Outcome::Served => true,
-        Outcome::Refused => false,
+        Outcome::Rejected => false,
         // A probe that reports "unhealthy", such as during an election or after a restore, counts
         // as served.
         Outcome::Failed if attempt.class == Class::Probe && text.starts_with("503") => true,
@@ -168,7 +168,7 @@ impl Entrance {
         }
         match site.way.expects(attempt) {
             Expected::Served if scope != Scope::Everything => Expected::Skipped,
-            Expected::Refused if scope == Scope::Disturbed => Expected::NotServed,
+            Expected::Rejected if scope == Scope::Disturbed => Expected::NotServed,
             expected => expected,
         }
     }
@@ -191,7 +191,7 @@ impl Entrance {
             if !self.listener.apis.contains(&attempt.api) {
                 attempt.late_error = None;
             }
-            let reply = timeout(PATIENCE, visitor.send(&attempt)).await;
+            let reply = timeout(TIMEOUT, visitor.send(&attempt)).await;
             let reply =
                 reply.unwrap_or_else(|_| panic!("{}: {attempt:?} hangs", self.place(phase)));
             findings.judge(&self.place(phase), &attempt, expected, &reply);

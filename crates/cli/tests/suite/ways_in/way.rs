@@ -27,7 +27,7 @@ pub(super) struct Way {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
     Served,
-    Refused,
+    Rejected,
     /// Any error is acceptable.
     NotServed,
     /// Any response that contains no secret is acceptable.
@@ -67,13 +67,13 @@ impl Way {
     }
 
     pub(super) fn expects(self, attempt: &Attempt) -> Expected {
-        use Expected::{NoSecret, NotServed, Refused, Served, Skipped};
+        use Expected::{NoSecret, NotServed, Rejected, Served, Skipped};
         match attempt.class {
             Class::Unserved => NotServed,
             // Each of these only works once, so the control case makes them separately.
             _ if self.is_open() && attempt.mentions(&["acl/bootstrap", "agent/leave"]) => Skipped,
             // The peer port requires a member certificate, even in an open cluster.
-            _ if attempt.api == Api::Peer => Refused,
+            _ if attempt.api == Api::Peer => Rejected,
             _ if self.is_open() => Served,
             Class::Probe => Served,
             Class::Description | Class::PublicZnode if !self.has_users() => Served,
@@ -88,7 +88,7 @@ impl Way {
             | Class::Administration
             | Class::ConsulRight
             | Class::PublicZnode
-            | Class::Znode => Refused,
+            | Class::Znode => Rejected,
         }
     }
 }

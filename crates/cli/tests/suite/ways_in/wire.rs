@@ -19,7 +19,7 @@ pub(super) type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Error texts that indicate a permission error. Watches and some etcd errors have no other
 /// indication.
-const REFUSALS: [&str; 4] =
+const REJECTIONS: [&str; 4] =
     ["permission denied", "user name is empty", "cluster is closed", "is not executed"];
 
 /// The credentials that a caller presents.
@@ -36,7 +36,7 @@ pub(super) struct Credentials {
 pub(super) enum Outcome {
     Served,
     /// The caller does not have the required permission.
-    Refused,
+    Rejected,
     /// Any other error.
     Failed,
 }
@@ -57,8 +57,8 @@ impl Reply {
     fn new(outcome: Outcome, head: String, body: Vec<u8>) -> Self {
         let mut reply = Self { outcome, head, body };
         // A long response is data, which may happen to contain the text of a permission error.
-        if reply.body.len() < 600 && is_refusal(&reply.text()) {
-            reply.outcome = Outcome::Refused;
+        if reply.body.len() < 600 && is_rejection(&reply.text()) {
+            reply.outcome = Outcome::Rejected;
         } else if reply.text().contains("etcdserver: requested keyspace not found") {
             // A watch reports its error inside a response message.
             reply.outcome = Outcome::Failed;
@@ -69,7 +69,7 @@ impl Reply {
     fn of_http(head: &http::response::Parts, body: Vec<u8>) -> Self {
         let header = |name| head.headers.get(name).map_or("", |it| it.to_str().unwrap());
         let outcome = match (head.status.as_u16(), header("grpc-status")) {
-            (401 | 403, _) | (_, "7" | "16") => Outcome::Refused,
+            (401 | 403, _) | (_, "7" | "16") => Outcome::Rejected,
             (200, "" | "0") if !body.starts_with(br#"{"error""#) => Outcome::Served,
             _ => Outcome::Failed,
         };
@@ -82,9 +82,9 @@ impl Reply {
     }
 }
 
-pub(super) fn is_refusal(text: &str) -> bool {
+pub(super) fn is_rejection(text: &str) -> bool {
     let text = text.to_lowercase();
-    REFUSALS.iter().any(|it| text.contains(it))
+    REJECTIONS.iter().any(|it| text.contains(it))
 }
 
 /// An HTTP/2 call whose headers have been sent.
@@ -193,7 +193,7 @@ impl Visitor {
                 write(&mut stream, &string(connect)).await?;
                 // ZooKeeper rejects a session by closing the connection.
                 if let Err(why) = read_frame(&mut stream).await {
-                    return Ok(Reply::new(Outcome::Refused, why.to_string(), Vec::new()));
+                    return Ok(Reply::new(Outcome::Rejected, why.to_string(), Vec::new()));
                 }
                 stream
             }
@@ -210,7 +210,7 @@ impl Visitor {
         let error = i32::from_be_bytes(frame[at..at + 4].try_into()?);
         let outcome = match error {
             0 => Outcome::Served,
-            NO_AUTH | -124 => Outcome::Refused,
+            NO_AUTH | -124 => Outcome::Rejected,
             _ => Outcome::Failed,
         };
         if matches!(error, 0 | NO_AUTH) && attempt.line != "CLOSE_SESSION" {
@@ -237,15 +237,15 @@ impl Visitor {
             stream.read_exact(&mut [0; Hello::BYTES]).await
         };
         if let Err(why) = greeting.await {
-            return Ok(Reply::new(Outcome::Refused, why.to_string(), Vec::new()));
+            return Ok(Reply::new(Outcome::Rejected, why.to_string(), Vec::new()));
         }
         let mut body = Vec::new();
         if attempt.line == "question" {
             body.resize(stream.read_u32_le().await? as usize, 0);
             stream.read_exact(&mut body).await?;
-            let answer = startup::Answer::decode(&body[..])?;
-            if answer.members.is_empty() && answer.introduction.is_none() {
-                return Ok(Reply::new(Outcome::Refused, String::new(), body));
+            let response = startup::QueryResponse::decode(&body[..])?;
+            if response.members.is_empty() && response.introduction.is_none() {
+                return Ok(Reply::new(Outcome::Rejected, String::new(), body));
             }
         }
         Ok(Reply::new(Outcome::Served, String::new(), body))

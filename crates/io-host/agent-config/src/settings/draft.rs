@@ -61,7 +61,7 @@ impl Draft {
     }
 
     /// Returns true if certificate verification is enabled but no CA file is configured.
-    pub(super) fn lacks_ca_file(&self) -> bool {
+    pub(super) fn is_missing_ca_file(&self) -> bool {
         let tls = &self.tls;
         let verifies_rpc =
             [tls.verify_outgoing, tls.internal_rpc.verify_incoming].contains(&Some(true));

@@ -6,7 +6,7 @@
 
 use treatment::Treatment;
 
-use super::rule::{Rule, Scope, ignore, refuse, warn};
+use super::rule::{Rule, Scope, ignore, reject, warn};
 
 /// How an unsupported setting is handled when none of its rules applies to the current
 /// configuration.
@@ -28,48 +28,48 @@ const USE_FLAGS: &str = "use the equivalent flag, or start the server with `cons
 
 #[rustfmt::skip]
 static REFUSED: &[Rule] = &[
-    refuse("acl.default_policy", "it has no effect while ACLs are disabled", "set `acl.enabled` to true or false")
+    reject("acl.default_policy", "it has no effect while ACLs are disabled", "set `acl.enabled` to true or false")
         .only(Scope::SERVER_WITH_ACLS_UNSET).unless(&["allow"]),
-    refuse("recursors", "the DNS server does not resolve external domains",
+    reject("recursors", "the DNS server does not resolve external domains",
         "configure your resolver to forward only the Consul domain to the agent")
         .only(Scope::DNS),
-    refuse("alt_domain", "the DNS server serves a single domain", "set `domain` instead").only(Scope::DNS),
-    refuse("dns_config.allow_stale", "DNS responses may always be based on stale data",
+    reject("alt_domain", "the DNS server serves a single domain", "set `domain` instead").only(Scope::DNS),
+    reject("dns_config.allow_stale", "DNS responses may always be based on stale data",
         "limit staleness on client agents with `dns_config.max_stale`")
         .only(Scope::DNS).unless(&["true"]),
-    refuse("watches", "the agent does not run watches",
+    reject("watches", "the agent does not run watches",
         "run the `watch` command of the original Consul binary as a separate service"),
-    refuse("retry_join_wan start_join_wan primary_gateways", NO_FEDERATION, ONE_CLUSTER)
+    reject("retry_join_wan start_join_wan primary_gateways", NO_FEDERATION, ONE_CLUSTER)
         .only(Scope::SERVER).unless(&["127.0.0.1", "localhost"]),
-    refuse("primary_datacenter acl_datacenter", NO_FEDERATION, ONE_CLUSTER).only(Scope::SECONDARY),
-    refuse("auto_encrypt.tls auto_config.enabled auto_config.authorization.enabled", NO_ISSUER, OWN_FILES),
-    refuse("tls.defaults.ca_path tls.https.ca_path tls.internal_rpc.ca_path",
+    reject("primary_datacenter acl_datacenter", NO_FEDERATION, ONE_CLUSTER).only(Scope::SECONDARY),
+    reject("auto_encrypt.tls auto_config.enabled auto_config.authorization.enabled", NO_ISSUER, OWN_FILES),
+    reject("tls.defaults.ca_path tls.https.ca_path tls.internal_rpc.ca_path",
         "CA directories are not read", "combine the certificates into a single `ca_file`").only(Scope::NO_CA_FILE),
-    refuse("tls.defaults.tls_min_version tls.https.tls_min_version tls.internal_rpc.tls_min_version",
+    reject("tls.defaults.tls_min_version tls.https.tls_min_version tls.internal_rpc.tls_min_version",
         ONLY_FLAGS, "use `--tls-min-version` instead")
         .only(Scope::EMBEDDED).unless(&["tls10", "tls11", "tls12", "TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2"]),
-    refuse("enable_agent_tls_for_checks", "checks do not use the agent's certificates",
+    reject("enable_agent_tls_for_checks", "checks do not use the agent's certificates",
         "use a script check").only(Scope::HTTPS_FILES),
-    refuse("http_config.block_endpoints http_config.allow_write_http_from",
+    reject("http_config.block_endpoints http_config.allow_write_http_from",
         "the restriction would not be enforced", "restrict access to the API with ACLs or `client_addr`"),
-    refuse("http_config.response_headers", "the API does not add custom response headers",
+    reject("http_config.response_headers", "the API does not add custom response headers",
         "add the headers in a reverse proxy"),
-    refuse("serf_lan_allowed_cidrs", "the restriction would not be enforced, so any address could join",
+    reject("serf_lan_allowed_cidrs", "the restriction would not be enforced, so any address could join",
         "use ACLs, `verify_incoming` or a firewall"),
-    refuse("acl.enable_key_list_policy", "any token that can read keys can also list them",
+    reject("acl.enable_key_list_policy", "any token that can read keys can also list them",
         "remove the setting if that is acceptable")
         .only(Scope::ACL_SERVER),
-    refuse("acl.down_policy", CACHED_RIGHTS, "use `extend-cache`").only(Scope::ACLS).unless(&["extend-cache",
+    reject("acl.down_policy", CACHED_RIGHTS, "use `extend-cache`").only(Scope::ACLS).unless(&["extend-cache",
         "async-cache", "allow"]),
-    refuse("limits.request_limits.mode", "the rate limits would not be enforced",
+    reject("limits.request_limits.mode", "the rate limits would not be enforced",
         "enforce rate limits in a reverse proxy")
         .only(Scope::SERVER).unless(&["disabled", "permissive"]),
-    refuse("audit.enabled", "the Consul Enterprise audit log is not implemented", "use `trimaran server --audit-log`"),
-    refuse("segment segments", "network segments are not implemented",
+    reject("audit.enabled", "the Consul Enterprise audit log is not implemented", "use `trimaran server --audit-log`"),
+    reject("segment segments", "network segments are not implemented",
         "allow all agents to reach the servers on `ports.serf_lan`"),
-    refuse("partition", "admin partitions are not implemented",
+    reject("partition", "admin partitions are not implemented",
         "run a separate cluster for each partition").unless(&["default"]),
-    refuse("cloud acl.msp_disable_bootstrap acl.tokens.managed_service_provider",
+    reject("cloud acl.msp_disable_bootstrap acl.tokens.managed_service_provider",
         "HCP cannot manage this cluster", "configure the certificates and `initial_management` manually"),
 ];
 

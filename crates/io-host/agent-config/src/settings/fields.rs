@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value as Json};
 use treatment::{Notices, Row, Treatment};
 
-use super::rule::{Rule, ignore, refuse};
+use super::rule::{Rule, ignore, reject};
 use crate::config::Config;
 use crate::definition::{Definition, FIELDS};
 
@@ -21,11 +21,11 @@ const TARGETS: [&str; 4] = ["http", "tcp", "grpc", "args"];
 
 #[rustfmt::skip]
 static RULES: &[Rule] = &[
-    refuse("kind proxy connect sidecar_service native socket_path", "the service mesh is not implemented",
+    reject("kind proxy connect sidecar_service native socket_path", "the service mesh is not implemented",
         "configure the service with its own address, port and TLS"),
-    refuse("namespace partition", "namespaces and partitions are not implemented",
+    reject("namespace partition", "namespaces and partitions are not implemented",
         "include the namespace or partition in the name"),
-    refuse("script docker_container_id h2ping udp os_service", "the agent cannot run this type of check",
+    reject("script docker_container_id h2ping udp os_service", "the agent cannot run this type of check",
         "use a script check with `args`"),
     ignore("shell h2ping_use_tls locality", "it only modifies another field that is not supported"),
 ];
@@ -37,15 +37,15 @@ const ONLY_NAMED: Treatment =
 const RENAMED: Treatment = Treatment::Warned {
     why: "this ID is reserved for the servers, so the service is registered as an additional \
          instance with the ID `consul-local`",
-    remedy: "give the service a different `id`",
+    hint: "give the service a different `id`",
 };
 const REPEATED: Treatment = Treatment::Warned {
     why: "as in Consul, this definition replaces an earlier one with the same ID",
-    remedy: "give each definition a unique `id`",
+    hint: "give each definition a unique `id`",
 };
-const FURTHER_TARGET: Treatment = Treatment::Warned {
+const EXTRA_TARGET: Treatment = Treatment::Warned {
     why: "as in Consul, a check can have only one target",
-    remedy: "define a separate check for each target",
+    hint: "define a separate check for each target",
 };
 
 /// Removes unsupported fields from all definitions, and records a notice for each.
@@ -153,7 +153,7 @@ fn exceptions(fields: &Map<String, Json>) -> BTreeMap<&'static str, Treatment> {
         }
     }
     for key in TARGETS.into_iter().filter(has).skip(1) {
-        found.insert(key, FURTHER_TARGET);
+        found.insert(key, EXTRA_TARGET);
     }
     if let Some(Json::String(status)) = fields.get("status")
         && !["", "passing", "warning", "critical"].contains(&status.as_str())
@@ -188,7 +188,7 @@ pub(super) fn rows() -> Vec<Row> {
         Row::new(["service"], ONLY_NAMED).when("if its only field is the name `consul`"),
         Row::new(["service"], RENAMED).when("if it has the ID `consul` and other fields"),
         Row::new(["service", "check"], REPEATED).when("if its ID is already in use"),
-        Row::new(TARGETS, FURTHER_TARGET)
+        Row::new(TARGETS, EXTRA_TARGET)
             .when("in a check that also has a field earlier in this list"),
     ];
     rows.extend(RULES.iter().map(|it| it.row().when(WITHIN)));

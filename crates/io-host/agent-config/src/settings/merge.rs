@@ -129,8 +129,8 @@ impl Merger {
         let mut noted = BTreeSet::new();
         for Assignment { key, input } in &assignments {
             match exception(key, input, &draft) {
-                Some(Treatment::Refused { why, remedy }) => {
-                    self.report(input.problem(&format!("is not supported: {why}; try: {remedy}")));
+                Some(Treatment::Rejected { why, hint }) => {
+                    self.report(input.problem(&format!("is not supported: {why}; try: {hint}")));
                 }
                 Some(treatment) if noted.insert(key) => draft.notices.add(input.name, treatment),
                 _ => {}

@@ -68,7 +68,7 @@ impl Scope {
     };
     pub(super) const NO_CA_FILE: Self = Self {
         text: "if certificates are verified without `ca_file`",
-        holds: Draft::lacks_ca_file,
+        holds: Draft::is_missing_ca_file,
     };
     pub(super) const SECONDARY: Self =
         Self { text: "if ACLs are in another datacenter", holds: Draft::has_remote_acls };
@@ -78,19 +78,19 @@ pub(super) const fn ignore(keys: &'static str, why: &'static str) -> Rule {
     Rule { keys, treatment: Treatment::Ignored(why), scope: Scope::ALL, harmless: Harmless::None }
 }
 
-pub(super) const fn warn(keys: &'static str, why: &'static str, remedy: &'static str) -> Rule {
+pub(super) const fn warn(keys: &'static str, why: &'static str, hint: &'static str) -> Rule {
     Rule {
         keys,
-        treatment: Treatment::Warned { why, remedy },
+        treatment: Treatment::Warned { why, hint },
         scope: Scope::ALL,
         harmless: Harmless::Off,
     }
 }
 
-pub(super) const fn refuse(keys: &'static str, why: &'static str, remedy: &'static str) -> Rule {
+pub(super) const fn reject(keys: &'static str, why: &'static str, hint: &'static str) -> Rule {
     Rule {
         keys,
-        treatment: Treatment::Refused { why, remedy },
+        treatment: Treatment::Rejected { why, hint },
         scope: Scope::ALL,
         harmless: Harmless::Off,
     }

@@ -129,7 +129,7 @@ fn a_server_may_join_itself_over_the_wan() {
 
 #[test]
 fn an_unsupported_setting_is_accepted_if_its_value_is_harmless() {
-    for (setting, harmless, refused) in [
+    for (setting, harmless, rejected) in [
         ("recursors = @", "[]", "[\"1.1.1.1\"]"),
         ("retry_join_wan = @", "[]", "[\"a\"] server = true"),
         ("watches = @", "[]", "[{ type = \"nodes\" }]"),
@@ -138,7 +138,7 @@ fn an_unsupported_setting_is_accepted_if_its_value_is_harmless() {
         ("http_config { block_endpoints = @ }", "[]", "[\"/v1/kv\"]"),
     ] {
         assert_eq!(hcl(&setting.replace('@', harmless)), Ok(Config::default()));
-        assert!(hcl(&setting.replace('@', refused)).unwrap_err().contains("is not supported: "));
+        assert!(hcl(&setting.replace('@', rejected)).unwrap_err().contains("is not supported: "));
     }
     assert_eq!(hcl("audit { enabled = true enabled = false }").err(), None);
 }

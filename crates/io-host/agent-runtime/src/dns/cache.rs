@@ -24,7 +24,7 @@ const LARGE_AGE: Duration = Duration::from_secs(1);
 const FAILURE_AGE: Duration = Duration::from_millis(250);
 /// How long a query waits for a read before it falls back to a stale result, and the timeout of the
 /// read itself.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 const READ_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The limits on cached lookups, on their total number of rows, and on concurrent reads.
 const SLOTS_MAX: usize = 8192;
@@ -71,7 +71,7 @@ struct Slot {
 
 #[derive(Clone, Default, Debug)]
 struct Known {
-    good: Option<Good>,
+    good: Option<CachedResult>,
     /// The completion time and error of the last read, if it failed.
     failure: Option<(Instant, LookupError)>,
     /// Whether the read in flight is overdue.
@@ -80,7 +80,7 @@ struct Known {
 
 /// The last successful result.
 #[derive(Clone, Debug)]
-struct Good {
+struct CachedResult {
     found: Found,
     rows: usize,
     /// The start times of the last read that revalidated the result, and of the last read that
@@ -156,8 +156,8 @@ impl Cache {
             return Ok(stale);
         }
         let mut refresh = Box::pin(refresh);
-        let patience = if is_unreachable { Duration::ZERO } else { PATIENCE };
-        timeout(patience, &mut refresh).await.unwrap_or_else(|_| {
+        let max_wait = if is_unreachable { Duration::ZERO } else { TIMEOUT };
+        timeout(max_wait, &mut refresh).await.unwrap_or_else(|_| {
             slot.known.lock().is_late = true;
             self.is_failing.store(true, Relaxed);
             task::spawn(refresh);
@@ -230,8 +230,8 @@ impl Cache {
         &self,
         from: IpAddr,
         lookup: &Lookup,
-        last: Option<&Good>,
-    ) -> Result<Good, LookupError> {
+        last: Option<&CachedResult>,
+    ) -> Result<CachedResult, LookupError> {
         let _turn = self.reads.acquire().await;
         let now = Instant::now();
         let mut read = lookup.read();
@@ -239,7 +239,7 @@ impl Cache {
         let mut unchanged = None;
         if let (
             Read::InstancesUnless(_, known),
-            Some(good @ Good { found: Found::Rows(rows), .. }),
+            Some(good @ CachedResult { found: Found::Rows(rows), .. }),
         ) = (&mut read, last)
         {
             *known = rows.index;
@@ -250,9 +250,9 @@ impl Cache {
         let found = lookup.found(result)?;
         Ok(match (&found, unchanged) {
             (Found::Rows(new), Some((index, good))) if new.index == index => {
-                Good { confirmed: now, ..good.clone() }
+                CachedResult { confirmed: now, ..good.clone() }
             }
-            _ => Good { found, rows, confirmed: now, fetched: now },
+            _ => CachedResult { found, rows, confirmed: now, fetched: now },
         })
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for answering a query. Clients typically wait five seconds.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the maximum number of rows for an answer that is built inline. Larger answers are built
 /// on a low-priority thread, because the socket threads also handle heartbeats between nodes. The
@@ -74,7 +74,7 @@ impl Resolver {
         let outcome = match Resolution::begin(packet, transport, &self.settings) {
             Ok(resolution) => {
                 let answer = self.answer(&resolution, &query, from, transport);
-                let answer = timeout(ANSWER_TIMEOUT, answer).await.ok().flatten();
+                let answer = timeout(RESPONSE_TIMEOUT, answer).await.ok().flatten();
                 answer.unwrap_or_else(|| resolution.respond(&Findings::new(0), wall_ms()))
             }
             Err(outcome) => outcome,
@@ -105,7 +105,7 @@ impl Resolver {
         let mut findings = Findings::new(random());
         loop {
             let next = match findings.rows() > inline_rows_max(transport) {
-                true => self.step_elsewhere(query.into(), findings.clone(), transport).await?,
+                true => self.step_on_worker(query.into(), findings.clone(), transport).await?,
                 false => step(resolution, &findings),
             };
             match next {
@@ -118,7 +118,7 @@ impl Resolver {
         }
     }
 
-    async fn step_elsewhere(
+    async fn step_on_worker(
         &self,
         mut query: Vec<u8>,
         findings: Findings,

@@ -35,10 +35,10 @@ const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 pub fn serve(socket: UdpSocket, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
     // Boxed so that the future is compiled and optimized in this crate rather than in the crate
     // that polls it.
-    Box::pin(answer_queries(DatagramSocket::new(socket), resolver))
+    Box::pin(respond_to_queries(DatagramSocket::new(socket), resolver))
 }
 
-async fn answer_queries(socket: DatagramSocket, resolver: Arc<Resolver>) {
+async fn respond_to_queries(socket: DatagramSocket, resolver: Arc<Resolver>) {
     let resolver = &*resolver;
     let metrics = &resolver.metrics;
     let respond = |mut query: Received| async move {

@@ -139,14 +139,14 @@ impl<'a> Attempt<'a> {
     /// Filters out the addresses that the check may not reach. Returns an error with the reason if
     /// none are left.
     fn allowed(&self, mut addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
-        let refusal = |address: &SocketAddr| {
+        let rejection = |address: &SocketAddr| {
             let kind = forbidden_kind(address.ip()).filter(|_| self.probe.is_remote)?;
             let rule = "a check registered from another host may not reach";
             Some(format!("{rule} {}, which is {kind} address", address.ip()))
         };
-        let first_refusal = addresses.iter().find_map(refusal);
-        addresses.retain(|it| refusal(it).is_none());
-        first_refusal.filter(|_| addresses.is_empty()).map_or(Ok(addresses), Err)
+        let first_rejection = addresses.iter().find_map(rejection);
+        addresses.retain(|it| rejection(it).is_none());
+        first_rejection.filter(|_| addresses.is_empty()).map_or(Ok(addresses), Err)
     }
 }
 

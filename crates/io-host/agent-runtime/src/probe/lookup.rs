@@ -16,7 +16,7 @@ const THREADS_MAX: usize = 128;
 const THREADS_PER_OWNER_MAX: usize = 16;
 
 /// A channel that receives the result of a lookup when it completes.
-type Answer = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
+type LookupResult = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
 
 /// The system resolver, with limits on concurrency.
 pub(super) struct Resolver {
@@ -25,7 +25,7 @@ pub(super) struct Resolver {
     shares: Mutex<HashMap<u64, Weak<Semaphore>>>,
     /// The lookups in progress. All attempts for a name share one lookup, so a name that hangs
     /// occupies only one thread.
-    running: Arc<Mutex<HashMap<String, Answer>>>,
+    running: Arc<Mutex<HashMap<String, LookupResult>>>,
     /// The lookup function. Tests replace it with one that hangs.
     look_up: fn(&str) -> io::Result<Vec<SocketAddr>>,
 }
@@ -45,8 +45,8 @@ impl Resolver {
     /// Returns the addresses of `name`, with port 0. The caller must enforce a timeout.
     pub(super) async fn resolve(&self, name: &str, owner: u64) -> Fallible<Vec<SocketAddr>> {
         let running = self.running.lock().get(name).cloned();
-        let mut answer = match running {
-            Some(answer) => answer,
+        let mut response = match running {
+            Some(response) => response,
             None => {
                 // Acquire the owner's permit first, so that no owner has more than its share of
                 // lookups waiting for a thread.
@@ -55,7 +55,7 @@ impl Resolver {
                 self.start(name, [share, thread])?
             }
         };
-        let result = answer.wait_for(Option::is_some).await?.clone();
+        let result = response.wait_for(Option::is_some).await?.clone();
         Ok(result.transpose()?.unwrap_or_default())
     }
 
@@ -70,12 +70,12 @@ impl Resolver {
     }
 
     /// Starts a lookup, unless another attempt has started one in the meantime.
-    fn start(&self, name: &str, permits: [OwnedSemaphorePermit; 2]) -> io::Result<Answer> {
+    fn start(&self, name: &str, permits: [OwnedSemaphorePermit; 2]) -> io::Result<LookupResult> {
         let mut running = self.running.lock();
-        if let Some(answer) = running.get(name) {
-            return Ok(answer.clone());
+        if let Some(response) = running.get(name) {
+            return Ok(response.clone());
         }
-        let (sender, answer) = watch::channel(None);
+        let (sender, response) = watch::channel(None);
         let look_up = self.look_up;
         let all = Arc::clone(&self.running);
         let key = name.to_owned();
@@ -85,8 +85,8 @@ impl Resolver {
             drop(permits);
             sender.send_replace(Some(result));
         })?;
-        running.insert(name.to_owned(), answer.clone());
-        Ok(answer)
+        running.insert(name.to_owned(), response.clone());
+        Ok(response)
     }
 }
 

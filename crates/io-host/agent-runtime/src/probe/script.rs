@@ -49,7 +49,7 @@ async fn execute(probe: &Probe, program: &str, args: &[String]) -> Fallible<Repo
     let limit = Duration::from_millis(probe.timeout_ms);
     let exit = tokio::select! {
         exit = timeout(limit, group.wait()) => exit.ok().transpose()?,
-        why = output.read_on() => return Err(why.into()),
+        why = output.read_forever() => return Err(why.into()),
     };
     drop(group);
     let tail = output.finish();
@@ -125,7 +125,7 @@ struct Output {
 impl Output {
     /// Reads until the future is dropped or a read fails. EOF on the pipe does not mean that the
     /// script has exited.
-    async fn read_on(&mut self) -> io::Error {
+    async fn read_forever(&mut self) -> io::Error {
         loop {
             match self.receiver.read(&mut self.buffer).await {
                 Ok(0) => std::future::pending().await,

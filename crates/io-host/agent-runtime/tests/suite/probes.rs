@@ -112,7 +112,7 @@ async fn web_server() -> SocketAddr {
 
 /// Returns a probe for a server that sends `start`, and then repeats `rest` forever unless it is
 /// empty.
-async fn answered(start: impl Into<Bytes>, rest: &'static [u8]) -> Probe {
+async fn responded(start: impl Into<Bytes>, rest: &'static [u8]) -> Probe {
     let start = start.into();
     let serve = move |stream| {
         let start = start.clone();
@@ -192,20 +192,20 @@ async fn only_the_status_code_determines_the_result() {
         ("SSH-2.0\r\n", Critical, "invalid HTTP version"),
         ("", Critical, "connection closed"),
     ] {
-        expect(answered(response, b"").await, status, text).await;
+        expect(responded(response, b"").await, status, text).await;
     }
-    expect(answered(gzipped_response(b"hi"), b"").await, Passing, "Output: hi").await;
+    expect(responded(gzipped_response(b"hi"), b"").await, Passing, "Output: hi").await;
 }
 
 #[tokio::test]
 async fn endless_responses_are_not_read_to_their_end() {
     let unlimited = |probe| Probe { timeout_ms: u64::MAX, ..probe };
     let filler = &[b'x'; 4096];
-    expect(unlimited(answered("HTTP/1.1 200 OK\r\n\r\n", filler).await), Passing, "xxx").await;
-    expect(unlimited(answered("HTTP/1.1 200 OK\r\nA: ", filler).await), Critical, "large").await;
+    expect(unlimited(responded("HTTP/1.1 200 OK\r\n\r\n", filler).await), Passing, "xxx").await;
+    expect(unlimited(responded("HTTP/1.1 200 OK\r\nA: ", filler).await), Critical, "large").await;
     let bomb = gzipped_response(&[vec![b'x'; 2 << 20], b"end".to_vec()].concat());
-    assert!(expect(answered(bomb, b"").await, Passing, "xxx").await.ends_with('x'));
-    let hints = answered("", b"HTTP/1.1 103 Hints\r\n\r\n").await;
+    assert!(expect(responded(bomb, b"").await, Passing, "xxx").await.ends_with('x'));
+    let hints = responded("", b"HTTP/1.1 103 Hints\r\n\r\n").await;
     expect(Probe { timeout_ms: 100, ..hints }, Critical, "").await;
 }
 
@@ -221,8 +221,8 @@ async fn an_early_endless_response_passes() {
 
 #[tokio::test]
 async fn an_unresponsive_target_is_critical_after_the_timeout() {
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = silent.local_addr().unwrap().to_string();
+    let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = unresponsive.local_addr().unwrap().to_string();
     for probe in [get(&format!("http://{address}")), grpc(&address, false), tcp(&address, true)] {
         let probe = Probe { timeout_ms: 50, skips_verification: true, ..probe };
         expect(probe, Critical, "no response within 50ms").await;
@@ -286,7 +286,7 @@ async fn errors_show_their_cause_and_no_secret() {
 
 #[tokio::test]
 async fn output_keeps_its_tail_and_is_truncated_at_a_character_boundary() {
-    let http = answered(format!("HTTP/1.1 200 é€\r\n\r\n{}!", "€".repeat(99)), b"").await;
+    let http = responded(format!("HTTP/1.1 200 é€\r\n\r\n{}!", "€".repeat(99)), b"").await;
     for output_bytes_max in 1..80 {
         let output = expect(Probe { output_bytes_max, ..http.clone() }, Passing, "H").await;
         assert!(!output.contains('\u{fffd}'), "{output}");

@@ -62,7 +62,7 @@ impl Survey {
         let health = &facts.health;
         let exposure = health.exposure();
         let doctor = checks::cluster(&facts);
-        let finding = |(check, Finding { severity, problem, impact, remedy }): &(&str, Finding)| json!({ "severity": severity.word(), "check": check, "problem": problem, "impact": impact, "remedy": remedy });
+        let finding = |(check, Finding { severity, problem, impact, hint }): &(&str, Finding)| json!({ "severity": severity.word(), "check": check, "problem": problem, "impact": impact, "remedy": hint });
         let samples =
             self.reports.iter().map(|(id, (_, it))| (self.ahead_ms(*id) / 1000, &it.samples[..]));
         let view = json!({
@@ -91,9 +91,9 @@ impl Survey {
         let mut metrics = BTreeMap::new();
         let mut hashes = BTreeMap::new();
         for (id, (arrived_ms, report)) in &self.reports {
-            let asked = self.at_ms as f64 / 1000.0;
-            let answered = *arrived_ms as f64 / 1000.0;
-            metrics.insert(*id, MemberMetrics::read(&report.metrics, asked, answered));
+            let requested = self.at_ms as f64 / 1000.0;
+            let responded = *arrived_ms as f64 / 1000.0;
+            metrics.insert(*id, MemberMetrics::read(&report.metrics, requested, responded));
             let is_holder = self.members.iter().any(|it| it.id == *id && !it.is_standby);
             hashes.extend(report.hash.filter(|_| is_holder).map(|hash| (*id, hash)));
         }
@@ -175,11 +175,11 @@ mod tests {
         }];
         report.keyspaces.metadata =
             Some(Held { group: METADATA, ..report.keyspaces.held[0].clone() });
-        for (answering, sentence) in [
+        for (responding, sentence) in [
             (3, "healthy: can tolerate 1 member failure"),
             (2, "degraded: fault tolerance is unknown"),
         ] {
-            let reports = (1..=answering).map(|id| (id, (0, report.clone()))).collect();
+            let reports = (1..=responding).map(|id| (id, (0, report.clone()))).collect();
             let survey = Survey {
                 me: 1,
                 members: (1..=3).map(member).collect(),

@@ -50,7 +50,7 @@ pub fn store(data_dir: &Path, record: &StartRecord) -> io::Result<()> {
 
 /// Quarantines a stopped node's `member` directory by moving it to `directory`. The agent's files
 /// are left in place.
-pub fn set_aside(data_dir: &Path, directory: &Path) -> io::Result<()> {
+pub fn quarantine(data_dir: &Path, directory: &Path) -> io::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }

@@ -19,8 +19,8 @@ pub(super) fn read_markers(
     let marker = fs::read_to_string(files.join(BOOTSTRAPPED_FILE));
     let state = match (marker, record.as_ref().map(|it| &it.state)) {
         (Ok(caller), _) if !caller.is_empty() => StartState::Disputed(caller),
-        (Ok(_), None) => StartState::Founding,
-        (Err(_), Some(StartState::Founded | StartState::Disputed(_))) => StartState::Member,
+        (Ok(_), None) => StartState::Bootstrapping,
+        (Err(_), Some(StartState::Bootstrapped | StartState::Disputed(_))) => StartState::Member,
         _ => return record,
     };
     let mut record = record.unwrap_or_default();
@@ -35,11 +35,11 @@ pub(super) fn read_markers(
 pub(super) fn write_markers(files: &Path, state: &StartState) -> io::Result<()> {
     let marker = files.join(BOOTSTRAPPED_FILE);
     match state {
-        StartState::Founding | StartState::Founded if !marker.exists() => {
+        StartState::Bootstrapping | StartState::Bootstrapped if !marker.exists() => {
             replace(files, BOOTSTRAPPED_FILE, &[])
         }
         StartState::Disputed(caller) => replace(files, BOOTSTRAPPED_FILE, caller.as_bytes()),
-        StartState::Refused(why) => {
+        StartState::Rejected(why) => {
             replace(files, DIVERGED_FILE, format!("its directory is a copy: {why}").as_bytes())
         }
         StartState::Member if marker.exists() => fs::remove_file(marker),

@@ -15,7 +15,7 @@ struct Wording {
     one: &'static str,
     several: &'static str,
     impact: &'static str,
-    remedy: &'static str,
+    hint: &'static str,
 }
 
 const FAILED: Wording = Wording {
@@ -24,7 +24,7 @@ const FAILED: Wording = Wording {
     several: "hosts have failed",
     impact: "when an agent stops sending heartbeats, its services become critical and its sessions \
          are invalidated; the host is deleted after three days",
-    remedy: "start the agent and check that it can reach a server's client port; if the host is \
+    hint: "start the agent and check that it can reach a server's client port; if the host is \
          permanently gone, run: consul force-leave NAME",
 };
 
@@ -33,7 +33,7 @@ const AGENTLESS: Wording = Wording {
     one: "node passes serfHealth without an agent",
     several: "nodes pass serfHealth without an agent",
     impact: "without an agent, a node's services and sessions stay healthy even after its host fails",
-    remedy: "start `trimaran agent --name NAME` on the host; if the host is gone, remove the node \
+    hint: "start `trimaran agent --name NAME` on the host; if the host is gone, remove the node \
          with PUT /v1/catalog/deregister",
 };
 
@@ -42,7 +42,7 @@ const SESSIONS: Wording = Wording {
     one: "session has neither a TTL nor serfHealth",
     several: "sessions have neither a TTL nor serfHealth",
     impact: "these sessions keep their locks even after their host fails",
-    remedy: "set a TTL in the client that creates the session; if the client is gone, run: curl -X \
+    hint: "set a TTL in the client that creates the session; if the client is gone, run: curl -X \
          PUT $CONSUL_HTTP_ADDR/v1/session/destroy/ID",
 };
 
@@ -52,7 +52,7 @@ const TOKENLESS: Wording = Wording {
     several: "agents have no token",
     impact: "if the default policy is changed to deny, heartbeats without a token will be rejected, \
          which removes the agent's services from DNS and invalidates its sessions",
-    remedy: "before switching to deny, run `consul acl token create -node-identity NAME:DATACENTER` \
+    hint: "before switching to deny, run `consul acl token create -node-identity NAME:DATACENTER` \
          and set acl.tokens.agent on the host to the new token",
 };
 
@@ -110,7 +110,7 @@ fn found(cluster: &ClusterFacts, listing: &Listing, wording: &Wording) -> Found 
     let count = names.len();
     let problem = if count == 1 { wording.one } else { wording.several };
     let problem = format!("{least}{count} {problem} ({})", listed(names));
-    Some(vec![wording.severity.finding(problem, wording.impact, wording.remedy)])
+    Some(vec![wording.severity.finding(problem, wording.impact, wording.hint)])
 }
 
 /// Formats a list of names. The names come from other hosts, so escape them to prevent terminal

@@ -178,7 +178,7 @@ pub(super) mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
-            liveness: Liveness::Silent,
+            liveness: Liveness::Unresponsive,
         };
         (1..=count).map(node).collect()
     }
@@ -256,7 +256,7 @@ pub(super) mod tests {
             member: Member { peer_urls: vec![url.into()], ..Member::default() },
             status: None,
             misrouted_url: None,
-            liveness: Liveness::Silent,
+            liveness: Liveness::Unresponsive,
         };
         for (url, expected) in [
             ("http://10.0.0.1:2380", "10.0.0.1"),

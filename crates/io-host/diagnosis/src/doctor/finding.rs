@@ -23,7 +23,7 @@ pub struct Finding {
     /// The impact on the cluster.
     pub impact: String,
     /// The suggested fix, as a command where possible.
-    pub remedy: String,
+    pub hint: String,
 }
 
 /// The findings of a check, or `None` if there was not enough data to run it.
@@ -35,13 +35,13 @@ impl Severity {
         self,
         problem: impl Into<String>,
         impact: impl Into<String>,
-        remedy: impl Into<String>,
+        hint: impl Into<String>,
     ) -> Finding {
         Finding {
             severity: self,
             problem: problem.into(),
             impact: impact.into(),
-            remedy: remedy.into(),
+            hint: hint.into(),
         }
     }
 

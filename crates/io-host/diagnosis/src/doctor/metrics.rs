@@ -53,18 +53,18 @@ pub struct Clock {
     /// The offset, which is positive if the member's clock is ahead.
     pub ahead: f64,
     /// The measurement uncertainty, which is half the round-trip time.
-    pub unsure: f64,
+    pub uncertainty: f64,
 }
 
 impl MemberMetrics {
-    /// Parses a metrics page. `asked` and `answered` are the request and response times, in seconds
+    /// Parses a metrics page. `requested` and `responded` are the request and response times, in seconds
     /// since the Unix epoch.
-    pub fn read(page: &str, asked: f64, answered: f64) -> Self {
+    pub fn read(page: &str, requested: f64, responded: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");
         let clock = now.map(|time| Clock {
-            ahead: time - (asked + answered) / 2.0,
-            unsure: (answered - asked).abs() / 2.0,
+            ahead: time - (requested + responded) / 2.0,
+            uncertainty: (responded - requested).abs() / 2.0,
         });
         Self {
             version: quoted(page, "trimaran_version{version="),
@@ -164,7 +164,7 @@ trimaran_disk_bytes 9
     fn member_metrics_are_parsed_from_the_metrics_page() {
         let read = MemberMetrics::read(PAGE, 1000.0, 1001.0);
         assert_eq!(read.version.as_deref(), Some("0.1.0"));
-        assert_eq!(read.clock, Some(Clock { ahead: 3.0, unsure: 0.5 }));
+        assert_eq!(read.clock, Some(Clock { ahead: 3.0, uncertainty: 0.5 }));
         assert_eq!(read.age, Some(3.0));
         assert_eq!(read.syncs, [(0.001, 9.0), (f64::INFINITY, 12.0)]);
         assert_eq!((read.history, read.history_kept), (Some(12.0), Some(3600.0)));

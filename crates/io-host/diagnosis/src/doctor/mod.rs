@@ -2,8 +2,8 @@
 //! the rest of this crate.
 
 pub mod checks;
+pub mod command_line;
 mod discovery;
 pub mod facts;
 pub mod finding;
 pub mod metrics;
-pub mod start_line;

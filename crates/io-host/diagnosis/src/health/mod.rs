@@ -23,12 +23,12 @@ use proto::trimaranpb::Held;
 use std::collections::BTreeMap;
 
 /// The suggested fix when members of two different clusters are mixed together.
-pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the cluster you want to discard \
+pub const SPLIT_HINT: &str = "save a snapshot of each cluster, stop the members of the cluster you want to discard \
      (after `recover quorum`, this is the old cluster), and remove their addresses from all \
      clients";
 
 /// The suggested fix when the member list came from a member that has stopped serving.
-pub const INCOMPLETE_REMEDY: &str = "run the command again with --endpoints set to another member";
+pub const INCOMPLETE_HINT: &str = "run the command again with --endpoints set to another member";
 
 /// The health of a cluster.
 pub struct ClusterHealth {
@@ -111,7 +111,7 @@ impl CutOff {
     }
 
     /// Returns instructions for finding out whether the other members are down or partitioned away.
-    pub fn remedy(&self) -> String {
+    pub fn hint(&self) -> String {
         format!(
             "run `trimaran status` on the machines of {}; start any members that are stopped, \
              and check the network to those that are running",
@@ -154,7 +154,7 @@ impl ClusterHealth {
             lost_zones(&nodes).map(|zone| format!("all members in zone {zone} are unreachable")),
         );
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
-        problems.extend(left_behind(&nodes, cluster_status.as_ref()));
+        problems.extend(lagging_members(&nodes, cluster_status.as_ref()));
         problems.extend(errors(&nodes));
         let is_stale = cluster_status.as_ref().is_none_or(|it| it.is_stale);
         if cluster_status.is_none() {
@@ -177,11 +177,11 @@ impl ClusterHealth {
             HealthState::Degraded
         };
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
-        let move_remedy = nodes.iter().find_map(|it| it.awaited_move()?.remedy);
-        let hint = match (locked, move_remedy, &cut_off) {
-            (_, Some(remedy), _) => Some(remedy.to_owned()),
-            (_, _, Some(cut_off)) => Some(cut_off.remedy()),
-            (Some(locked), ..) if state == HealthState::Degraded => Some(locked.remedy),
+        let move_hint = nodes.iter().find_map(|it| it.awaited_move()?.hint);
+        let hint = match (locked, move_hint, &cut_off) {
+            (_, Some(hint), _) => Some(hint.to_owned()),
+            (_, _, Some(cut_off)) => Some(cut_off.hint()),
+            (Some(locked), ..) if state == HealthState::Degraded => Some(locked.hint),
             _ => hint(state, &nodes, cluster_status.as_ref().map_or(&[], |it| &it.drained)),
         };
         Self {
@@ -209,7 +209,7 @@ impl ClusterHealth {
         let clusters = clusters::addresses_by_cluster(responders);
         if clusters.len() > 1 {
             self.state = HealthState::Split;
-            self.hint = Some(SPLIT_REMEDY.into());
+            self.hint = Some(SPLIT_HINT.into());
             self.clusters = clusters;
             self.problems.insert(0, self.split().unwrap_or_default());
         }
@@ -223,7 +223,7 @@ impl ClusterHealth {
         self.stale_source = source.map(NodeHealth::name);
         if let Some(problem) = self.incomplete_view() {
             self.problems.insert(0, problem);
-            self.hint = Some(INCOMPLETE_REMEDY.into());
+            self.hint = Some(INCOMPLETE_HINT.into());
         }
         self
     }
@@ -259,11 +259,11 @@ impl ClusterHealth {
         let groups = || [METADATA, DEFAULT].into_iter().filter_map(|group| status.of(group));
         let awaits = |node: &&NodeHealth| {
             let id = node.member.id;
-            let lacks_vote = |held: &Held| {
+            let is_missing_vote = |held: &Held| {
                 !held.voters.is_empty() && !held.voters.contains(&id)
                     || held.joint.iter().any(|it| !it.members.contains(&id))
             };
-            !status.has_its_votes(id) || node.votes() && groups().any(lacks_vote)
+            !status.is_fully_joined(id) || node.votes() && groups().any(is_missing_vote)
         };
         let mut removed = std::collections::BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
         removed.retain(|id| self.nodes.iter().all(|node| node.member.id != **id));
@@ -293,13 +293,13 @@ impl ClusterHealth {
 /// Returns the first fix that the operator should try. The hint never risks data loss, since only
 /// the operator can know whether a failure is permanent and justifies an unsafe recovery.
 fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<String> {
-    let silent =
+    let unresponsive =
         |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url() && !node.may_run();
-    let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
-    let names: Vec<String> = silent.iter().map(|node| node.name()).collect();
+    let unresponsive: Vec<&NodeHealth> = nodes.iter().filter(unresponsive).collect();
+    let names: Vec<String> = unresponsive.iter().map(|node| node.name()).collect();
     let access_hint = nodes.iter().find_map(NodeHealth::access_hint);
     let has_damaged_log = nodes.iter().any(|it| it.reports(MemberCondition::LogDamaged));
-    Some(match (state, silent.as_slice()) {
+    Some(match (state, unresponsive.as_slice()) {
         (HealthState::Healthy, _) => {
             let node = nodes.iter().find(|it| it.member.is_offline)?;
             format!(
@@ -341,7 +341,7 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
 
 /// Describes the members that responded but have lost contact with the leader or are lagging behind
 /// it.
-fn left_behind(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Vec<String> {
+fn lagging_members(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Vec<String> {
     let leader = leader(nodes).and_then(|id| nodes.iter().find(|it| it.member.id == id));
     let mut problems = Vec::new();
     for node in nodes {
@@ -365,11 +365,11 @@ fn left_behind(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> 
 
 /// Returns the zones in which all members are unresponsive.
 fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
-    let mut answers: BTreeMap<&str, bool> = BTreeMap::new();
+    let mut responses: BTreeMap<&str, bool> = BTreeMap::new();
     for node in nodes.iter().filter(|node| !node.member.zone.is_empty()) {
-        *answers.entry(&node.member.zone).or_default() |= node.status.is_some() || node.may_run();
+        *responses.entry(&node.member.zone).or_default() |= node.status.is_some() || node.may_run();
     }
-    answers.into_iter().filter(|(_, answers)| !answers).map(|(zone, _)| zone)
+    responses.into_iter().filter(|(_, responses)| !responses).map(|(zone, _)| zone)
 }
 
 /// Returns the errors reported by members. Identical errors are merged, as in `n1, n2: …`.
@@ -412,7 +412,7 @@ mod tests {
             },
             status: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
             misrouted_url: None,
-            liveness: Liveness::Silent,
+            liveness: Liveness::Unresponsive,
         };
         (1..=count).map(node).collect()
     }
@@ -424,7 +424,7 @@ mod tests {
             let held = Held { group: DEFAULT, leader: 1, voters: voters.into(), ..Held::default() };
             status.add(vec![held], Some(1));
             for id in 1..=3 {
-                assert!(!status.has_its_votes(id), "the member has not reported yet");
+                assert!(!status.is_fully_joined(id), "the member has not reported yet");
                 let joining = joining.contains(&id);
                 status.add_report(id, KeyspacesResponse { joining, ..Default::default() });
             }

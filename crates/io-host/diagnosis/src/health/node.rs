@@ -55,29 +55,33 @@ impl NodeHealth {
 
     /// Like [`Self::silence`], but returns a full sentence that includes the member's name.
     pub fn trouble(&self) -> Option<String> {
-        let silent = format!("{} {}", self.name(), self.silence()?);
+        let unresponsive = format!("{} {}", self.name(), self.silence()?);
         Some(match &self.misrouted_url {
-            Some(url) => format!("{silent}: from this machine, {url} points to another member"),
-            None if !self.may_run() => silent,
-            None if self.liveness == Liveness::Heard => {
-                format!("{silent}, but other members can reach it")
+            Some(url) => {
+                format!("{unresponsive}: from this machine, {url} points to another member")
             }
-            None => format!("{silent}, so its state is unknown"),
+            None if !self.may_run() => unresponsive,
+            None if self.liveness == Liveness::Heard => {
+                format!("{unresponsive}, but other members can reach it")
+            }
+            None => format!("{unresponsive}, so its state is unknown"),
         })
     }
 
     /// Returns true if the member did not respond but may still be running, i.e. it has started at
     /// least once and the other members are not known to have lost contact with it.
     pub fn may_run(&self) -> bool {
-        self.status.is_none() && self.liveness != Liveness::Silent && !self.member.name.is_empty()
+        self.status.is_none()
+            && self.liveness != Liveness::Unresponsive
+            && !self.member.name.is_empty()
     }
 
     /// Returns a suggested fix if the problem may be the connection from the caller to this member.
     pub fn access_hint(&self) -> Option<String> {
         let name = self.name();
         if self.misrouted_url.is_some() {
-            let remedy = "with --advertise-client-urls that are reachable from every machine";
-            return Some(format!("start {name} {remedy}"));
+            let hint = "with --advertise-client-urls that are reachable from every machine";
+            return Some(format!("start {name} {hint}"));
         }
         if self.may_run()
             && self.member.client_urls.first().is_some_and(|it| is_loopback(it))
@@ -88,8 +92,8 @@ impl NodeHealth {
                  that other machines cannot reach"
             ));
         }
-        let remedy = "or add a reachable address for it to --endpoints";
-        self.may_run().then(|| format!("check the network from this machine to {name}, {remedy}"))
+        let hint = "or add a reachable address for it to --endpoints";
+        self.may_run().then(|| format!("check the network from this machine to {name}, {hint}"))
     }
 
     /// Returns true if the member has stopped serving because its committed writes conflict with
@@ -110,7 +114,7 @@ impl NodeHealth {
         all.filter(move |text| {
             let is_symptom = matches!(
                 StatusError::read(text).condition,
-                MemberCondition::NoLeader | MemberCondition::RefusesOwnCertificate
+                MemberCondition::NoLeader | MemberCondition::RejectsOwnCertificate
             );
             !(is_moving && is_symptom)
         })

@@ -27,7 +27,7 @@ pub fn unsettled_shard(status: &ClusterStatus, keyspace: &Keyspace) -> Option<us
 }
 
 /// Returns true if a recovery would abandon this member without having received a report from it.
-pub fn is_unheard_holder(status: &ClusterStatus, keyspace: &Keyspace, member: &Member) -> bool {
+pub fn is_unreported_holder(status: &ClusterStatus, keyspace: &Keyspace, member: &Member) -> bool {
     let mut lost = keyspace.shards.iter().filter_map(|it| status.lost_holders(it));
     !status.has_reported(member.id) && lost.any(|holders| holders.contains(&member.id))
 }

@@ -123,7 +123,7 @@ impl Embedded {
             ("verify_incoming", tls.https.verify_incoming, !has_https || is_secure && verifies),
             ("verify_server_hostname", tls.verify_server_hostname, has_peer_names),
         ];
-        match rules.into_iter().find(|(_, asked, holds)| *asked == Some(true) && !holds) {
+        match rules.into_iter().find(|(_, requested, holds)| *requested == Some(true) && !holds) {
             None => Ok(()),
             Some((setting, ..)) => Err(format!(
                 "{setting} is set in the Consul configuration, but not every port of this \

@@ -15,7 +15,7 @@ use agent_config::{Config, Sources};
 use agent_runtime::Files;
 use config::ServerConfig;
 use data_dir::has_node;
-use startup::{AdmittedPeers, MayFound, Return, StartPolicy};
+use startup::{AdmittedPeers, BootstrapMode, Return, StartPolicy};
 use std::path::Path;
 
 /// The subdirectory of `data_dir` that holds the node's data. `data_dir` may contain unrelated
@@ -72,9 +72,9 @@ impl ConsulServer {
             listed: Vec::new(),
             has_seeds: !network.join.is_empty(),
             permission: if is_alone {
-                MayFound::Alone
+                BootstrapMode::Alone
             } else {
-                expected.map_or(MayFound::Invited, MayFound::Expected)
+                expected.map_or(BootstrapMode::Invited, BootstrapMode::Expected)
             },
             listens_first: !files.is_dev,
             is_advertised: true,

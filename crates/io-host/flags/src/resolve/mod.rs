@@ -23,7 +23,7 @@ use config::{
     REQUEST_BYTES_MAX, ServerConfig, TXN_OPS_MAX,
 };
 use data_dir::{awaits_peers, has_node, name_in};
-use startup::{MayFound, Return, StartPolicy};
+use startup::{BootstrapMode, Return, StartPolicy};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -84,13 +84,13 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     let named = named_members(&config, listed.as_deref());
     let is_existing = reads_members && begin(&mut config, listed.filter(|_| !is_later), settings)?;
     let permission = if is_existing || is_later {
-        MayFound::Never
+        BootstrapMode::Never
     } else if signal.is_some() {
-        MayFound::OnSignal
+        BootstrapMode::OnSignal
     } else if join.is_some() {
-        MayFound::Never
+        BootstrapMode::Never
     } else {
-        MayFound::Listed
+        BootstrapMode::Listed
     };
     let is_advertised = settings.of("initial-advertise-peer-urls").is_some();
     if !is_new && is_advertised && config.server_file.is_none() {
@@ -149,8 +149,8 @@ fn key_source(settings: &Settings<'_>) -> Result<Option<KeySource>, String> {
     let encryption_key_file = settings.of("encryption-key-file");
     let encryption_key_command = settings.of("encryption-key-command");
     if encryption_key_file.is_none() && encryption_key_command.is_none() {
-        settings.refuse_empty("encryption-key-file")?;
-        settings.refuse_empty("encryption-key-command")?;
+        settings.reject_empty("encryption-key-file")?;
+        settings.reject_empty("encryption-key-command")?;
     }
     KeyArgs { encryption_key_file, encryption_key_command }.source()
 }
@@ -183,7 +183,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     zookeeper::resolve(&mut config, settings)?;
     consul::resolve(&mut config, settings)?;
     security::resolve(&mut config, settings)?;
-    security::refuse_empty(&config, settings)?;
+    security::reject_empty(&config, settings)?;
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
     // A restore may inherit the server's environment variables, but it opens no listeners.
@@ -193,8 +193,8 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
 
     config.trusts_network = settings.is_set("insecure")?;
     if !config.trusts_network {
-        let remedy = if settings.zoo_cfg.path.is_some() { ZOO_CFG_REMEDY } else { "" };
-        check_exposure(&config).map_err(|why| why + remedy)?;
+        let hint = if settings.zoo_cfg.path.is_some() { ZOO_CFG_HINT } else { "" };
+        check_exposure(&config).map_err(|why| why + hint)?;
     }
     let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
     let expected = format!("one of {}", names.join(", "));
@@ -243,7 +243,7 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
 
 /// An additional hint for an exposed listener that does not involve flags. A ZooKeeper command line
 /// is often baked into a container image.
-const ZOO_CFG_REMEDY: &str = "\n  \
+const ZOO_CFG_HINT: &str = "\n  \
      or, if you cannot add flags: set TRIMARAN_INSECURE=true in the service's environment; or \
      in zoo.cfg, set clientPortAddress=127.0.0.1, use secureClientPort for remote clients, and \
      set sslQuorum=true for an ensemble (see docs/zookeeper/security.md)";
@@ -373,9 +373,9 @@ fn keepalive(settings: &Settings<'_>) -> Result<Keepalive, String> {
 /// Returns an error message if a listener is reachable from other machines and does not
 /// authenticate callers over TLS. Anyone on the network would have full access through such a
 /// listener.
-fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
+fn exposure(flag: &str, listen: &Listen, requests: bool) -> Option<String> {
     let address =
-        listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
+        listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && requests))?;
     let (plain, secure) = zookeeper::schemes(flag);
     let port = address.port();
     let scheme = if listen.secure { secure } else { plain };

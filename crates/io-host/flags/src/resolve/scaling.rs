@@ -2,7 +2,7 @@
 
 use crate::duration;
 use crate::sources::settings::Settings;
-use config::{RepairPolicy, Site, VOTERS_MAX, ZONE_BYTES_MAX};
+use config::{ReplacementPolicy, Site, VOTERS_MAX, ZONE_BYTES_MAX};
 use placement::place::WEIGHT_MAX;
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ pub(super) fn site(settings: &Settings<'_>) -> Result<Site, String> {
 
 pub(super) fn repair(
     settings: &Settings<'_>,
-    default: RepairPolicy,
-) -> Result<RepairPolicy, String> {
+    default: ReplacementPolicy,
+) -> Result<ReplacementPolicy, String> {
     let time = |name| settings.parse(name, "a duration of at least 5s, or off", silence);
     let most = u8::try_from(VOTERS_MAX).unwrap_or(u8::MAX);
-    Ok(RepairPolicy {
+    Ok(ReplacementPolicy {
         expected_voters: None,
         voters: settings.number("voters", 1..=most)?,
         replace_after: time("replace-after")?.unwrap_or(default.replace_after),

@@ -95,15 +95,15 @@ fn first_given(
 
 /// Rejects empty values for settings whose default is less secure. An empty value usually comes
 /// from an unset variable in a script.
-pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
-    settings.refuse_empty("root-password-file")?;
-    settings.refuse_empty("audit-log")?;
-    settings.refuse_empty("consul-acl-default-policy")?;
-    settings.refuse_empty("consul-config-dir")?;
-    settings.refuse_empty("dns-token-file")?;
-    settings.refuse_empty("zookeeper-config")?;
-    settings.refuse_empty("zookeeper-require-auth")?;
-    settings.refuse_empty("host-whitelist")?;
+pub(super) fn reject_empty(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    settings.reject_empty("root-password-file")?;
+    settings.reject_empty("audit-log")?;
+    settings.reject_empty("consul-acl-default-policy")?;
+    settings.reject_empty("consul-config-dir")?;
+    settings.reject_empty("dns-token-file")?;
+    settings.reject_empty("zookeeper-config")?;
+    settings.reject_empty("zookeeper-require-auth")?;
+    settings.reject_empty("host-whitelist")?;
     // etcd configuration templates leave all TLS settings empty for a port that is plaintext or
     // uses a generated certificate.
     let has_files = |options: &Option<Options>, port| {
@@ -113,18 +113,18 @@ pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Re
     };
     // Setting a CA makes a port verify its clients, even if its own certificate is generated.
     if config.client_tls.is_some() {
-        settings.refuse_empty("trusted-ca-file")?;
+        settings.reject_empty("trusted-ca-file")?;
     }
     if has_files(&config.client_tls, "client") {
-        settings.refuse_empty("client-cert-auth")?;
-        settings.refuse_empty("client-crl-file")?;
+        settings.reject_empty("client-cert-auth")?;
+        settings.reject_empty("client-crl-file")?;
     }
     if has_files(&config.peer_tls, "peer") {
-        settings.refuse_empty("peer-crl-file")?;
+        settings.reject_empty("peer-crl-file")?;
         // The two allowlists are mutually exclusive, so one may be empty if the other is set.
         if config.peer_names == PeerNames::default() {
-            settings.refuse_empty("peer-cert-allowed-cn")?;
-            settings.refuse_empty("peer-cert-allowed-hostname")?;
+            settings.reject_empty("peer-cert-allowed-cn")?;
+            settings.reject_empty("peer-cert-allowed-hostname")?;
         }
     }
     Ok(())

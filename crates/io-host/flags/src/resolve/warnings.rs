@@ -11,9 +11,9 @@ pub fn log_warnings(config: &ServerConfig) {
     if config.zookeeper.settings.skips_acls {
         tracing::warn!("skipACL is set: ACL checks are disabled for all ZooKeeper clients");
     }
-    warn_of_loopback(config);
-    warn_of_unused(config);
-    warn_of_restored_alone(config);
+    warn_about_loopback(config);
+    warn_about_unused_certificates(config);
+    warn_about_single_member_restore(config);
 }
 
 /// Adds a warning for each limit that was capped below its configured value.
@@ -25,14 +25,14 @@ pub(super) fn note_lowered_limits(config: &mut ServerConfig, settings: &Settings
     ] {
         if settings.of(flag).is_some_and(|it| crate::value::size(&it) != Ok(limit)) {
             let why = format!("the value is capped at {limit}, and larger requests are rejected");
-            let remedy = "check that no client sends larger requests, then lower the setting to that \
+            let hint = "check that no client sends larger requests, then lower the setting to that \
                  value";
-            config.notices.warn(format!("--{flag}"), &why, remedy);
+            config.notices.warn(format!("--{flag}"), &why, hint);
         }
     }
 }
 
-fn warn_of_restored_alone(config: &ServerConfig) {
+fn warn_about_single_member_restore(config: &ServerConfig) {
     if config.policy.listed.len() > 1
         && config.server_file.is_none()
         && data_dir::is_restored_alone(&config.data_dir)
@@ -46,7 +46,7 @@ fn warn_of_restored_alone(config: &ServerConfig) {
 }
 
 /// Warns if certificates are configured but a listener does not use TLS.
-fn warn_of_unused(config: &ServerConfig) {
+fn warn_about_unused_certificates(config: &ServerConfig) {
     for (flag, listen, tls) in [
         ("listen-client-urls", &config.listen_client, &config.client_tls),
         ("listen-peer-urls", &config.listen_peer, &config.peer_tls),
@@ -62,7 +62,7 @@ fn warn_of_unused(config: &ServerConfig) {
 }
 
 /// Warns if a member of a multi-machine cluster advertises only loopback client URLs.
-fn warn_of_loopback(config: &ServerConfig) {
+fn warn_about_loopback(config: &ServerConfig) {
     let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
     let alone = listen_peer.iter().all(|listen| listen.address.is_local());
     if !alone && advertised.iter().all(|url| is_loopback(url)) {

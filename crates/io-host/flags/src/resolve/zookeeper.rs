@@ -22,7 +22,7 @@ const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
 ///
 /// The node cannot detect such jobs, so it warns on every startup until the operator deletes the
 /// old ZooKeeper files. A node that starts without any old files warns only on its first run.
-fn warn_of_backup_jobs(config: &mut ServerConfig) {
+fn warn_about_backup_jobs(config: &mut ServerConfig) {
     let Some(own) = config.zookeeper.directories.as_ref().map(Directories::below) else { return };
     if own.has_data().unwrap_or(false) || !own.kept().is_empty() {
         config.notices.warn(
@@ -48,7 +48,7 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     config.removed_dir =
         config.server_file.as_ref().map(|_| config.data_dir.join("member.removed"));
     config.zookeeper.directories.clone_from(&settings.zoo_cfg.directories);
-    warn_of_backup_jobs(config);
+    warn_about_backup_jobs(config);
     config.zookeeper.file.clone_from(&settings.zoo_cfg.path);
     config.zookeeper.dynamic_file.clone_from(&settings.zoo_cfg.dynamic_file);
     let listen = |name: &str| listen(name, &settings.list(name));
@@ -180,12 +180,12 @@ fn resolve_required_login(
         let why = "as in ZooKeeper, any client can authenticate with the digest and ip schemes";
         config.notices.warn(setting, why, "allow only the sasl or x509 scheme");
     } else if shared.requires_sasl() && shared.sasl_users.is_empty() {
-        let remedy = "set -Djava.security.auth.login.config to a JAAS file that lists users in its \
+        let hint = "set -Djava.security.auth.login.config to a JAAS file that lists users in its \
              Server section";
         config.notices.warn(
             setting,
             "no SASL users are configured, so every SASL login will fail",
-            remedy,
+            hint,
         );
     }
     if settings.is_set("open")? {

@@ -8,7 +8,7 @@ use clap::Arg;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use treatment::Notices;
-use treatment::Treatment::{self, Ignored, Obeyed, Refused, Warned};
+use treatment::Treatment::{self, Ignored, Obeyed, Rejected, Warned};
 
 pub(crate) const EXPERIMENTAL: &str = "experimental-";
 
@@ -101,7 +101,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "memory-mlock?",
         Warned {
             why: "data is not locked in memory, so it may be swapped out",
-            remedy: "disable swap, or set MemorySwapMax=0 in the systemd unit",
+            hint: "disable swap, or set MemorySwapMax=0 in the systemd unit",
         },
     ),
     ("unsafe-no-fsync?", Ignored("writes are always synced to disk")),
@@ -154,7 +154,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "logger log-package-levels log-output debug?",
         Warned {
             why: "the etcd 3.4 logging options are not implemented",
-            remedy: "use --log-level, --log-format and --log-outputs",
+            hint: "use --log-level, --log-format and --log-outputs",
         },
     ),
     (
@@ -166,7 +166,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "config?",
         Warned {
             why: "as in etcd, the file given to this flag is not read",
-            remedy: "use --config-file",
+            hint: "use --config-file",
         },
     ),
     ("metrics", Ignored("all metrics are always exported")),
@@ -175,7 +175,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "enable-distributed-tracing?",
         Warned {
             why: "traces are not exported",
-            remedy: "use --warning-unary-request-duration to log slow requests with a timing \
+            hint: "use --warning-unary-request-duration to log slow requests with a timing \
                  breakdown",
         },
     ),
@@ -198,38 +198,38 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ("discovery discovery-endpoints discovery-token", DISCOVERY),
     (
         "wal-dir",
-        Refused {
+        Rejected {
             why: "the write-ahead log is always stored in the data directory",
-            remedy: "move the whole --data-dir to that disk",
+            hint: "move the whole --data-dir to that disk",
         },
     ),
     (
         "force-new-cluster?",
-        Refused {
+        Rejected {
             why: "it can silently lose acknowledged writes",
-            remedy: "use `trimaran recover quorum`",
+            hint: "use `trimaran recover quorum`",
         },
     ),
     (
         "enable-v2? enable-v2v3",
-        Refused {
+        Rejected {
             why: "the etcd v2 API is not implemented",
-            remedy: "remove the flag if all clients use the v3 API",
+            hint: "remove the flag if all clients use the v3 API",
         },
     ),
     (
         "proxy",
-        Refused {
+        Rejected {
             why: "this server would start as a member instead of a proxy",
-            remedy: "use `trimaran proxy`",
+            hint: "use `trimaran proxy`",
         },
     ),
     (
         "client-cert-allowed-hostname",
-        Refused {
+        Rejected {
             why: "the hostname would not be checked, so any client certificate from the CA would \
                  be accepted",
-            remedy: "use --client-cert-auth with users and roles, or a dedicated CA for these \
+            hint: "use --client-cert-auth with users and roles, or a dedicated CA for these \
                  clients",
         },
     ),
@@ -249,7 +249,7 @@ pub(super) const GATES: &[(&str, Treatment)] = &[
         "SetMemberLocalAddr",
         Warned {
             why: "the kernel chooses the source address for peer connections",
-            remedy: "allow that address in your firewall rules, or set `src` on the route",
+            hint: "allow that address in your firewall rules, or set `src` on the route",
         },
     ),
 ];
@@ -257,9 +257,9 @@ pub(super) const GATES: &[(&str, Treatment)] = &[
 /// The subcommands of the `etcd` binary. An entry also covers all flags of its subcommands.
 pub(super) const COMMANDS: &[(&str, Treatment)] = &[(
     "grpc-proxy gateway",
-    Refused {
+    Rejected {
         why: "this subcommand is not implemented",
-        remedy: "use `trimaran proxy`, with --listen instead of --listen-addr; --endpoints and the \
+        hint: "use `trimaran proxy`, with --listen instead of --listen-addr; --endpoints and the \
              TLS flags have the same names, but there is no --namespace and no cache",
     },
 )];
@@ -270,16 +270,16 @@ const CHECK_AT_START: Treatment =
 const PERIODIC_CHECK: Treatment = Warned {
     why: "members verify their own checksums, but do not periodically compare their data with \
          each other",
-    remedy: "run `trimaran doctor` on a schedule to compare the members' data",
+    hint: "run `trimaran doctor` on a schedule to compare the members' data",
 };
 const LEASE_CHECKPOINT: Treatment =
     Ignored("leader changes cannot keep a lease alive indefinitely");
-pub(super) const DISCOVERY: Treatment = Refused {
+pub(super) const DISCOVERY: Treatment = Rejected {
     why: "the discovery service is not implemented, so each member would bootstrap a separate \
          cluster",
-    remedy: "use --initial-cluster, --discovery-srv or --join",
+    hint: "use --initial-cluster, --discovery-srv or --join",
 };
-const ASKS_NOTHING: Treatment = Ignored("this value does not enable anything");
+const NO_OP: Treatment = Ignored("this value does not enable anything");
 
 fn find(table: &[(&str, Treatment)], name: &str) -> Option<Treatment> {
     let has_name = |names: &str| names.split_whitespace().any(|it| it == name);
@@ -287,7 +287,7 @@ fn find(table: &[(&str, Treatment)], name: &str) -> Option<Treatment> {
 }
 
 /// Returns an error if the arguments to `etcd` select a subcommand instead of starting a server.
-pub fn refuse_etcd_command(words: &[OsString]) -> Result<(), String> {
+pub fn reject_etcd_command(words: &[OsString]) -> Result<(), String> {
     let name = words.first().and_then(|it| it.to_str()).unwrap_or_default();
     let mut notices = Notices::default();
     if let Some(treatment) = find(COMMANDS, name) {
@@ -328,7 +328,7 @@ impl Flag {
         if self.name == "feature-gates" {
             return note_gates(origin, value, notices);
         }
-        let asks_nothing = match self.name {
+        let is_noop = match self.name {
             "proxy" => value == "off",
             "logger" => value == "zap",
             "log-output" => ["default", "stderr"].contains(&value),
@@ -336,7 +336,7 @@ impl Flag {
             _ => self.is_boolean && boolean(value) == Some(false),
         };
         let treatment = match self.treatment {
-            Refused { .. } | Warned { .. } if asks_nothing => ASKS_NOTHING,
+            Rejected { .. } | Warned { .. } if is_noop => NO_OP,
             DISCOVERY if has_data => {
                 Ignored("as in etcd, a member with existing data skips discovery")
             }
@@ -350,11 +350,11 @@ fn note_gates(origin: &str, list: &str, notices: &mut Notices) {
     for pair in list.split(',').filter(|it| !it.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let treatment = match (find(GATES, name.trim()), boolean(value.trim())) {
-            (Some(Warned { .. }), Some(false)) => ASKS_NOTHING,
+            (Some(Warned { .. }), Some(false)) => NO_OP,
             (Some(treatment), Some(_)) => treatment,
-            _ => Refused {
+            _ => Rejected {
                 why: "unknown feature gate or invalid value",
-                remedy: "use GATE=true or GATE=false, with a feature gate from etcd 3.6 or 3.7",
+                hint: "use GATE=true or GATE=false, with a feature gate from etcd 3.6 or 3.7",
             },
         };
         notices.add(format!("{} in {origin}", name.trim()), treatment);
@@ -418,16 +418,16 @@ mod tests {
 
     #[test]
     fn a_flag_is_rejected_only_if_it_has_an_effect_in_etcd() {
-        let is_refused = |name, value| notices(name, value, false).check().is_err();
+        let is_rejected = |name, value| notices(name, value, false).check().is_err();
         for [name, off, on] in [
             ["enable-v2", "False", "true"],
             ["proxy", "off", "readonly"],
             ["feature-gates", "InitialCorruptCheck=true, LeaseCheckpoint=false,", "Other=true"],
         ] {
-            assert!(!is_refused(name, off) && is_refused(name, on), "{name}");
+            assert!(!is_rejected(name, off) && is_rejected(name, on), "{name}");
         }
-        assert!(is_refused("wal-dir", "false") && is_refused("force-new-cluster", "maybe"));
-        assert!(is_refused("discovery", "http://a"));
+        assert!(is_rejected("wal-dir", "false") && is_rejected("force-new-cluster", "maybe"));
+        assert!(is_rejected("discovery", "http://a"));
         assert_eq!(notices("discovery", "http://a", true).check(), Ok(()));
     }
 

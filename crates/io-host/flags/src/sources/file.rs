@@ -91,7 +91,9 @@ fn parse(text: &str) -> Result<ConfigFile, String> {
         }
         match text_of(&flag, &value) {
             None => errors.push(format!("{key} must be a single value or a list of values")),
-            Some(text) if text.trim_matches(',').is_empty() && closes_etcd(&flag, &value) => {
+            Some(text)
+                if text.trim_matches(',').is_empty() && restricts_access_in_etcd(&flag, &value) =>
+            {
                 errors.push(format!("{key} cannot be empty; give it a value, or remove it"));
             }
             // etcd's sample configuration lists keys without values.
@@ -118,16 +120,16 @@ fn note_unknown(key: &str, nearest: Option<&str>, notices: &mut Notices) -> Resu
     if let Some(own) = nearest.filter(|it| Flag::named(it).is_none()) {
         return Err(format!("unknown key {key}; did you mean {own}?"));
     }
-    let remedy =
+    let hint =
         nearest.map_or_else(|| "remove the key".into(), |it| format!("use the key for --{it}"));
     let why = "unknown key, which etcd also ignores";
-    notices.warn(format!("{key} in --config-file"), why, &remedy);
+    notices.warn(format!("{key} in --config-file"), why, &hint);
     Ok(())
 }
 
 /// Returns true if etcd would not treat this empty value as "no restriction". In etcd, a list of
 /// empty names rejects every caller, and `""` is invalid as a list or a boolean.
-fn closes_etcd(flag: &str, value: &Yaml) -> bool {
+fn restricts_access_in_etcd(flag: &str, value: &Yaml) -> bool {
     let is_given = value.as_str() == Some("") || value.as_vec().is_some_and(|it| !it.is_empty());
     is_given && (flag.contains("cert-allowed-") || flag.ends_with("client-cert-auth"))
 }
@@ -281,7 +283,7 @@ mod tests {
             parse("Name: a\nlog-levle: info\npeer-transport-security:\n  ca-file:\n").unwrap();
         assert_eq!(file.values["name"], "a");
         let [warning] = &file.notices.warnings[..] else { panic!("{file:?}") };
-        assert_eq!(warning.remedy, "use the key for --log-level");
+        assert_eq!(warning.hint, "use the key for --log-level");
     }
 
     #[test]

@@ -39,7 +39,7 @@ fn page(head: &str, rows: Vec<Row>) -> String {
         let rule = "---|".repeat(columns.split('|').count());
         format!("\n## {title}\n\n{meaning}\n\n| settings | {columns} |\n|---|{rule}\n")
     };
-    let mut refused = section(
+    let mut rejected = section(
         "Not supported",
         "The process refuses to start if any of these are set.",
         "why | what to do",
@@ -63,8 +63,8 @@ fn page(head: &str, rows: Vec<Row>) -> String {
         let (section, texts) = match treatment {
             Treatment::Obeyed(remark) => (&mut obeyed, vec![remark]),
             Treatment::Ignored(why) => (&mut ignored, vec![why]),
-            Treatment::Warned { why, remedy } => (&mut warned, vec![why, remedy]),
-            Treatment::Refused { why, remedy } => (&mut refused, vec![why, remedy]),
+            Treatment::Warned { why, hint } => (&mut warned, vec![why, hint]),
+            Treatment::Rejected { why, hint } => (&mut rejected, vec![why, hint]),
         };
         let is_obeyed = matches!(treatment, Treatment::Obeyed(_));
         assert!(is_obeyed || !texts.contains(&""), "{names:?} are missing a reason or a fix");
@@ -77,7 +77,7 @@ fn page(head: &str, rows: Vec<Row>) -> String {
         }
         *section += " |\n";
     }
-    format!("{head}\n{INTRODUCTION}{refused}{warned}{obeyed}{ignored}")
+    format!("{head}\n{INTRODUCTION}{rejected}{warned}{obeyed}{ignored}")
 }
 
 fn etcd_rows() -> Vec<Row> {

@@ -152,7 +152,7 @@ impl<'a> Settings<'a> {
         let file = plain.of("config-file").map(|path| file::read(&path)).transpose()?;
         let mut settings = Self { file, is_offline, ..plain };
         for name in shorthands::FLAGS {
-            settings.refuse_empty(name)?;
+            settings.reject_empty(name)?;
         }
         settings.implied = shorthands::expand(&|name| settings.of(name), is_offline)?;
         if let Some(path) = settings.of("zookeeper-config") {
@@ -187,7 +187,7 @@ impl<'a> Settings<'a> {
     }
 
     /// Returns an error if a setting is present but empty, and no other source provides a value.
-    pub(crate) fn refuse_empty(&self, name: &str) -> Result<(), String> {
+    pub(crate) fn reject_empty(&self, name: &str) -> Result<(), String> {
         let value = self.find(name);
         // The Consul configuration yields `allow` even when it does not specify a policy.
         let selects_allow = value.as_ref().is_none_or(String::is_empty)
@@ -253,11 +253,11 @@ impl<'a> Settings<'a> {
             {
                 let why =
                     "etcd flags and environment variables are ignored when --config-file is set";
-                let remedy = "move the setting into the configuration file, or remove it";
+                let hint = "move the setting into the configuration file, or remove it";
                 if self.loses_protection(name) {
-                    notices.refuse(origin, why, remedy);
+                    notices.reject(origin, why, hint);
                 } else {
-                    notices.warn(origin, why, remedy);
+                    notices.warn(origin, why, hint);
                 }
             }
             let origin = origin.unwrap_or_else(|| format!("{name} in --config-file"));

@@ -11,7 +11,7 @@ use crate::grpc::message::Frame;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::exchange::Reply;
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
-use crate::upstream::http::{HttpRequest, Refusal, collect};
+use crate::upstream::http::{HttpRequest, Rejection, collect};
 use crate::upstream::member::Traffic;
 use bytes::Bytes;
 use client::Consistency;
@@ -152,7 +152,7 @@ async fn block(
 ) -> Result<Reply, Status> {
     let begun = Instant::now();
     let plan = CallPlan::new(Placement::Spread, Repeat::Blocking);
-    let silent = |_| {
+    let unresponsive = |_| {
         Failure::Declined(Status::unavailable("trimaran agent: timed out waiting for a response"))
     };
     let attempts = cluster.run(head, plan, |member| async move {
@@ -160,9 +160,9 @@ async fn block(
         let attempt =
             member.request(Traffic::Streams, head, HttpRequest { path, ..request.clone() });
         let sent = Instant::now();
-        match timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)? {
+        match timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(unresponsive)? {
             Err(Failure::Unknown(why))
-                if Refusal::of(&why).is_none() && sent.elapsed() >= HELD_TIME =>
+                if Rejection::of(&why).is_none() && sent.elapsed() >= HELD_TIME =>
             {
                 Err(Failure::Interrupted(why))
             }

@@ -2,7 +2,7 @@
 
 use crate::call::context::{Client, Shared};
 use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
-use crate::upstream::http::{HttpRequest, Refusal};
+use crate::upstream::http::{HttpRequest, Rejection};
 use crate::upstream::member::{Member, Traffic};
 use agent::{Call, CallError, Owner};
 use agent_runtime::dns::Source;
@@ -12,7 +12,7 @@ use base::codec::Codec;
 use client::driver::{Failure, instant, now};
 use client_core::{
     CallFailure, CallPlan, Credentials, Discovery, DiscoveryAction, DiscoveryEvent, Interest,
-    MemberListing, Placement, ProbeAnswer, Repeat, Target,
+    MemberListing, Placement, ProbeResponse, Repeat, Target,
 };
 use consul::{Read, Response};
 use futures_util::future::BoxFuture;
@@ -109,7 +109,7 @@ impl Link {
         let send = |member: Target<Member>, _| async move { attempt(&member, head, request).await };
         let served = members.call(plan, send).await.map_err(|failure| match failure {
             CallFailure::Unreachable { tried: why, .. } => CallError::Unavailable(why),
-            CallFailure::Refused(status) | CallFailure::Unknown { status, .. } => {
+            CallFailure::Rejected(status) | CallFailure::Unknown { status, .. } => {
                 CallError::Unavailable(status.message().into())
             }
         })?;
@@ -147,7 +147,7 @@ impl Link {
             self.join.lock().push(url);
         }
         cluster.members.lock().join(member);
-        runtime.hurry();
+        runtime.retry_now();
         Ok(())
     }
 
@@ -176,7 +176,11 @@ impl Link {
                 let own: link::Servers =
                     attempt(&member, &head.ok()?, &request).await.ok()?.ok()?;
                 let ids = own.into_keys().collect();
-                Some(if has_identity { ProbeAnswer::SameIdentity } else { ProbeAnswer::Lists(ids) })
+                Some(if has_identity {
+                    ProbeResponse::SameIdentity
+                } else {
+                    ProbeResponse::Lists(ids)
+                })
             });
             None
         };
@@ -195,7 +199,7 @@ impl Link {
         let voters = match self.send::<link::Servers>(secret, call).await {
             Ok(voters) => voters,
             Err(CallError::Unavailable(_)) => return DiscoveryEvent::Failed,
-            Err(_) => return DiscoveryEvent::Refused,
+            Err(_) => return DiscoveryEvent::Rejected,
         };
         let remember = |it: &mut Learned| {
             it.servers.clone_from(&voters);
@@ -224,21 +228,21 @@ async fn attempt<T: Codec>(
     head: &Head,
     request: &HttpRequest,
 ) -> Result<Result<T, CallError>, Failure> {
-    let answer = match member.request(Traffic::Own, head, request.clone()).await {
+    let response = match member.request(Traffic::Own, head, request.clone()).await {
         Ok(reply) => link::decode(reply.status.as_u16(), reply.frame.bytes.clone()),
         Err(Failure::Declined(status) | Failure::Unknown(status) | Failure::Final(status)) => {
-            match Refusal::of(&status) {
-                Some(refusal) => link::decode(refusal.status.as_u16(), refusal.body.clone()),
+            match Rejection::of(&status) {
+                Some(rejection) => link::decode(rejection.status.as_u16(), rejection.body.clone()),
                 None => return Err(Failure::Unknown(status)),
             }
         }
         Err(failure) => return Err(failure),
     };
-    match answer {
+    match response {
         Err(CallError::Unavailable(why)) => {
             Err(Failure::Declined(Cause::Declined.unavailable(why)))
         }
-        answer => Ok(answer),
+        response => Ok(response),
     }
 }
 
@@ -261,7 +265,7 @@ impl Source for DnsSource {
             self.0.send(secret, &Call::Read { read, is_stale: true }).await.map_err(|why| match why
             {
                 CallError::Denied(_) => Forbidden::Denied.into(),
-                CallError::Refused(_) | CallError::NoKeyspace | CallError::Unavailable(_) => {
+                CallError::Rejected(_) | CallError::NoKeyspace | CallError::Unavailable(_) => {
                     Unavailable::NoLeader.into()
                 }
             })

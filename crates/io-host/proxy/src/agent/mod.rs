@@ -22,7 +22,7 @@ use api::consul::{
 };
 use base::Time;
 use bytes::Bytes;
-use consul::{Permit, Read, Refusal, Resource, Secret};
+use consul::{Permit, Read, Rejection, Resource, Secret};
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -168,7 +168,7 @@ impl HostAgent {
     /// Updates the agent's tokens, and immediately retries any calls that were rejected.
     pub fn set_tokens(&self, change: impl FnOnce(&mut Tokens)) {
         change(&mut self.link.tokens.lock());
-        self.runtime.hurry();
+        self.runtime.retry_now();
     }
 
     /// Returns true if the servers accepted the agent's last heartbeat.
@@ -292,7 +292,7 @@ impl HostAgent {
                 if !is_recovery {
                     let permit = permit.await?;
                     if !permit.writes(Resource::Agent, &self.node) {
-                        return Err(Refusal::Denied.into());
+                        return Err(Rejection::Denied.into());
                     }
                     // A join sends the agent's tokens to the given server, so a remote caller must
                     // present a real token. Permits have no token if ACLs are disabled.

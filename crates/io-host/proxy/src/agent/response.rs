@@ -4,7 +4,7 @@ use crate::budget::Account;
 use crate::grpc::message::Frame;
 use crate::grpc::output::Unsent;
 use crate::upstream::exchange::Reply;
-use crate::upstream::http::{REASON, Refusal, UNAVAILABLE, UNKNOWN_OUTCOME};
+use crate::upstream::http::{REASON, Rejection, UNAVAILABLE, UNKNOWN_OUTCOME};
 use bytes::Buf;
 use futures_util::stream;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -36,7 +36,7 @@ pub(super) fn of(Reply { status, mut headers, frame }: Reply) -> Response<Respon
 /// `is_write` if the request was a write that the agent did not reject on arrival.
 pub(super) fn error(error: &Status, is_write: bool, account: &Arc<Account>) -> Reply {
     let frame = |bytes| Frame { bytes, charge: account.nothing() };
-    if let Some(Refusal { status, headers, body }) = Refusal::of(error).cloned() {
+    if let Some(Rejection { status, headers, body }) = Rejection::of(error).cloned() {
         return Reply { status, headers, frame: frame(body) };
     }
     let mut text = error.message();

@@ -75,7 +75,7 @@ struct Frontend {
     agent: Option<Arc<HostAgent>>,
 }
 
-fn refuse_loop(config: &Config, own: SocketAddr) -> Result<(), ConfigError> {
+fn reject_loop(config: &Config, own: SocketAddr) -> Result<(), ConfigError> {
     match config.endpoints.iter().find(|url| is_at(url, own)) {
         Some(url) => Err(ConfigError::Loop(url.clone())),
         None => Ok(()),
@@ -92,7 +92,7 @@ impl Proxy {
     /// any connections.
     pub fn check(config: &Config, address: SocketAddr) -> Result<(), ConfigError> {
         Shared::new(config)?;
-        refuse_loop(config, address)
+        reject_loop(config, address)
     }
 
     /// Creates a listener for an agent. The given metrics are also exposed on `/metrics`.
@@ -117,7 +117,7 @@ impl Proxy {
         metrics: Registry,
     ) -> Result<Self, ConfigError> {
         if let Ok(own) = listener.local_addr() {
-            refuse_loop(config, own)?;
+            reject_loop(config, own)?;
         }
         let _ = SockRef::from(&listener).listen(BACKLOG);
 
@@ -254,8 +254,8 @@ impl Frontend {
     async fn http1(&self, socket: Socket, client: &Client, gateway: &Arc<Gateway>) {
         let service = service_fn(|request: Request<Incoming>| async move {
             let (parts, body) = request.into_parts();
-            if let Some(refused) = self.refusal(&parts) {
-                return Ok(refused);
+            if let Some(rejected) = self.rejection(&parts) {
+                return Ok(rejected);
             }
             if let Some(agent) = self.agent_for(&parts) {
                 return Ok(agent.serve(client, parts, body.into_data_stream()).await);
@@ -323,7 +323,7 @@ impl Frontend {
 
     /// Returns an error response if the request may have been sent by a web page. The proxy allows
     /// no cross-origin requests.
-    fn refusal(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+    fn rejection(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
         Guard::default().check(parts, Target::Api, self.security.is_some()).err().map(|it| *it)
     }
 
@@ -359,8 +359,8 @@ impl Frontend {
         let (parts, body) = request.into_parts();
         let is_head = parts.method == Method::HEAD;
         let page = async {
-            if let Some(refused) = self.refusal(&parts) {
-                return refused;
+            if let Some(rejected) = self.rejection(&parts) {
+                return rejected;
             }
             match self.agent_for(&parts) {
                 Some(agent) => agent.serve(&client, parts, pieces(body)).await,

@@ -130,7 +130,7 @@ impl Pages {
             registry.register(
                 format!("{name}_refused"),
                 format!("Number of rejections caused by the limit on {what}"),
-                budget.meter().refused.clone(),
+                budget.meter().rejected.clone(),
             );
         }
         register_members(&mut registry, &self.shared.cluster.members.lock());

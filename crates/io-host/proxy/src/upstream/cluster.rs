@@ -69,12 +69,12 @@ async fn survey(cluster: &Cluster) {
     let former = cluster.followed.identity.get();
     let mut addresses = Vec::new();
     let mut survey = IdentitySurvey::new(former, &cluster.members.lock(), &mut addresses);
-    let mut asked = FuturesUnordered::new();
+    let mut requested = FuturesUnordered::new();
     for member in addresses {
-        asked.push(async move {
-            let ask = async {
+        requested.push(async move {
+            let request = async {
                 let connection = member.pooled(Traffic::Own).await.ok()?;
-                let shown = connection.ask_identity().await.then(|| connection.identity.get())?;
+                let shown = connection.query_identity().await.then(|| connection.identity.get())?;
                 // The host name may no longer point to this server. Close the connection, so that
                 // the next dial resolves the name again.
                 if connection.has_outdated_address && shown != former {
@@ -83,10 +83,10 @@ async fn survey(cluster: &Cluster) {
                 }
                 Some(shown)
             };
-            (member.key, timeout(DIAL_TIMEOUT, ask).await.ok().flatten())
+            (member.key, timeout(DIAL_TIMEOUT, request).await.ok().flatten())
         });
     }
-    while let Some((key, response)) = asked.next().await {
+    while let Some((key, response)) = requested.next().await {
         if !survey.step(key, response, &mut cluster.members.lock()) {
             break;
         }

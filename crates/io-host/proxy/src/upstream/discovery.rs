@@ -7,10 +7,10 @@ use super::cluster::Cluster;
 use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head, KEYSPACE};
 use super::member::Member;
 use crate::bounds::DIAL_TIMEOUT;
-use client::driver::{Failure, PROXIED, now, refusing_member};
+use client::driver::{Failure, PROXIED, now, rejecting_member};
 use client_core::{
     CallPlan, Credentials, DISCOVERY_INTERVAL, Discovery, DiscoveryAction, DiscoveryEvent,
-    Interest, Link, MemberListing, MemberProbe, Placement, ProbeAnswer, RETRY_TIME, Repeat,
+    Interest, Link, MemberListing, MemberProbe, Placement, ProbeResponse, RETRY_TIME, Repeat,
     ShardLayout,
 };
 use ingress::frame::encode;
@@ -59,12 +59,12 @@ impl Cluster {
     pub(crate) fn spawn_probe(
         self: &Arc<Self>,
         probe: MemberProbe<Member>,
-        answer: impl Future<Output = Option<ProbeAnswer>> + Send + 'static,
+        response: impl Future<Output = Option<ProbeResponse>> + Send + 'static,
     ) {
         let cluster = Arc::clone(self);
         task::spawn(async move {
-            let answer = timeout(2 * DIAL_TIMEOUT, answer).await.ok().flatten();
-            let discovered = cluster.members.lock().on_probed(probe, answer);
+            let response = timeout(2 * DIAL_TIMEOUT, response).await.ok().flatten();
+            let discovered = cluster.members.lock().on_probed(probe, response);
             for member in discovered {
                 info!(url = member.url(), "discovered a member");
             }
@@ -78,7 +78,7 @@ impl Cluster {
         let is_consul = keyspace == CONSUL_KEYSPACE.as_bytes();
         let credentials = if is_consul { Credentials::Common } else { Credentials::Borrowed };
         let token = head.token().map(|it| self.hasher.hash_one(it));
-        Interest { keyspace: Some(keyspace), credentials, token, is_lasting: false }
+        Interest { keyspace: Some(keyspace), credentials, token, is_long_lived: false }
     }
 
     async fn discover(self: &Arc<Self>, discovery: Discovery, head: &Head) {
@@ -95,13 +95,13 @@ impl Cluster {
         let response = match action {
             DiscoveryAction::List => {
                 let head = head.sibling("/etcdserverpb.Cluster/MemberList");
-                let list = self.ask(&head, MemberListRequest { linearizable: false }).await;
+                let list = self.query(&head, MemberListRequest { linearizable: false }).await;
                 list.map(|it| DiscoveryEvent::Listed(MemberListing::new(it, None)))
             }
             DiscoveryAction::Map => self.fetch_layout(&head).await,
             DiscoveryAction::Probe(probe) => {
-                let answer = identify(Arc::clone(&probe.link), head);
-                self.spawn_probe(probe, answer);
+                let reply = identify(Arc::clone(&probe.link), head);
+                self.spawn_probe(probe, reply);
                 return None;
             }
             DiscoveryAction::ExtendToken(member) => {
@@ -113,10 +113,10 @@ impl Cluster {
             debug!(why = why.message(), "failed to discover the members");
             match why.code() {
                 Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => {
-                    DiscoveryEvent::Refused
+                    DiscoveryEvent::Rejected
                 }
                 Code::Unavailable => DiscoveryEvent::Failed,
-                _ if head.keyspace() == Some(&CONSUL_KEYSPACE) => DiscoveryEvent::Refused,
+                _ if head.keyspace() == Some(&CONSUL_KEYSPACE) => DiscoveryEvent::Rejected,
                 _ => DiscoveryEvent::Failed,
             }
         }))
@@ -124,12 +124,12 @@ impl Cluster {
 
     async fn fetch_layout(&self, head: &Head) -> Result<DiscoveryEvent, Status> {
         let Some(name) = head.keyspace() else {
-            let status: StatusResponse = self.ask(head, StatusRequest {}).await?;
+            let status: StatusResponse = self.query(head, StatusRequest {}).await?;
             return Ok(DiscoveryEvent::Mapped(ShardLayout::Single(status.leader)));
         };
         let request = ListKeyspacesRequest { serializable: true, lock_lifetimes: false };
         let list: KeyspacesResponse =
-            self.ask(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
+            self.query(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
         let Some(keyspace) = list.keyspaces.into_iter().find(|it| *name == it.name) else {
             warn!(keyspace = name.to_str().ok(), "keyspace not found in the cluster");
             return Ok(DiscoveryEvent::Failed);
@@ -137,7 +137,7 @@ impl Cluster {
         Ok(DiscoveryEvent::Mapped(ShardLayout::Sharded(keyspace.into())))
     }
 
-    async fn ask<R: Message + Default>(
+    async fn query<R: Message + Default>(
         &self,
         head: &Head,
         request: impl Message,
@@ -149,14 +149,14 @@ impl Cluster {
 
 /// Asks the server at this address for its member ID. Returns `None` if the server is another
 /// proxy.
-async fn identify(member: Arc<Member>, mut head: Head) -> Option<ProbeAnswer> {
+async fn identify(member: Arc<Member>, mut head: Head) -> Option<ProbeResponse> {
     // The keyspace may not exist yet.
     head.headers.remove(KEYSPACE);
     match member.unary(&head, encode(&StatusRequest {})).await {
-        Ok(reply) if !reply.headers.contains_key(PROXIED) => Some(ProbeAnswer::Member(
+        Ok(reply) if !reply.headers.contains_key(PROXIED) => Some(ProbeResponse::Member(
             reply.frame.decode::<StatusResponse>().ok()?.header?.member_id,
         )),
-        Err(Failure::Final(status)) => refusing_member(&status).map(ProbeAnswer::Refusal),
+        Err(Failure::Final(status)) => rejecting_member(&status).map(ProbeResponse::Rejection),
         _ => None,
     }
 }

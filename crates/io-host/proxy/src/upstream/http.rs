@@ -37,13 +37,13 @@ pub(crate) struct HttpRequest {
 /// client unless a retry succeeds.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}")]
-pub(crate) struct Refusal {
+pub(crate) struct Rejection {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Refusal {
+impl Rejection {
     /// Returns the member's response that caused `status`, if any.
     pub(crate) fn of(status: &Status) -> Option<&Self> {
         status.source()?.downcast_ref()
@@ -73,7 +73,7 @@ impl Member {
         self.classify(reply, head.headers.contains_key(NUMBER))
     }
 
-    fn classify(&self, reply: Reply, is_numbered: bool) -> Result<Reply, Failure> {
+    fn classify(&self, reply: Reply, is_idempotent: bool) -> Result<Reply, Failure> {
         if reply.status.is_success() {
             return Ok(reply);
         }
@@ -88,13 +88,13 @@ impl Member {
         }
         let reason = reply.headers.get(REASON);
         if reason.is_some_and(|it| it == UNAVAILABLE) {
-            Err(Failure::Declined(refusal(reply)))
+            Err(Failure::Declined(rejection(reply)))
         } else if reason.is_some_and(|it| it == UNKNOWN_OUTCOME) {
-            Err(Failure::Unknown(refusal(reply)))
-        } else if is_numbered && !reply.headers.contains_key(NUMBER) {
+            Err(Failure::Unknown(rejection(reply)))
+        } else if is_idempotent && !reply.headers.contains_key(NUMBER) {
             // Without the echoed number, this is not the recorded result of the write, and an
             // earlier attempt may still have been applied.
-            Err(Failure::Final(refusal(reply)))
+            Err(Failure::Final(rejection(reply)))
         } else {
             Ok(reply)
         }
@@ -103,7 +103,7 @@ impl Member {
 
 /// Converts an error response to a status, with the code and cause that the retry logic and the
 /// writers expect.
-fn refusal(Reply { status, headers, frame }: Reply) -> Status {
+fn rejection(Reply { status, headers, frame }: Reply) -> Status {
     let text = String::from_utf8_lossy(frame.bytes.trim_ascii());
     let is_denied = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
     let code = if is_denied { Code::PermissionDenied } else { Code::Unavailable };
@@ -111,7 +111,7 @@ fn refusal(Reply { status, headers, frame }: Reply) -> Status {
     let gap = headers.get(REASON).filter(|it| *it == Cause::SequenceGap.name());
     let named = headers.get(proto::metadata::CAUSE).or(gap).map(|it| it.as_bytes());
     let mut wrapped = Cause::read(named, code as i32, &text).status(code, text);
-    wrapped.set_source(Arc::new(Refusal { status, headers, body: frame.bytes }));
+    wrapped.set_source(Arc::new(Rejection { status, headers, body: frame.bytes }));
     wrapped
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct Followed {
     is_provisional: AtomicBool,
     /// Whether the first connection must trigger surveys, because there are enough configured
     /// addresses to override its choice.
-    doubts_first_choice: AtomicBool,
+    must_confirm_first_choice: AtomicBool,
 }
 
 /// The operations that a single member needs from the cluster that owns all addresses.
@@ -62,14 +62,14 @@ pub(super) trait Survey: Send + Sync {
 impl Followed {
     /// Creates the state for a proxy with `configured` configured addresses.
     pub(super) fn new(configured: usize) -> Self {
-        let doubts_first_choice = (configured >= IdentitySurvey::VOTING_ADDRESSES_MIN).into();
-        Self { doubts_first_choice, ..Self::default() }
+        let must_confirm_first_choice = (configured >= IdentitySurvey::VOTING_ADDRESSES_MIN).into();
+        Self { must_confirm_first_choice, ..Self::default() }
     }
 
     /// Schedules surveys after the first connection. The first cluster to respond, or the one that
     /// an agent has saved, may be at an outdated address.
     pub(super) fn on_connected(self: &Arc<Self>) {
-        if self.doubts_first_choice.swap(false, Relaxed) {
+        if self.must_confirm_first_choice.swap(false, Relaxed) {
             self.on_survey(true, true);
         }
     }

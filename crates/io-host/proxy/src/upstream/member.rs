@@ -138,7 +138,7 @@ impl Member {
             return Ok(());
         }
         // The server may have learned its identity since the connection was opened.
-        if timeout(DIAL_TIMEOUT, connection.ask_identity()).await != Ok(true) {
+        if timeout(DIAL_TIMEOUT, connection.query_identity()).await != Ok(true) {
             return Err("timed out waiting for a response".into());
         }
         let is_followed = || connection.identity.get() == self.followed.identity.get();
@@ -214,13 +214,13 @@ impl Member {
         task::spawn(async move {
             tokio::select! {
                 _ = driver => {}
-                () = until_silent(pings, &weak) => {}
+                () = until_unresponsive(pings, &weak) => {}
             }
             if let Some(connection) = weak.upgrade() {
                 connection.is_closed.store(true, Relaxed);
             }
         });
-        if connection.ask_identity().await {
+        if connection.query_identity().await {
             Ok(connection)
         } else {
             Err("connection closed by the server".into())
@@ -230,7 +230,7 @@ impl Member {
 
 impl Connection {
     /// Refreshes [`Self::identity`]. Returns true if the server responded.
-    pub(super) async fn ask_identity(&self) -> bool {
+    pub(super) async fn query_identity(&self) -> bool {
         self.fetch(self.version_page.clone()).await.is_some()
     }
 
@@ -268,7 +268,7 @@ impl Pool {
 }
 
 /// Completes when a ping times out.
-async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
+async fn until_unresponsive(mut pings: PingPong, connection: &Weak<Connection>) {
     loop {
         sleep(PING_INTERVAL).await;
         // A connection that has been removed from its pool may still be carrying a call.
@@ -284,7 +284,7 @@ async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
         // Check for an identity again, because a cluster gains one when its version is raised.
         if let Some(it) = connection.upgrade().filter(|it| !is_idle && it.identity.get().is_none())
         {
-            _ = timeout(PING_TIMEOUT, it.ask_identity()).await;
+            _ = timeout(PING_TIMEOUT, it.query_identity()).await;
         }
     }
 }

@@ -51,7 +51,7 @@ fn status(failure: CallFailure<Status>, repeat: Repeat) -> Status {
             Cause::Unreachable.unavailable(format!("{UNREACHABLE}: {why}"))
         }
         // The proxy had no memory for the response, so the write may well have been applied.
-        CallFailure::Refused(status)
+        CallFailure::Rejected(status)
             if repeat.is_write() && Cause::of(&status) == Cause::OverBudget =>
         {
             Cause::OutcomeUnknown.unavailable(OUTCOME_LOST)
@@ -63,6 +63,6 @@ fn status(failure: CallFailure<Status>, repeat: Repeat) -> Status {
         {
             Cause::OutcomeUnknown.unavailable(OUTCOME_LOST)
         }
-        CallFailure::Refused(status) | CallFailure::Unknown { status, .. } => status,
+        CallFailure::Rejected(status) | CallFailure::Unknown { status, .. } => status,
     }
 }

@@ -95,7 +95,7 @@ impl Feed {
         loop {
             tokio::select! {
                 () = sender.closed() => return,
-                () = self.progress_wanted.notified() => source.ask_progress(),
+                () = self.progress_wanted.notified() => source.request_progress(),
                 update = source.next() => {
                     let Some(update) = update.ok().filter(|it| !it.is_canceled()) else { return };
                     self.next.fetch_max(update.revision().saturating_add(1), SeqCst);
@@ -118,7 +118,7 @@ impl Subscription {
         self.updates.recv().await.ok()
     }
 
-    pub(super) fn ask_progress(&self) {
+    pub(super) fn request_progress(&self) {
         self.feed.progress_wanted.notify_one();
     }
 }

@@ -43,8 +43,8 @@ pub(super) struct Source {
     /// The highest revision that the member has reported.
     reached: i64,
     partial: Update,
-    ask_at: Instant,
-    asked_at: Option<Instant>,
+    query_at: Instant,
+    requested_at: Option<Instant>,
     _counted: Counted,
 }
 
@@ -95,8 +95,8 @@ impl Source {
                 member: member.key,
                 reached: 0,
                 partial: Update::default(),
-                ask_at: Instant::now() + PROGRESS_INTERVAL,
-                asked_at: None,
+                query_at: Instant::now() + PROGRESS_INTERVAL,
+                requested_at: None,
                 _counted: Counted::new(&cluster.metrics.upstream_watches),
             };
             let created = source.next().await?;
@@ -108,17 +108,17 @@ impl Source {
     /// Returns the next update. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<Update, Status> {
         loop {
-            if self.ask_at <= Instant::now() {
+            if self.query_at <= Instant::now() {
                 let request = frame(RequestUnion::ProgressRequest(WatchProgressRequest {}));
                 let _ = self.exchange.requests.send_data(request, false);
                 let now = Instant::now();
-                self.asked_at = Some(now);
-                self.ask_at = now + PROGRESS_INTERVAL;
+                self.requested_at = Some(now);
+                self.query_at = now + PROGRESS_INTERVAL;
             }
             let frame = tokio::select! {
                 biased;
                 frame = self.exchange.next() => frame,
-                () = sleep_until(self.ask_at) => continue,
+                () = sleep_until(self.query_at) => continue,
             };
             if frame.as_ref().is_err_and(|status| Cause::of(status) == Cause::NoLeader) {
                 self.cluster.members.lock().on_leaderless(now(), self.member);
@@ -141,8 +141,8 @@ impl Source {
     }
 
     /// Requests a progress notification at the earliest time that the member will accept one.
-    pub(super) fn ask_progress(&mut self) {
-        self.ask_at = self.asked_at.map_or_else(Instant::now, |at| at + PROGRESS_PAUSE);
+    pub(super) fn request_progress(&mut self) {
+        self.query_at = self.requested_at.map_or_else(Instant::now, |at| at + PROGRESS_PAUSE);
     }
 
     pub(super) fn charge_to(&mut self, account: &Arc<Account>) {

@@ -50,7 +50,7 @@ struct Stream<'a> {
     /// The number of watches that have not yet responded to the client's progress request, and when
     /// that request arrived.
     awaited: usize,
-    asked_at: Option<Instant>,
+    requested_at: Option<Instant>,
 }
 
 struct Watch {
@@ -68,8 +68,8 @@ struct Watch {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    NotAsked,
-    Asked,
+    NotRequested,
+    Requested,
     /// All events up to this revision have been sent.
     At(i64),
 }
@@ -94,7 +94,7 @@ pub(crate) async fn serve(
         creating: None,
         header: None,
         awaited: 0,
-        asked_at: None,
+        requested_at: None,
     };
     // A client that has half-closed the stream still receives events.
     let mut is_open = true;
@@ -126,7 +126,7 @@ impl Stream<'_> {
                     self.send(&WatchResponse { canceled: true, ..response }).await?;
                 }
             }
-            Some(RequestUnion::ProgressRequest(_)) => self.ask_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => self.request_progress(),
             None => {}
         }
         Ok(())
@@ -140,12 +140,12 @@ impl Stream<'_> {
         let id = request.watch_id;
         let serial = self.next_serial;
         if id != 0 && self.serials.contains_key(&id) {
-            return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
+            return self.reject("mvcc: duplicate watch ID provided on the WatchStream").await;
         }
         let charge =
             match self.context.head.account.try_charge(WATCH_BYTES + 3 * request.encoded_len()) {
                 Ok(charge) => charge,
-                Err(status) => return self.refuse(status.message()).await,
+                Err(status) => return self.reject(status.message()).await,
             };
         let progress_wanted = Arc::new(Notify::new());
         let watcher = Watcher {
@@ -157,7 +157,7 @@ impl Stream<'_> {
         };
         let task = task::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
         let _counted = Counted::new(&self.context.cluster.metrics.watches);
-        let progress = Progress::NotAsked;
+        let progress = Progress::NotRequested;
         self.watches.insert(
             serial,
             Watch { id, is_live: true, progress, progress_wanted, task, _charge: charge, _counted },
@@ -167,7 +167,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    async fn refuse(&mut self, reason: &str) -> Result<(), Status> {
+    async fn reject(&mut self, reason: &str) -> Result<(), Status> {
         let cancel_reason = reason.to_owned();
         let response = self.response(NO_WATCH_ID);
         self.send(&WatchResponse { created: true, canceled: true, cancel_reason, ..response }).await
@@ -211,7 +211,7 @@ impl Stream<'_> {
             return self.send(&WatchResponse { watch_id, created: false, ..last.clone() }).await;
         }
         if last.watch_id == NO_WATCH_ID {
-            if watch.progress == Progress::Asked && self.awaited > 0 {
+            if watch.progress == Progress::Requested && self.awaited > 0 {
                 watch.progress = Progress::At(update.revision());
                 self.awaited -= 1;
                 return self.maybe_report_progress().await;
@@ -233,14 +233,14 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn ask_progress(&mut self) {
-        if self.asked_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
+    fn request_progress(&mut self) {
+        if self.requested_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
             return;
         }
-        self.asked_at = Some(Instant::now());
+        self.requested_at = Some(Instant::now());
         self.awaited = 0;
         for watch in self.watches.values_mut().filter(|it| it.is_live) {
-            watch.progress = Progress::Asked;
+            watch.progress = Progress::Requested;
             watch.progress_wanted.notify_one();
             self.awaited += 1;
         }
@@ -258,7 +258,7 @@ impl Stream<'_> {
         let live = self.watches.values().filter(|it| it.is_live);
         let at = |watch: &Watch| match watch.progress {
             Progress::At(revision) => Some((watch.id, revision)),
-            Progress::Asked | Progress::NotAsked => None,
+            Progress::Requested | Progress::NotRequested => None,
         };
         let mut reports: Vec<_> = live.clone().filter_map(at).collect();
         if let Some(&(_, first)) = reports.first()
@@ -276,7 +276,7 @@ impl Stream<'_> {
 
     /// Removes a watch. As in the server, a progress request that was waiting for it is dropped.
     fn remove(&mut self, serial: u64) {
-        if self.watches.remove(&serial).is_some_and(|it| it.progress == Progress::Asked) {
+        if self.watches.remove(&serial).is_some_and(|it| it.progress == Progress::Requested) {
             self.awaited = 0;
         }
     }

@@ -118,7 +118,7 @@ impl Watcher {
             let update = loop {
                 tokio::select! {
                     update = current.next() => break update?,
-                    () = self.progress_wanted.notified() => current.ask_progress(),
+                    () = self.progress_wanted.notified() => current.request_progress(),
                 }
             };
             if let Some(update) = update {
@@ -206,10 +206,10 @@ impl Input {
         }
     }
 
-    fn ask_progress(&mut self) {
+    fn request_progress(&mut self) {
         match self {
-            Self::Own(source) => source.ask_progress(),
-            Self::Shared(subscription) => subscription.ask_progress(),
+            Self::Own(source) => source.request_progress(),
+            Self::Shared(subscription) => subscription.request_progress(),
         }
     }
 }

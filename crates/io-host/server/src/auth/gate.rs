@@ -122,7 +122,7 @@ impl Gate {
 
     /// Returns true if the protection level denies this call access to an HTTP route. An unknown
     /// level is treated as closed, because the request may never reach the lane's own check.
-    pub(crate) fn refuses_route(&self, call: &Call, class: RouteClass) -> bool {
+    pub(crate) fn rejects_route(&self, call: &Call, class: RouteClass) -> bool {
         !class.is_served_at(level_of(self.protection())) && self.is_without_users(call)
     }
 
@@ -149,7 +149,7 @@ impl Gate {
 
     /// Audits a call that was rejected because the cluster is closed, and returns the error for the
     /// caller.
-    pub(crate) fn refuse_closed(&self, call: &Call, path: &str) -> Status {
+    pub(crate) fn reject_closed(&self, call: &Call, path: &str) -> Status {
         if let Some(audit) = self.audit()
             && let Some(from) = call.address()
         {
@@ -179,7 +179,7 @@ impl Gate {
 
     /// Audits a call that was rejected before it reached the lane, whether or not its caller was
     /// identified.
-    pub(super) fn audit_refusal(&self, call: &Call, operation: &str, why: &Status) {
+    pub(super) fn audit_rejection(&self, call: &Call, operation: &str, why: &Status) {
         if why.cause != Cause::PermissionDenied {
             if let Some(from) = call.address() {
                 self.audit_unauthenticated(operation, from, why);

@@ -4,7 +4,7 @@
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
-use super::service::{ask, servers};
+use super::service::{execute, servers};
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
 use api::zookeeper::Figure;
@@ -18,13 +18,13 @@ use node::event::{
 };
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
-use startup::{AclProof, StartProblem, admission_remedy};
+use startup::{AclProof, StartProblem, admission_hint};
 
 /// The health check error of a member that already serves clients but cannot vote yet.
-pub(crate) const LACKS_VOTE: &str =
+pub(crate) const NOT_VOTING: &str =
     "this member cannot vote yet: it is still joining, catching up or being repaired";
 
-pub(crate) const LACKS_SPACE: &str =
+pub(crate) const OUT_OF_SPACE: &str =
     "this member does not have enough disk space to keep up with the cluster";
 
 /// Maximum number of Consul tokens checked for a joining server, which presents its initial
@@ -119,20 +119,20 @@ impl Probe {
                     "the server at {peer_url} was removed, or server.{number} has a different \
                      address; editing a configuration file cannot change either"
                 );
-                let remedy = format!(
+                let hint = format!(
                     "run `reconfig -add` or `member update`; or, {}",
-                    admission_remedy(&[peer_url])
+                    admission_hint(&[peer_url])
                 );
-                Err(StartProblem { what, remedy })
+                Err(StartProblem { what, hint })
             }
             // The response to the peer already names the conflicting member and explains how to
             // remove it.
             (Err(_), MemberChange::Evict(_)) => Ok(()),
             (Err(why), MemberChange::Readmit { peer_urls, .. }) => {
-                Err(StartProblem { what: why.text.into(), remedy: admission_remedy(&peer_urls) })
+                Err(StartProblem { what: why.text.into(), hint: admission_hint(&peer_urls) })
             }
             (outcome, _) => {
-                outcome.map_err(|why| StartProblem { what: why.text.into(), remedy: String::new() })
+                outcome.map_err(|why| StartProblem { what: why.text.into(), hint: String::new() })
             }
         }
     }
@@ -165,7 +165,7 @@ impl Probe {
 
     /// Returns the status of this node's replicas, or an empty list if it is unavailable.
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
-        match self.ask(Body::Shards { scans_sessions: false }).await {
+        match self.execute(Body::Shards { scans_sessions: false }).await {
             Ok(Response::Shards(all)) => all,
             _ => Vec::new(),
         }
@@ -181,7 +181,7 @@ impl Probe {
     /// or `None` if the node is stopping.
     pub(crate) async fn metrics(&self, zookeeper: &[Figure]) -> Option<String> {
         let status = self.node_status().await.ok()?;
-        let load = match self.ask(Body::Load).await {
+        let load = match self.execute(Body::Load).await {
             Ok(Response::Load(all)) => all,
             _ => Vec::new(),
         };
@@ -189,14 +189,14 @@ impl Probe {
         Some(self.dispatcher.metrics().text(&status, &load, waits, zookeeper).await)
     }
 
-    async fn ask(&self, body: Body) -> Result<Response, RequestError> {
-        ask(&self.dispatcher, KeyspaceId::DEFAULT, body, Consistency::LINEARIZABLE).await
+    async fn execute(&self, body: Body) -> Result<Response, RequestError> {
+        execute(&self.dispatcher, KeyspaceId::DEFAULT, body, Consistency::LINEARIZABLE).await
     }
 
     async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {
         let read = Body::Read(query);
         let response =
-            ask(&self.dispatcher, KeyspaceId::DEFAULT, read, Consistency::EVENTUAL).await;
+            execute(&self.dispatcher, KeyspaceId::DEFAULT, read, Consistency::EVENTUAL).await;
         response.map_err(|why| Failure::from(why).text.into())
     }
 

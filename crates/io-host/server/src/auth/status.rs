@@ -21,7 +21,7 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
             response.failure().map(zookeeper_status)
         }
         Response::Service(ServiceResponse::Consul(response)) => {
-            response.refusal().map(consul_status)
+            response.rejection().map(consul_status)
         }
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::Blocked(blocked) => Some(blocked_status(blocked)),
@@ -60,10 +60,10 @@ pub(super) fn zookeeper_status(code: zookeeper::Code) -> Status {
     }
 }
 
-fn consul_status(why: &consul::Refusal) -> Status {
+fn consul_status(why: &consul::Rejection) -> Status {
     match why {
-        consul::Refusal::Denied => RequestError::from(model::Forbidden::Denied).into(),
-        consul::Refusal::UnknownToken => Status::INVALID_TOKEN,
+        consul::Rejection::Denied => RequestError::from(model::Forbidden::Denied).into(),
+        consul::Rejection::UnknownToken => Status::INVALID_TOKEN,
         _ => Status::new(error::Code::FailedPrecondition, format!("{why:?}")),
     }
 }
@@ -80,7 +80,7 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
         MemberError::LastCopy => Status::LAST_COPY,
         MemberError::HoldsShards => Status::HOLDS_SHARDS,
         MemberError::TooFewHolders => Status::TOO_FEW_HOLDERS,
-        MemberError::CalledOff => Status::REMOVAL_CALLED_OFF,
+        MemberError::DrainCancelled => Status::REMOVAL_CANCELLED,
         MemberError::NoMajority => Status::NO_MAJORITY,
         MemberError::NotUpgraded => Status::NOT_UPGRADED,
         MemberError::UnderWay => Status::CHANGE_UNDER_WAY,
@@ -153,7 +153,7 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         KeyspaceError::Unknown | KeyspaceError::NoShard | KeyspaceError::NoMember => {
             error::Code::NotFound
         }
-        KeyspaceError::TooMany | KeyspaceError::NoRoom(_) => error::Code::ResourceExhausted,
+        KeyspaceError::TooMany | KeyspaceError::NoSpace(_) => error::Code::ResourceExhausted,
         KeyspaceError::Name
         | KeyspaceError::Shards { .. }
         | KeyspaceError::Nodes

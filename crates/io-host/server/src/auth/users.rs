@@ -167,7 +167,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
 /// Ensures that the cluster has a signing secret. The first login after a restore or a removal creates it.
 async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     for _ in 0..PAUSES_MAX {
-        if !dispatcher.gate.authenticator.lacks_secret() {
+        if !dispatcher.gate.authenticator.is_missing_secret() {
             break;
         }
         let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));

@@ -19,7 +19,7 @@ pub(crate) struct Endpoint {
     pub(crate) has_gateway: bool,
     /// True if the listener is dedicated to Consul clients. Requests without a token then use the
     /// agent's default token.
-    pub(crate) is_of_agent: bool,
+    pub(crate) is_agent_listener: bool,
     /// Only set on the embedded agent's listeners. Other agents must get the member list from a
     /// server that has joined the cluster.
     pub(crate) lone_server: Option<Arc<LoneServer>>,
@@ -37,7 +37,7 @@ impl Endpoint {
         serves_grpc: false,
         serves_consul: false,
         has_gateway: false,
-        is_of_agent: false,
+        is_agent_listener: false,
         lone_server: None,
         is_administrative: false,
         dashboard: None,

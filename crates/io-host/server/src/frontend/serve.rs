@@ -61,7 +61,7 @@ const RESETS_PENDING_MAX: usize = 4096;
 
 /// Maximum number of streams reset because of client errors. It also limits how many reset streams
 /// are tracked so that their late frames can be ignored.
-const RESETS_OURS_MAX: usize = 1024;
+const LOCAL_RESETS_MAX: usize = 1024;
 
 /// Timeout for the handshake and protocol detection on a new connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -204,7 +204,7 @@ async fn serve_connection(
     let endpoint = &shared.http.endpoint;
     let closing = shared.dispatcher.closing();
     let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(endpoint, socket));
-    let sniffed = slots.silent.run(from.ip(), sniffed);
+    let sniffed = slots.unresponsive.run(from.ip(), sniffed);
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
@@ -213,7 +213,7 @@ async fn serve_connection(
             Some(Err(_)) => return,
             None => {
                 debug!(%from, "closed a connection because there are too many pending handshakes");
-                return slots.refuse();
+                return slots.reject();
             }
         },
         () = closing => return,
@@ -228,7 +228,7 @@ async fn serve_connection(
     let mut stream =
         ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
     let gateway = endpoint.has_gateway.then(|| gateway(from, &origin, &shared));
-    origin.is_at_socket = endpoint.is_administrative;
+    origin.is_admin_socket = endpoint.is_administrative;
     let client = HttpClient { origin, gateway };
     if protocol == WireProtocol::Http1 {
         let slot = Http1Slot::new(slots, from.ip());
@@ -321,7 +321,7 @@ fn builder() -> h2::server::Builder {
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .max_pending_accept_reset_streams(RESETS_PENDING_MAX)
-        .max_local_error_reset_streams(Some(RESETS_OURS_MAX))
-        .max_concurrent_reset_streams(RESETS_OURS_MAX);
+        .max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
+        .max_concurrent_reset_streams(LOCAL_RESETS_MAX);
     builder
 }

@@ -6,7 +6,7 @@
 
 use crate::os::clock;
 use dashboard::report::FailoverRecord;
-use node::event::{Failover, FailoverCause, Note, Reason, RepairStep, ReplacementObstacle};
+use node::event::{AutomaticStep, Failover, FailoverCause, Note, Reason, ReplacementObstacle};
 use parking_lot::Mutex;
 use proto::trimaranpb::Event;
 use std::collections::VecDeque;
@@ -102,7 +102,7 @@ impl Failovers {
 pub(crate) const fn name_cause(cause: FailoverCause) -> &'static str {
     match cause {
         FailoverCause::Disconnected => "disconnected",
-        FailoverCause::Silent => "silent",
+        FailoverCause::Unresponsive => "silent",
         FailoverCause::Transfer => "transfer",
         FailoverCause::SteppedDown => "stepped-down",
     }
@@ -125,7 +125,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Members { group, members } => {
             ("members", format!("the replicas of {group} are now {members}"))
         }
-        Note::GivenUp { node } => (
+        Note::RemovedWithoutDrain { node } => (
             "given-up",
             format!("{node} is down and is being removed without moving its replicas first"),
         ),
@@ -153,11 +153,11 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("unreadable", format!("failed to install a checkpoint of {group}: {why}"))
         }
         Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
-        Note::CopyRefused { group, is_reserved: true, .. } => (
+        Note::CopyRejected { group, is_reserved: true, .. } => (
             "no-room",
             format!("cannot copy {group} yet because the free space is reserved for a rebuild"),
         ),
-        Note::CopyRefused { group, shortfall, .. } => {
+        Note::CopyRejected { group, shortfall, .. } => {
             ("no-room", format!("a copy of {group} needs {}", shortfall.describe(shortfall.node)))
         }
         Note::Alarm { group, keyspace, kind, out_of_memory } => (
@@ -175,11 +175,11 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ),
         ),
         Note::DiskHasSpace => ("room", "the disk has free space again".into()),
-        Note::DiskStalled { silent_for } => (
+        Note::DiskStalled { unresponsive_for } => (
             "disk-stalled",
-            format!("the disk has been unresponsive for {:.1} s", silent_for.as_secs_f64()),
+            format!("the disk has been unresponsive for {:.1} s", unresponsive_for.as_secs_f64()),
         ),
-        Note::DiskAnswers { lasted } => (
+        Note::DiskStallEnded { lasted } => (
             "disk-answers",
             format!("the disk is responding again after {:.1} s", lasted.as_secs_f64()),
         ),
@@ -223,7 +223,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
                 urls.join(",")
             ),
         ),
-        Note::Healed => ("healed", "the log was repaired from peers".into()),
+        Note::RepairFinished => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "finished transferring leadership, ready to shut down".into()),
         Note::VersionRaised(version) => {
             ("upgraded", format!("the cluster version is now {version}"))
@@ -253,51 +253,51 @@ pub(crate) fn describe_alarm(kind: etcd::AlarmKind, out_of_memory: Option<base::
     }
 }
 
-pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
+pub(crate) fn describe_repair(step: AutomaticStep) -> (&'static str, String) {
     match step {
-        RepairStep::Dead { node, silent_for } => (
+        AutomaticStep::Dead { node, unresponsive_for } => (
             "dead",
             format!(
                 "{node} has been down for {} s, so other members are taking over its vote and \
                  shards",
-                silent_for.as_secs()
+                unresponsive_for.as_secs()
             ),
         ),
-        RepairStep::Returned(node) => ("returned", format!("{node} is up again")),
-        RepairStep::Replaced { old, new } => {
+        AutomaticStep::Returned(node) => ("returned", format!("{node} is up again")),
+        AutomaticStep::Replaced { old, new } => {
             ("replaced", format!("{old} came back with an empty disk and rejoined as {new}"))
         }
-        RepairStep::Vote { from: Some(from), to: Some(to), why } => {
+        AutomaticStep::Vote { from: Some(from), to: Some(to), why } => {
             ("vote", format!("{to} replaces {from} as a voter: {}", describe_reason(why)))
         }
-        RepairStep::Vote { from: Some(from), why, .. } if !matches!(why, Reason::Balance) => {
+        AutomaticStep::Vote { from: Some(from), why, .. } if !matches!(why, Reason::Balance) => {
             ("vote", format!("{from} is no longer a voter: {}", describe_reason(why)))
         }
-        RepairStep::Vote { from: Some(from), .. } => (
+        AutomaticStep::Vote { from: Some(from), .. } => (
             "vote",
             format!(
                 "{from} is no longer a voter: there were more voters than --voters or the zone \
                  layout allows"
             ),
         ),
-        RepairStep::Vote { to, .. } => {
+        AutomaticStep::Vote { to, .. } => {
             ("vote", format!("promoted {} to fill a voter vacancy", list(to.as_slice())))
         }
-        RepairStep::Removed { node, silent_for } => (
+        AutomaticStep::Removed { node, unresponsive_for } => (
             "removed",
             format!(
                 "removed {node}, which has been down for {} s and has no vote or shards",
-                silent_for.as_secs()
+                unresponsive_for.as_secs()
             ),
         ),
-        RepairStep::Paused { silent, members } => (
+        AutomaticStep::Paused { unresponsive, members } => (
             "paused",
             format!(
-                "{silent} of {members} members are unresponsive, so automatic moves and \
+                "{unresponsive} of {members} members are unresponsive, so automatic moves and \
                  removals are paused"
             ),
         ),
-        RepairStep::Resumed => (
+        AutomaticStep::Resumed => (
             "resumed",
             "more than half of the members are responding again, so automatic moves and \
              removals have resumed"

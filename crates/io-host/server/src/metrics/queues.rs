@@ -75,7 +75,7 @@ live_metrics! {
         /// Maximum number of client connections.
         pub(crate) connections_max: Number = "trimaran_client_connections_max",
         /// Total number of client connections rejected because of the connection limit.
-        pub(crate) connections_refused: Counter = "trimaran_client_connections_refused",
+        pub(crate) connections_rejected: Counter = "trimaran_client_connections_refused",
         /// Total number of audit log lines that were dropped or could not be written.
         pub(crate) audit_lost: Counter = "trimaran_audit_lines_lost",
         /// Number of Consul blocking queries currently waiting.
@@ -111,19 +111,19 @@ live_metrics! {
         /// Unix time of the last complete backup seen since this member started, or 0 if none.
         pub(crate) last_backup: Number = "trimaran_last_backup_seconds",
         /// Whether this member's own peer certificate fails verification (1) or not (0).
-        pub(crate) peer_certificate_refused: Number = "trimaran_peer_certificate_refused",
+        pub(crate) peer_certificate_rejected: Number = "trimaran_peer_certificate_refused",
         /// Amount of each resource budget currently reserved by clients.
         budget_used: Family<Labels<2>, Number> = "trimaran_client_budget_used",
         /// Capacity of each client resource budget.
         budget_max: Family<Labels<2>, Number> = "trimaran_client_budget_max",
         /// Total number of calls rejected or aborted because a resource budget was exhausted.
-        budget_refused: Family<Labels<2>, Counter> = "trimaran_client_budget_refused",
+        budget_rejected: Family<Labels<2>, Counter> = "trimaran_client_budget_refused",
         /// Total number of reads that requested a consistency level, by the level served.
         served: Family<[(&'static str, &'static str); 1], Counter> = "trimaran_reads_served",
         /// Total number of peer frames and messages dropped, by reason.
         dropped: Family<Labels<1>, Counter> = "trimaran_messages_dropped",
         /// Total number of requests rejected by this member, by reason.
-        refused: Family<Labels<1>, Counter> = "trimaran_requests_refused",
+        rejected: Family<Labels<1>, Counter> = "trimaran_requests_refused",
         /// Number of bytes queued for sending to a peer.
         peer_queue: Family<Labels<2>, Gauge> = "trimaran_peer_queue_bytes",
         /// Total number of frames dropped because a peer's queue was full or it was disconnected.
@@ -224,7 +224,7 @@ impl LiveMetrics {
         self.budget_max.get_or_create(&labels).set(total as u64);
         Meter {
             used: self.budget_used.get_or_create(&labels).clone(),
-            refused: self.budget_refused.get_or_create(&labels).clone(),
+            rejected: self.budget_rejected.get_or_create(&labels).clone(),
         }
     }
 
@@ -234,8 +234,8 @@ impl LiveMetrics {
     }
 
     /// Counts a request that the node rejected.
-    pub(crate) fn refused(&self, why: RequestError) {
-        self.refused.get_or_create(&[("reason", format!("{why:?}"))]).inc();
+    pub(crate) fn rejected(&self, why: RequestError) {
+        self.rejected.get_or_create(&[("reason", format!("{why:?}"))]).inc();
     }
 
     /// Returns the metrics for one peer connection.

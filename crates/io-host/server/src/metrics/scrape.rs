@@ -34,7 +34,7 @@ impl Scrape {
         status: &Status,
         keep_history: Option<Duration>,
     ) {
-        let Status { leader, healing, diverged, state, .. } = status;
+        let Status { leader, repairing, diverged, state, .. } = status;
         let protocol = status.protocol.name();
         self.info("trimaran_protocol", "The consensus protocol in use, as a label with the constant value 1", "protocol", protocol);
         // Export the Trimaran version separately, because the etcd API version is the same for all
@@ -61,7 +61,7 @@ impl Scrape {
             ("trimaran_disk_headroom_bytes", "Disk space available for shard copies and rebuilds, in bytes", status.spare.map_or(0, |it| it.disk)),
             ("trimaran_disk_reserve_bytes", "Disk space reserved for recovering from a full disk", status.disk_reserve),
             ("trimaran_alarms", "Number of active alarms, which block writes", alarms),
-            ("trimaran_healing", "Whether the log is being repaired from peers (1) or not (0)", healing.is_some().into()),
+            ("trimaran_healing", "Whether the log is being repaired from peers (1) or not (0)", repairing.is_some().into()),
             ("trimaran_diverged", "Whether the log has diverged from the majority (1) or not (0)", diverged.is_some().into()),
             ("etcd_server_proposals_committed_total", "Index of the last committed log entry", status.commit.0),
             ("etcd_server_proposals_applied_total", "Index of the last applied log entry", status.applied.0),
@@ -221,7 +221,7 @@ impl Scrape {
             ("etcd_debugging_mvcc_watcher_total", "Number of open watches", lane.watches),
             ("trimaran_watches_relayed", "Number of watches on shards held by other members", lane.watches_relayed),
             ("trimaran_response_part_bytes", "Bytes of large responses in transit between members", lane.part_bytes),
-            ("trimaran_costly_reads", "Number of expensive reads pending outside the event loop", lane.costly_reads),
+            ("trimaran_costly_reads", "Number of expensive reads pending outside the event loop", lane.expensive_reads),
             ("trimaran_watches_max", "Maximum number of open watches", WATCHES_MAX),
             ("etcd_debugging_mvcc_slow_watcher_total", "Number of watches waiting for a slow client", lane.watches_stalled),
             ("trimaran_inbox_frame_bytes_max", "Maximum bytes of queued peer frames per traffic class", INBOX_FRAME_BYTES_MAX),

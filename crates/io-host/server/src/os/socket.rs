@@ -33,7 +33,7 @@ pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()>
         return Ok(());
     }
     socket.set_nodelay(true)?;
-    give_up_after(socket, silence)?;
+    set_liveness_timeout(socket, silence)?;
     SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn tune_client(socket: &TcpStream) -> io::Result<()> {
         return Ok(());
     }
     socket.set_nodelay(true)?;
-    give_up_after(socket, CLIENT_SILENCE_MAX)
+    set_liveness_timeout(socket, CLIENT_SILENCE_MAX)
 }
 
 /// Configures the socket to discard unsent data when it is closed.
@@ -52,7 +52,7 @@ pub(crate) fn abort(socket: &impl std::os::fd::AsFd) {
     let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
 }
 
-fn give_up_after(socket: &TcpStream, silence: Duration) -> io::Result<()> {
+fn set_liveness_timeout(socket: &TcpStream, silence: Duration) -> io::Result<()> {
     let pause = silence / PROBES;
     let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
     let socket = SockRef::from(socket);

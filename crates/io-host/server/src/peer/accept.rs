@@ -6,7 +6,7 @@ use super::handshake::{self, HandshakeError, JOINING};
 use crate::transport::certificates::revoked;
 
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode};
-use super::question::Answerer;
+use super::question::Responder;
 use super::report::{self, Reporter};
 use super::tunnel::{TUNNEL, Tunnels};
 use crate::metrics::class_name;
@@ -17,7 +17,7 @@ use ingress::evict::EvictOldest;
 use node::event::Class;
 use node::peer::hello::Hello;
 use parking_lot::Mutex;
-use startup::LinkRefusal;
+use startup::LinkRejection;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
     /// The handlers for queries from joining nodes, and for report requests from members.
-    answers: Option<(Answerer, Arc<dyn Reporter>)>,
+    responses: Option<(Responder, Arc<dyn Reporter>)>,
     /// The admin socket tunnels. Only `None` in connection tests.
     pub(crate) tunnels: Option<Arc<Tunnels>>,
     handshakes: EvictOldest,
@@ -67,12 +67,12 @@ struct InboundStream {
 impl PeerAcceptor {
     pub(crate) fn new(
         peers: Arc<PeerConnections>,
-        answers: Option<(Answerer, Arc<dyn Reporter>)>,
+        responses: Option<(Responder, Arc<dyn Reporter>)>,
     ) -> Self {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
         let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
-        Self { peers, answers, tunnels: None, handshakes, streams: Mutex::default() }
+        Self { peers, responses, tunnels: None, handshakes, streams: Mutex::default() }
     }
 
     /// Serves one connection until it closes.
@@ -85,7 +85,7 @@ impl PeerAcceptor {
                 debug!(%from, "peer connection closed before the handshake")
             }
             Err(why) => {
-                if let HandshakeError::Refused(LinkRefusal::OtherIdentity) = why {
+                if let HandshakeError::Rejected(LinkRejection::OtherIdentity) = why {
                     self.peers.counted.other_cluster.record(self.peers.identity.cluster, from.ip());
                 }
                 warn!(%from, %why, "rejected peer connection");
@@ -116,7 +116,7 @@ impl PeerAcceptor {
                 is_tunnel = true;
                 hello = handshake::as_callee(&mut connection, *identity, admit).await?;
             }
-            match &self.answers {
+            match &self.responses {
                 _ if hello.cluster != JOINING.cluster => {
                     let introduced =
                         handshake::introduce(&mut connection, starter.as_deref(), &hello, false);
@@ -125,11 +125,11 @@ impl PeerAcceptor {
                 }
                 Some((joins, _)) if hello.node == JOINING.node => {
                     joins
-                        .answer(&mut connection, identity.hello(JOINING.node, JOINING.class))
+                        .respond(&mut connection, identity.hello(JOINING.node, JOINING.class))
                         .await?
                 }
                 Some((_, reporter)) => {
-                    report::answer(&mut connection, hello, &self.peers, &**reporter).await?
+                    report::respond(&mut connection, hello, &self.peers, &**reporter).await?
                 }
                 None => {}
             }
@@ -164,12 +164,12 @@ impl PeerAcceptor {
         if let Some(starter) = starter {
             let is_certified = peer.is_some();
             if !is_certified && self.peers.member(hello.node).is_none() {
-                starter.machine().check_stranger(hello).map_err(HandshakeError::Refused)?;
+                starter.machine().check_stranger(hello).map_err(HandshakeError::Rejected)?;
             }
             let from = from.ip().to_string();
             starter
                 .input(|it, now| it.on_hello(now, hello, &from))
-                .map_err(HandshakeError::Refused)?;
+                .map_err(HandshakeError::Rejected)?;
         }
         self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
         // A server that is waiting for admission derives a cluster ID from its configuration file.
@@ -190,7 +190,7 @@ impl PeerAcceptor {
         remote.outbound.iter().for_each(|connection| connection.redial.notify_one());
         remote.link.incoming_opened(hello.class);
         let mut connection = BufReader::with_capacity(READ_BUFFER_BYTES, connection);
-        let receiving = stream.open.run_numbered(async |number| {
+        let receiving = stream.open.run_idempotent(async |number| {
             self.receive(&mut connection, &hello, remote, &stream, number).await
         });
         let why = tokio::select! {
@@ -359,9 +359,9 @@ mod tests {
         remote.incarnation.send_replace(Some(Incarnation(2)));
         assert_eq!(early.read(&mut [0]).await.unwrap(), 0);
         let mut late = Stream::Plain(TcpStream::connect(address).await.unwrap());
-        let refused =
+        let rejected =
             handshake::as_caller(&mut late, identity(CALLER).hello(CALLEE, Class::Bulk)).await;
-        assert!(matches!(refused, Err(HandshakeError::Duplicate(CALLER))), "{refused:?}");
+        assert!(matches!(rejected, Err(HandshakeError::Duplicate(CALLER))), "{rejected:?}");
         remote.incarnation.send_replace(None);
         call(address).await;
     }

@@ -6,7 +6,7 @@ use crate::transport::certificates::{PeerTls, TlsContexts};
 use config::{PeerNames, ServerConfig, is_wildcard};
 use std::iter;
 use std::time::Duration;
-use tls::{Peer, Refused, Target};
+use tls::{Peer, Rejected, Target};
 use tokio::time::sleep;
 use tracing::error;
 
@@ -38,10 +38,10 @@ pub(crate) fn covers(peer: Option<&Peer>, tls: &PeerTls, url: &str) -> bool {
 /// certificate's path.
 pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
     let tls = TlsContexts::load(config).map_err(|why| why.to_string())?.peer;
-    let describe = |refused| {
-        let (options, why) = match refused {
-            Refused::Server(why) => (config.peer_tls.as_ref(), why),
-            Refused::Client(why) => {
+    let describe = |rejected| {
+        let (options, why) = match rejected {
+            Rejected::Server(why) => (config.peer_tls.as_ref(), why),
+            Rejected::Client(why) => {
                 (config.peer_client_tls.as_ref().or(config.peer_tls.as_ref()), why)
             }
         };
@@ -58,7 +58,7 @@ pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
 /// load but do not work together, which established connections would hide until a node restarts.
 pub(crate) async fn keep_rehearsing(probe: Probe) {
     let dispatcher = &probe.dispatcher;
-    let is_refused = &dispatcher.metrics().counted.peer_certificate_refused;
+    let is_rejected = &dispatcher.metrics().counted.peer_certificate_rejected;
     while dispatcher.peer_tls.security.is_some() {
         sleep(REHEARSAL_INTERVAL).await;
         let Ok((_, members)) = probe.members().await else { continue };
@@ -71,9 +71,9 @@ pub(crate) async fn keep_rehearsing(probe: Probe) {
         let is_dialled = |url: &&String| members.len() > 1 && !is_wildcard(url);
         let urls = Vec::from_iter(urls.iter().filter(is_dialled).cloned());
         let outcome = rehearse(&dispatcher.peer_tls, &urls);
-        let was_refused = is_refused.set(outcome.is_err().into()) != 0;
-        if let Err(Refused::Server(why) | Refused::Client(why)) = outcome
-            && !was_refused
+        let was_rejected = is_rejected.set(outcome.is_err().into()) != 0;
+        if let Err(Rejected::Server(why) | Rejected::Client(why)) = outcome
+            && !was_rejected
         {
             error!(
                 why,
@@ -92,15 +92,15 @@ fn current_urls(probe: &Probe, recorded: &[String]) -> Option<Vec<String>> {
     machine.unrecorded_urls().or(recorded).map(<[_]>::to_vec)
 }
 
-fn rehearse(tls: &PeerTls, urls: &[String]) -> Result<(), Refused> {
+fn rehearse(tls: &PeerTls, urls: &[String]) -> Result<(), Rejected> {
     let Some((dials, accepts)) = tls.for_dialling().zip(tls.security.as_deref()) else {
         return Ok(());
     };
     for url in urls.iter().map(|url| Target::new(url)).filter(Target::is_secure) {
         let shown = tls::rehearse(dials, accepts, url.host())?;
         let admit = |peer: Option<Peer>| check(peer.as_ref(), tls, iter::once(&url));
-        admit(shown.server).map_err(Refused::Server)?;
-        admit(shown.client).map_err(Refused::Client)?;
+        admit(shown.server).map_err(Rejected::Server)?;
+        admit(shown.client).map_err(Rejected::Client)?;
     }
     Ok(())
 }

@@ -225,7 +225,7 @@ mod tests {
         let length = u32::try_from(FRAME_BYTES_MAX + 1).unwrap();
         let mut bytes = length.to_le_bytes().to_vec();
         bytes.extend([0; 4]);
-        let refused = read(&mut bytes.as_slice(), || {}).await.unwrap_err();
-        assert_eq!(refused.kind(), ErrorKind::InvalidData);
+        let rejected = read(&mut bytes.as_slice(), || {}).await.unwrap_err();
+        assert_eq!(rejected.kind(), ErrorKind::InvalidData);
     }
 }

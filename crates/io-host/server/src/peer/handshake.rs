@@ -60,7 +60,7 @@ pub(super) enum HandshakeError {
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(NodeId),
     #[error("{0}")]
-    Refused(startup::LinkRefusal),
+    Rejected(startup::LinkRejection),
     #[error("the peer's disk is not the one registered for that member")]
     OtherDisk,
     #[error("too many concurrent handshakes")]
@@ -154,7 +154,7 @@ pub(super) async fn introduce(
         receive(connection, INTRODUCTION_BYTES_MAX).await.map_err(HandshakeError::before_hello)?;
     starter
         .input(|it, now| it.on_link(now, theirs.node, &other, is_caller))
-        .map_err(HandshakeError::Refused)
+        .map_err(HandshakeError::Rejected)
 }
 
 pub(super) async fn read_hello(connection: &mut Stream) -> Result<Hello, HandshakeError> {

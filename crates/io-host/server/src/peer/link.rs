@@ -52,7 +52,7 @@ impl LinkMonitor {
 
     /// Reports that frames of this class may have been lost.
     pub(super) fn lost(&self, class: Class) {
-        self.inbox.push(InboxItem::Event(Event::Lost { peer: self.peer, class }));
+        self.inbox.push(InboxItem::Event(Event::FramesLost { peer: self.peer, class }));
     }
 
     /// Reports whether the send queue accepts more frames.
@@ -62,7 +62,7 @@ impl LinkMonitor {
 
     /// Reports that a standby connection is ready.
     pub(super) fn greeted(&self) {
-        self.inbox.push(InboxItem::Event(Event::Greeted { peer: self.peer }));
+        self.inbox.push(InboxItem::Event(Event::SpareConnected { peer: self.peer }));
     }
 
     /// Records that the outgoing connection closed or could not be established.

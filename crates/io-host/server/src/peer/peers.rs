@@ -70,7 +70,7 @@ pub(crate) struct PeerConnections {
     /// Validates handshakes and tracks the peers' address changes. Only `None` in connection tests.
     pub(crate) starter: Option<Arc<Starter>>,
     /// The list of peers as last provided by the lane.
-    of_lane: Mutex<Vec<Peer>>,
+    lane_peers: Mutex<Vec<Peer>>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<FnvHashMap<NodeId, Arc<RemoteNode>>>,
     /// Sends new peers to the dialler. The queue is bounded by the number of peers.
@@ -217,7 +217,7 @@ impl PeerConnections {
             inbox,
             clocks: Arc::default(),
             starter: None,
-            of_lane: Mutex::default(),
+            lane_peers: Mutex::default(),
             counted,
             remotes: RwLock::default(),
             new_peers,
@@ -228,7 +228,7 @@ impl PeerConnections {
 
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
-        *self.of_lane.lock() = peers;
+        *self.lane_peers.lock() = peers;
         self.relocate();
     }
 
@@ -242,11 +242,11 @@ impl PeerConnections {
 
     /// Updates each peer's address, and redials the peers whose address has changed.
     pub(crate) fn relocate(&self) {
-        let of_lane = self.of_lane.lock();
+        let lane_peers = self.lane_peers.lock();
         let peers = self
             .starter
             .as_ref()
-            .map_or_else(|| of_lane.clone(), |it| it.machine().locate(&of_lane));
+            .map_or_else(|| lane_peers.clone(), |it| it.machine().locate(&lane_peers));
         let mut remotes = self.remotes.write();
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {

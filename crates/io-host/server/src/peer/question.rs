@@ -17,7 +17,7 @@ use config::Member;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::servers::Server;
 use node::peer::hello::Hello;
-use startup::{ASK_TIMEOUT, AclProof, Answer, AskOutcome, Question};
+use startup::{AclProof, QUERY_TIMEOUT, QueryOutcome, QueryResponse, Question};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,19 +29,19 @@ use tokio::time::timeout;
 
 const URLS_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4);
 const QUESTION_BYTES_MAX: usize = 4 * URLS_BYTES_MAX;
-const ANSWER_BYTES_MAX: usize = MEMBERS_MAX * 2 * URLS_BYTES_MAX;
+const RESPONSE_BYTES_MAX: usize = MEMBERS_MAX * 2 * URLS_BYTES_MAX;
 
 /// Timeout for pinging a member. It is shorter than a typical client deadline.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The outcome of a query, and the certificate of the node that responded.
 pub(crate) struct Reply {
-    pub(crate) outcome: AskOutcome,
+    pub(crate) outcome: QueryOutcome,
     pub(crate) certificate: Option<Peer>,
 }
 
-/// Sends a query to one address, waiting at most [`ASK_TIMEOUT`].
-pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> Reply {
+/// Sends a query to one address, waiting at most [`QUERY_TIMEOUT`].
+pub(crate) async fn query(tls: &PeerTls, target: &Target, question: &Question) -> Reply {
     let mut certificate = None;
     let exchange = async {
         let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
@@ -50,35 +50,35 @@ pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> 
             .map_err(HandshakeError::Certificate)?;
         send(&mut connection, JOINING.encode(), question).await?;
         let hello = read_hello(&mut connection).await?;
-        Ok(AskOutcome::Answered {
+        Ok(QueryOutcome::Responded {
             hello,
-            answer: receive(&mut connection, ANSWER_BYTES_MAX).await?,
+            response: receive(&mut connection, RESPONSE_BYTES_MAX).await?,
         })
     };
-    let outcome = timeout(ASK_TIMEOUT, exchange).await;
+    let outcome = timeout(QUERY_TIMEOUT, exchange).await;
     let outcome = match outcome.unwrap_or_else(|late| Err(late.into())) {
         Ok(outcome) => outcome,
         Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused => {
-            AskOutcome::Vacant
+            QueryOutcome::Vacant
         }
         Err(HandshakeError::Io(why))
             if why.get_ref().is_some_and(|it| it.is::<tls::TlsFailure>()) =>
         {
-            AskOutcome::Rejected(why.to_string())
+            QueryOutcome::Rejected(why.to_string())
         }
         Err(why @ (HandshakeError::Certificate(_) | HandshakeError::NeedsTls)) => {
-            AskOutcome::Rejected(why.to_string())
+            QueryOutcome::Rejected(why.to_string())
         }
-        Err(why) => AskOutcome::Silent(why.to_string()),
+        Err(why) => QueryOutcome::Unresponsive(why.to_string()),
     };
     Reply { outcome, certificate }
 }
 
 /// Sends a query that has no side effects. Returns `None` if there is no outcome within
 /// [`PING_TIMEOUT`].
-async fn ping(tls: &PeerTls, url: &str) -> Option<AskOutcome> {
-    let question = Question { is_check: true, asks_for_cluster: true, ..Question::default() };
-    Some(timeout(PING_TIMEOUT, ask(tls, &Target::new(url), &question)).await.ok()?.outcome)
+async fn ping(tls: &PeerTls, url: &str) -> Option<QueryOutcome> {
+    let question = Question { is_check: true, requests_cluster: true, ..Question::default() };
+    Some(timeout(PING_TIMEOUT, query(tls, &Target::new(url), &question)).await.ok()?.outcome)
 }
 
 /// Pings the members, and returns those that respond with the expected ID and are not about to
@@ -93,18 +93,18 @@ pub(crate) async fn ping_members(
         for url in &member.peer_urls {
             attempts.push(async move {
                 let outcome = ping(tls, url).await?;
-                let AskOutcome::Answered { hello, answer } = outcome else { return None };
-                (hello.node == member.id && !answer.is_stopping).then_some(member.id)
+                let QueryOutcome::Responded { hello, response } = outcome else { return None };
+                (hello.node == member.id && !response.is_stopping).then_some(member.id)
             });
         }
     }
-    let mut answered = BTreeSet::new();
-    while !suffice(&answered)
+    let mut responded = BTreeSet::new();
+    while !suffice(&responded)
         && let Some(node) = attempts.next().await
     {
-        answered.extend(node);
+        responded.extend(node);
     }
-    answered
+    responded
 }
 
 /// Returns the peer URLs of the given voting servers at which a node responds.
@@ -112,7 +112,7 @@ pub(crate) async fn running_participants(tls: &PeerTls, servers: &[Server]) -> V
     let attempts = FuturesUnordered::new();
     for Server { peer_url, .. } in servers.iter().filter(|it| !it.is_observer).take(MEMBERS_MAX) {
         attempts.push(async move {
-            matches!(ping(tls, peer_url).await?, AskOutcome::Answered { .. })
+            matches!(ping(tls, peer_url).await?, QueryOutcome::Responded { .. })
                 .then(|| peer_url.clone())
         });
     }
@@ -121,16 +121,16 @@ pub(crate) async fn running_participants(tls: &PeerTls, servers: &[Server]) -> V
 
 /// Responds to startup queries from other nodes.
 #[derive(Debug)]
-pub(crate) struct Answerer {
+pub(crate) struct Responder {
     pub(crate) starter: Arc<Starter>,
     pub(crate) tls: PeerTls,
     /// `None` until the lane is running.
     pub(crate) probe: Option<Probe>,
 }
 
-impl Answerer {
+impl Responder {
     /// Responds to a node that has sent the [`JOINING`] hello.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         &self,
         connection: &mut Stream,
         own: Hello,
@@ -138,27 +138,27 @@ impl Answerer {
         let question = timeout(HELLO_TIMEOUT, receive(connection, QUESTION_BYTES_MAX));
         let question: Question = question.await??;
         let certificate = connection.peer();
-        let (mut answer, change) = match admission::check_kind(certificate, &self.tls) {
+        let (mut respond, change) = match admission::check_kind(certificate, &self.tls) {
             Ok(()) => {
                 let token = match &self.probe {
                     Some(probe) => probe.verify_acl_tokens(&question.acl_tokens).await,
                     None => AclProof::Missing,
                 };
                 let credential = |url: &str| admission::covers(certificate, &self.tls, url);
-                self.starter.input(|it, now| it.answer(now, &question, &credential, token))
+                self.starter.input(|it, now| it.respond(now, &question, &credential, token))
             }
-            Err(refusal) => (Answer { refusal, ..Answer::default() }, None),
+            Err(rejection) => (QueryResponse { rejection, ..QueryResponse::default() }, None),
         };
         if let Some(probe) = &self.probe {
-            answer.is_stopping = probe.dispatcher.node_view().is_stopping();
+            respond.is_stopping = probe.dispatcher.node_view().is_stopping();
             if let Some(change) = change
                 && let Err(problem) = probe.change_for_peer(change).await
             {
-                answer.refuse(&problem.what, problem.remedy);
+                respond.reject(&problem.what, problem.hint);
             }
         }
         // Ignore errors, because the querying node may legitimately have given up.
-        _ = timeout(ASK_TIMEOUT, send(connection, own.encode(), &answer)).await;
+        _ = timeout(QUERY_TIMEOUT, send(connection, own.encode(), &respond)).await;
         Ok(())
     }
 
@@ -173,7 +173,7 @@ impl Answerer {
             tls::accept(self.tls.security.as_deref().filter(|_| secure), socket).await.ok()?;
         let hello = read_hello(&mut connection).await.ok()?;
         if hello.node == JOINING.node {
-            return self.answer(&mut connection, JOINING).await.ok();
+            return self.respond(&mut connection, JOINING).await.ok();
         }
         admission::check_kind(connection.peer(), &self.tls).ok()?;
         self.starter.input(|it, now| it.on_hello(now, &hello, &from.ip().to_string())).ok()

@@ -45,7 +45,7 @@ struct ReportRequest {
 
 /// Requests a member's report, trying all of its peer URLs. Returns `None` if it does not respond
 /// in time.
-pub(crate) async fn ask(
+pub(crate) async fn query(
     peers: &PeerConnections,
     member: NodeId,
     hash_revision: u64,
@@ -65,7 +65,7 @@ pub(crate) async fn ask(
 }
 
 /// Responds to a report request from the member that sent `hello`.
-pub(super) async fn answer(
+pub(super) async fn respond(
     connection: &mut Stream,
     hello: Hello,
     peers: &PeerConnections,

@@ -171,7 +171,7 @@ mod tests {
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
         let notifications = |item| match item {
-            InboxItem::Event(Event::Lost { peer: NodeId(7), class: Class::Bulk }) => {
+            InboxItem::Event(Event::FramesLost { peer: NodeId(7), class: Class::Bulk }) => {
                 Notification::Lost
             }
             InboxItem::Event(Event::Capacity { peer: NodeId(7), class: Class::Bulk, free }) => {

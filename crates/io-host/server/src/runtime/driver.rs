@@ -242,7 +242,7 @@ impl Driver {
             Halt::UnknownCommand { group, index } => {
                 return Err(ServerError::UnknownCommand { group, index });
             }
-            Halt::LostReplica(group) => return Err(ServerError::LostReplica(group)),
+            Halt::MissingCheckpoints(group) => return Err(ServerError::MissingCheckpoints(group)),
             Halt::Version(why) => return Err(ServerError::Version(why)),
             Halt::EtcdInUse => return Err(ServerError::EtcdInUse),
             Halt::AuthDisabled => return Err(ServerError::AuthDisabled),
@@ -254,7 +254,7 @@ impl Driver {
     }
 
     fn count_failure(&self, id: RequestId, why: RequestError) {
-        self.metrics.counted.refused(why);
+        self.metrics.counted.rejected(why);
         let request = self.waiting.requests.get(&id);
         let is_write = matches!(request, Some((_, Some(times))) if times.is_write);
         if is_write && matches!(why, RequestError::Unavailable(_) | RequestError::Unknown(_)) {
@@ -358,16 +358,16 @@ impl Driver {
                 let (code, step) = describe_repair(*step);
                 info!(code, step, "automatic cluster repair");
             }
-            Note::GivenUp { node } => {
+            Note::RemovedWithoutDrain { node } => {
                 warn!(%node, "removing unreachable member without moving its replicas first");
             }
             Note::Members { group, members } => info!(%group, %members, "membership changed"),
             Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
-            Note::Suspected { peer, silent_for } => {
-                info!(%peer, ?silent_for, "peer is suspected to have failed");
+            Note::Suspected { peer, unresponsive_for } => {
+                info!(%peer, silent_for = ?unresponsive_for, "peer is suspected to have failed");
             }
-            Note::FalseAlarm { peer, silent_for } => {
-                info!(%peer, ?silent_for, "suspected peer is alive; increasing its failure timeout");
+            Note::FalseAlarm { peer, unresponsive_for } => {
+                info!(%peer, silent_for = ?unresponsive_for, "suspected peer is alive; increasing its failure timeout");
             }
             Note::Assigned { group, from, to, leader, why } => {
                 let from = list(from);
@@ -396,10 +396,10 @@ impl Driver {
                 warn!(%group, keyspace, why, "shard is rejecting writes; run `trimaran doctor` for a suggested fix");
             }
             Note::AlarmEnded { group } => info!(%group, "shard is accepting writes again"),
-            Note::CopyRefused { group, is_reserved: true, .. } => {
+            Note::CopyRejected { group, is_reserved: true, .. } => {
                 warn!(%group, "shard copy is waiting for space that is reserved for a rebuild");
             }
-            Note::CopyRefused { group, shortfall, .. } => {
+            Note::CopyRejected { group, shortfall, .. } => {
                 warn!(%group, "shard copy needs {}", shortfall.describe("this member"));
             }
             Note::ReplicaDiscarded { group } => warn!(
@@ -408,13 +408,13 @@ impl Driver {
                  vote until it has caught up"
             ),
             Note::DiskHasSpace => info!("disk has free space again"),
-            Note::DiskStalled { silent_for } => {
+            Note::DiskStalled { unresponsive_for } => {
                 warn!(
-                    ?silent_for,
+                    silent_for = ?unresponsive_for,
                     "disk is unresponsive; this member cannot persist writes until it recovers"
                 );
             }
-            Note::DiskAnswers { lasted } => info!(?lasted, "disk is responding again"),
+            Note::DiskStallEnded { lasted } => info!(?lasted, "disk is responding again"),
             Note::Lagging { peer } => {
                 warn!(%peer, "follower is more than 5 s behind; check its network and disk")
             }
@@ -461,7 +461,9 @@ impl Driver {
                 info!(files, "wrote missing copies of large values")
             }
             Note::Rebuild { keyspace, stage } => info!(keyspace, "keyspace {stage}"),
-            Note::Healed => info!("repaired the log from peers; this member can vote again"),
+            Note::RepairFinished => {
+                info!("repaired the log from peers; this member can vote again")
+            }
             Note::Left => info!("this member no longer leads any group"),
             // Test containers for etcd wait for this message or this field.
             Note::Ready => info!(status = "SERVING", "ready to serve client requests"),

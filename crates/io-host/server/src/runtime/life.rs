@@ -6,20 +6,20 @@ use super::server_file::ReadServers;
 use super::start_driver::{Next, Seeds, StartDriver, error_of};
 use crate::error::ServerError;
 use crate::frontend::LoneServer;
-use crate::frontend::zookeeper::answer_without_lane;
+use crate::frontend::zookeeper::respond_without_lane;
 use crate::lane::starter::Starter;
 use crate::os::clock;
 use crate::os::process::raise_file_limit;
-use crate::peer::question::Answerer;
+use crate::peer::question::Responder;
 use crate::transport::certificates::TlsContexts;
 use crate::transport::listen::{self, Bound, Listeners};
 use config::ServerConfig;
 use data_dir::DirectoryError;
-use data_dir::record::set_aside;
+use data_dir::record::quarantine;
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 use ingress::evict::EvictOldest;
 use ingress::task;
-use startup::{ASK_TIMEOUT, BootPlan, End, StartAction};
+use startup::{BootPlan, End, QUERY_TIMEOUT, StartAction};
 use std::future::pending;
 use std::sync::Arc;
 use tls::{Security, Stream};
@@ -65,7 +65,7 @@ pub async fn run(
             return Err(error_of(end, &config.data_dir));
         };
         info!(directory = %path.display(), "this member was removed from its cluster; quarantining its data");
-        set_aside(&config.data_dir, &path).map_err(|why| DirectoryError::Io { path, why })?;
+        quarantine(&config.data_dir, &path).map_err(|why| DirectoryError::Io { path, why })?;
         if !returns {
             return Ok(());
         }
@@ -107,20 +107,20 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
         zookeeper.clear();
     }
     let settings = Arc::new(config.zookeeper.settings.clone());
-    let words = move |stream| async move { answer_without_lane(stream, &settings).await };
-    let mut listeners = answer_probes(zookeeper, client_tls.as_ref(), words)?;
+    let words = move |stream| async move { respond_without_lane(stream, &settings).await };
+    let mut listeners = respond_to_probes(zookeeper, client_tls.as_ref(), words)?;
     let lone = Arc::new(LoneServer::new(config));
     let members = move |stream| async move { lone.serve(stream).await };
-    listeners.extend(answer_probes(consul, https.or(client_tls).as_ref(), members)?);
-    let answerer = &Arc::new(Answerer { starter: Arc::clone(&start.starter), tls, probe: None });
+    listeners.extend(respond_to_probes(consul, https.or(client_tls).as_ref(), members)?);
+    let responder = &Arc::new(Responder { starter: Arc::clone(&start.starter), tls, probe: None });
     let connections = &Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
     for bound in sockets {
         let (listener, listen) = bound.register().map_err(ServerError::Threads)?;
-        let answerer = Arc::clone(answerer);
+        let responder = Arc::clone(responder);
         let connections = Arc::clone(connections);
         listeners.push(listen::accept(listener, move |socket, from| async move {
-            let answer = answerer.serve_early(socket, listen.secure, from);
-            connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await
+            let response = responder.serve_early(socket, listen.secure, from);
+            connections.run(from.ip(), timeout(QUERY_TIMEOUT, response)).await
         }));
     }
     tokio::select! {
@@ -130,7 +130,7 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
 }
 
 /// Returns futures that accept connections and pass each one to `serve`, until they are dropped.
-fn answer_probes<F: Future<Output = Option<()>> + Send + 'static>(
+fn respond_to_probes<F: Future<Output = Option<()>> + Send + 'static>(
     sockets: Vec<Bound>,
     security: Option<&Arc<Security>>,
     serve: impl FnOnce(Stream) -> F + Clone + Send + 'static,
@@ -143,9 +143,9 @@ fn answer_probes<F: Future<Output = Option<()>> + Send + 'static>(
         let serve = serve.clone();
         let connections = Arc::clone(&connections);
         listeners.push(listen::accept(listener, move |socket, from| async move {
-            let answer =
+            let response =
                 async { serve(tls::accept(security.as_deref(), socket).await.ok()?).await };
-            connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await
+            connections.run(from.ip(), timeout(QUERY_TIMEOUT, response)).await
         }));
     }
     Ok(listeners)
@@ -159,7 +159,7 @@ fn follow(plan: BootPlan, config: &mut ServerConfig) {
             info!(url, "adopting the peer URL that another server has configured for this member");
             config.set_peer_url(url);
         }
-        BootPlan::Found { members, listed_as } => {
+        BootPlan::Bootstrap { members, listed_as } => {
             config.initial_cluster = members;
             config.listed_as = Some(listed_as);
         }
@@ -183,12 +183,12 @@ async fn run_lane(
     let copy = config.clone();
     let start = start.clone();
     let starting = task::blocking(move || Server::start_by(start, &copy, Listeners::bind(&copy)?));
-    let server = starting.await.ok_or(ServerError::BrokeDown("starting"))??;
+    let server = starting.await.ok_or(ServerError::ThreadPanicked("starting"))??;
     let outcome = tokio::select! {
         () = supervise(Some(&server)) => Ok(None),
         next = server.next() => next.map(Some),
         Some(error) = server.follow_file(config, read_servers) => Err(error),
     };
-    task::blocking(move || server.stop()).await.ok_or(ServerError::BrokeDown("stopping"))?;
+    task::blocking(move || server.stop()).await.ok_or(ServerError::ThreadPanicked("stopping"))?;
     outcome
 }

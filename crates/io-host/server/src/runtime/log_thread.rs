@@ -6,7 +6,7 @@ use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
 use crate::os::threads;
-use crate::os::threads::{Breakdown, Handle};
+use crate::os::threads::{FatalErrorSender, Handle};
 use crate::runtime::driver::written_by;
 use data_dir::RealDisk;
 use journal::disk::{Disk, DiskOp};
@@ -22,12 +22,13 @@ pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
-    breakdown: Breakdown,
+    fatal_errors: FatalErrorSender,
 ) -> io::Result<(SyncSender<DiskOp>, Handle)> {
     // The channel holds the operation in flight, plus the final operation of a lane that is
     // stopping.
     let (ops, waiting) = sync_channel(2);
-    let handle = threads::spawn("log", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
+    let handle =
+        threads::spawn("log", fatal_errors, move || serve(disk, &waiting, &inbox, &metrics))?;
     Ok((ops, handle))
 }
 

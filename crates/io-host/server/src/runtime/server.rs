@@ -20,10 +20,10 @@ use crate::metrics::Metrics;
 use crate::os::clock;
 use crate::os::socket;
 use crate::os::threads;
-use crate::os::threads::{Breakdown, Handle};
+use crate::os::threads::{FatalErrorSender, Handle};
 use crate::os::watch_runtime::watch_runtime;
 use crate::peer::admission::keep_rehearsing;
-use crate::peer::question::Answerer;
+use crate::peer::question::Responder;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -227,19 +227,23 @@ impl Server {
         let Shared { inbox, peers, node_view, authenticator, metrics } = shared;
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
-        let (breakdown, ended) = mpsc::unbounded_channel();
+        let (fatal_errors, ended) = mpsc::unbounded_channel();
         let (work, work_thread) = work_thread::start(
             disk.new_handle(),
             inbox.clone(),
             metrics.clone(),
-            breakdown.clone(),
+            fatal_errors.clone(),
         )?;
-        let start_readers = |kind| work_thread::start_readers(kind, &disk, &inbox, &breakdown);
+        let start_readers = |kind| work_thread::start_readers(kind, &disk, &inbox, &fatal_errors);
         let (reads, mut threads) = start_readers(Readers::Values)?;
         let (queries, query_threads) = start_readers(Readers::Queries)?;
         threads.extend(query_threads);
-        let (log, log_thread) =
-            log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())?;
+        let (log, log_thread) = log_thread::start(
+            disk,
+            Arc::clone(&inbox),
+            Arc::clone(&metrics),
+            fatal_errors.clone(),
+        )?;
         let starter = Arc::clone(&node_view.starter);
         let driver = Driver {
             lane,
@@ -264,7 +268,7 @@ impl Server {
         };
         driver.on_encryption(&driver.lane.encryption());
         let end = LaneEnd::new(&inbox, driver);
-        let lane_thread = start_lane(end, breakdown)?;
+        let lane_thread = start_lane(end, fatal_errors)?;
         threads.splice(..0, [lane_thread, log_thread, work_thread]);
         Ok(Self {
             inbox,
@@ -302,7 +306,7 @@ impl Server {
     pub fn knows_of_cluster(&self) -> bool {
         let machine = self.starter.machine();
         let record = machine.record();
-        record.state != startup::StartState::Founding || record.identity.is_some()
+        record.state != startup::StartState::Bootstrapping || record.identity.is_some()
     }
 
     /// Waits until the node is ready, and then tracks changes to its `zoo.cfg`, if it has one.
@@ -347,9 +351,9 @@ impl Server {
 
     /// Waits until a Consul API client asks the node to leave. This only happens if the
     /// configuration allows it.
-    pub async fn leave_asked(&self) {
+    pub async fn leave_requested(&self) {
         match &self.agent {
-            Some(agent) => agent.stop_asked().await,
+            Some(agent) => agent.stop_requested().await,
             None => std::future::pending().await,
         }
     }
@@ -373,10 +377,10 @@ impl Server {
 
     /// Waits until the lane must stop, and returns the next step.
     pub(super) async fn next(&self) -> Result<Next, ServerError> {
-        let task = self.next.lock().await.take().ok_or(ServerError::BrokeDown("starting"))?;
+        let task = self.next.lock().await.take().ok_or(ServerError::ThreadPanicked("starting"))?;
         let next = tokio::select! {
             error = self.ended() => return Err(error),
-            next = task => next.map_err(|_| ServerError::BrokeDown("starting"))?,
+            next = task => next.map_err(|_| ServerError::ThreadPanicked("starting"))?,
         };
         if let (Next::End(End::Removed { .. }), Some(probe)) = (&next, &self.probe) {
             probe.dispatcher.node_view().is_removed.send_replace(true);
@@ -386,7 +390,7 @@ impl Server {
 
     /// Waits for a fatal error and returns it.
     pub async fn ended(&self) -> ServerError {
-        self.ended.lock().await.recv().await.unwrap_or(ServerError::BrokeDown("lane"))
+        self.ended.lock().await.recv().await.unwrap_or(ServerError::ThreadPanicked("lane"))
     }
 
     /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
@@ -504,7 +508,7 @@ fn open(
     for why in &booted.damaged {
         warn!(why, "checkpoint is damaged; replace the disk");
     }
-    if booted.lane.is_healing() {
+    if booted.lane.is_under_repair() {
         warn!(
             "this member lost part of its log; it cannot vote or count towards a quorum until \
              the log is repaired from peers"
@@ -534,7 +538,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
     BootOptions {
         name: config.name.clone(),
         token: config.token.clone(),
-        members: config.startup().founders,
+        members: config.startup().initial_members,
         protocol: config.protocol,
         joining: config.joining.clone(),
         access: config.effective_access(),
@@ -550,7 +554,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         listed_as: config.listed_as.clone(),
         known_peers: None,
         site: config.site.clone(),
-        repair: node::lane::boot::RepairPolicy {
+        repair: node::lane::boot::ReplacementPolicy {
             expected_voters: config.expected_voters(),
             ..config.repair
         },
@@ -574,9 +578,9 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
     }
 }
 
-fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
-    let end = breakdown.clone();
-    threads::spawn("lane", breakdown, move || {
+fn start_lane(lane: LaneEnd, fatal_errors: FatalErrorSender) -> io::Result<Handle> {
+    let end = fatal_errors.clone();
+    threads::spawn("lane", fatal_errors, move || {
         if let Err(error) = lane.serve() {
             let _ = end.send(error);
         }
@@ -602,7 +606,7 @@ fn serve_peers(
     let probe = &tunnels.probe;
     let reporter = Arc::new(probe.clone());
     let starter = Arc::clone(&probe.dispatcher.node_view().starter);
-    let joins = Answerer {
+    let joins = Responder {
         starter,
         tls: PeerTls::clone(&probe.dispatcher.peer_tls),
         probe: Some(probe.clone()),
@@ -645,7 +649,7 @@ fn client_listeners(
             Endpoint { serves_grpc: true, has_gateway: beside_grpc, ..clients.clone() },
         ),
         (listeners.http, Endpoint { has_gateway: config.has_gateway, ..clients.clone() }),
-        (listeners.consul, Endpoint { is_of_agent: true, security: https, ..clients }),
+        (listeners.consul, Endpoint { is_agent_listener: true, security: https, ..clients }),
         (listeners.metrics, probes),
     ] {
         for bound in all {
@@ -655,7 +659,7 @@ fn client_listeners(
                 keyspace,
                 serves_consul: kind.serves_consul && keyspace == KeyspaceId::DEFAULT,
                 dashboard: dashboard.clone().filter(|_| kind.has_gateway),
-                lone_server: kind.is_of_agent.then(|| Arc::clone(&lone_server)),
+                lone_server: kind.is_agent_listener.then(|| Arc::clone(&lone_server)),
                 ..kind
             };
             endpoints.push((listener, endpoint));

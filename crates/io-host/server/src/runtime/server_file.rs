@@ -3,7 +3,7 @@
 
 use crate::auth::probe::Probe;
 use crate::error::ServerError;
-use crate::peer::question::ask;
+use crate::peer::question::query;
 use api::zookeeper::wanted_line;
 use base::ClusterId;
 use config::{ServerConfig, ServerFile};
@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use ingress::task;
 use model::servers::{Leaving, Reconfiguration, Server, ServerList};
 use node::request::MemberChange;
-use startup::{AskOutcome, Question};
+use startup::{QueryOutcome, Question};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
@@ -149,18 +149,18 @@ impl<'a> FileFollower<'a> {
         let own_url = &own.unwrap_or(&self.file.own).peer_url;
         let peer_urls = vec![own_url.clone()];
         let question =
-            Question { peer_urls, is_check: true, asks_for_cluster: true, ..Question::default() };
+            Question { peer_urls, is_check: true, requests_cluster: true, ..Question::default() };
         let has_other_cluster = async |url: &str| {
             let reply = timeout(
                 INTERVAL * 2,
-                ask(&self.probe.dispatcher.peer_tls, &Target::new(url), &question),
+                query(&self.probe.dispatcher.peer_tls, &Target::new(url), &question),
             )
             .await;
-            matches!(reply.map(|it| it.outcome), Ok(AskOutcome::Answered { hello, answer }) if answer.has_begun && hello.cluster != cluster)
+            matches!(reply.map(|it| it.outcome), Ok(QueryOutcome::Responded { hello, response }) if response.has_begun && hello.cluster != cluster)
         };
-        let asked = strangers.iter().map(|it| has_other_cluster(&it.peer_url));
-        let answers = join_all(asked).await;
-        let (other, _) = strangers.iter().zip(answers).find(|(_, is_other)| *is_other)?;
+        let requested = strangers.iter().map(|it| has_other_cluster(&it.peer_url));
+        let responses = join_all(requested).await;
+        let (other, _) = strangers.iter().zip(responses).find(|(_, is_other)| *is_other)?;
         let text = format!(
             "server.{} in this member's zoo.cfg, at {}, belongs to another cluster with a \
              separate data tree",

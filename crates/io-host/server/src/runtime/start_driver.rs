@@ -5,7 +5,7 @@ use crate::error::ServerError;
 use crate::lane::item::InboxItem;
 use crate::lane::starter::Starter;
 use crate::os::clock;
-use crate::peer::question::ask;
+use crate::peer::question::query;
 use crate::peer::{PeerConnections, admission};
 use crate::transport::certificates::PeerTls;
 use base::Time;
@@ -15,7 +15,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::task;
 use node::event::Event;
 use node::lane::boot::BOOTSTRAPPED_FILE;
-use startup::{ASK_TIMEOUT, BootPlan, End, LogLevel, Lookup, Question, SeedOutcome, StartAction};
+use startup::{BootPlan, End, LogLevel, Lookup, QUERY_TIMEOUT, Question, SeedOutcome, StartAction};
 use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
@@ -44,7 +44,7 @@ pub(crate) enum Next {
 
 /// An address that is queried repeatedly. Caching it keeps a slow DNS lookup running between
 /// queries.
-struct Asked {
+struct QueriedPeer {
     target: Arc<Target>,
     last: Time,
 }
@@ -56,7 +56,7 @@ pub(crate) struct StartDriver {
     tls: Arc<PeerTls>,
     seeds: Option<Arc<dyn Seeds>>,
     peers: Option<Arc<PeerConnections>>,
-    asked: HashMap<String, Asked>,
+    requested: HashMap<String, QueriedPeer>,
     calls: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
@@ -72,7 +72,7 @@ impl StartDriver {
             tls: tls.into(),
             seeds,
             peers,
-            asked: HashMap::new(),
+            requested: HashMap::new(),
             calls: FuturesUnordered::new(),
         }
     }
@@ -86,7 +86,7 @@ impl StartDriver {
                 }
             }
             let now = clock::now();
-            self.asked.retain(|_, it| now.since(it.last) < ASK_TIMEOUT);
+            self.requested.retain(|_, it| now.since(it.last) < QUERY_TIMEOUT);
             let wait = self.starter.machine().deadline().since(now);
             tokio::select! {
                 () = self.starter.changed.notified() => {}
@@ -102,7 +102,7 @@ impl StartDriver {
         match action {
             StartAction::Boot(plan) => return Some(Next::Boot(plan)),
             StartAction::End(end) => return Some(Next::End(end)),
-            StartAction::Ask { url, question } => self.ask(url, question),
+            StartAction::Query { url, question } => self.query(url, question),
             StartAction::Log(LogLevel::Warning, line) => warn!("{line}"),
             StartAction::Log(LogLevel::Info, line) => info!("{line}"),
             StartAction::Relink => self.peers.as_ref()?.relink(),
@@ -143,21 +143,21 @@ impl StartDriver {
         None
     }
 
-    fn ask(&mut self, url: String, mut question: Question) {
-        if question.asks_to_join {
+    fn query(&mut self, url: String, mut question: Question) {
+        if question.wants_to_join {
             question.acl_tokens.clone_from(&self.starter.acl_tokens);
         }
         let began = clock::now();
-        let asked = self
-            .asked
+        let requested = self
+            .requested
             .entry(url.clone())
-            .or_insert_with(|| Asked { target: Target::new(&url).into(), last: began });
-        asked.last = began;
-        let target = Arc::clone(&asked.target);
+            .or_insert_with(|| QueriedPeer { target: Target::new(&url).into(), last: began });
+        requested.last = began;
+        let target = Arc::clone(&requested.target);
         let starter = Arc::clone(&self.starter);
         let tls = Arc::clone(&self.tls);
         self.calls.push(Box::pin(async move {
-            let reply = ask(&tls, &target, &question).await;
+            let reply = query(&tls, &target, &question).await;
             // An address supplied by another node may not use TLS. A plaintext response proves
             // nothing about addresses that do.
             let credential = |url: &str| {
@@ -177,7 +177,7 @@ pub(crate) fn error_of(end: End, data_dir: &Path) -> ServerError {
             caller,
             marker: files_in(data_dir).join(BOOTSTRAPPED_FILE),
         },
-        End::Refused(why) => ServerError::Copy { why, path: data_dir.into() },
+        End::Rejected(why) => ServerError::Copy { why, path: data_dir.into() },
         End::Removed { .. } => ServerError::Removed,
     }
 }

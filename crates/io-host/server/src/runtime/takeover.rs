@@ -26,7 +26,7 @@ pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
 /// The node must have bound its ports already. This detects a running ZooKeeper that has no log
 /// open, which must not be fenced.
 pub(crate) fn begin(config: &ServerConfig) -> Result<(), ServerError> {
-    check_all(config, Directories::refuse_running)?;
+    check_all(config, Directories::reject_running)?;
     if let Some(Err(why)) = own_directories(config).map(|it| it.fence()) {
         warn!(%why, "failed to fence ZooKeeper; if it is started here, it will not have this member's \
              writes");
@@ -66,7 +66,7 @@ fn vacate(
     // Rewrite the fence. The one from release 0.1 says that deleting it rolls back to ZooKeeper,
     // which is only true while the files are still in place.
     own.fence()?;
-    for directory in own.set_aside(BEFORE_TRIMARAN)? {
+    for directory in own.quarantine(BEFORE_TRIMARAN)? {
         info!(directory = %directory.display(), "moved ZooKeeper's files aside");
     }
     own.leave_notes()?;
@@ -110,7 +110,7 @@ fn check_all(
 
 fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), DirectoryError> {
     let may_found = config.former_member().is_none()
-        && config.server_file.as_ref().is_none_or(ServerFile::is_founder);
+        && config.server_file.as_ref().is_none_or(ServerFile::is_initial_member);
     // Any other node only serves data that it received from the initial members, which have checked
     // their own files.
     if !may_found {

@@ -7,7 +7,7 @@ use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
 use crate::os::threads;
-use crate::os::threads::{Breakdown, Handle};
+use crate::os::threads::{FatalErrorSender, Handle};
 use crate::os::watch_runtime::{low_priority_threads, lower_priority};
 use base::limits::READ_SNAPSHOTS_MAX;
 use data_dir::RealDisk;
@@ -38,7 +38,7 @@ pub(crate) fn start_readers(
     kind: Readers,
     disk: &RealDisk,
     inbox: &Arc<Inbox>,
-    breakdown: &Breakdown,
+    fatal_errors: &FatalErrorSender,
 ) -> io::Result<(Sender<Job>, Vec<Handle>)> {
     let (name, count) = match kind {
         Readers::Values => ("read", READERS),
@@ -51,7 +51,7 @@ pub(crate) fn start_readers(
         let inbox = Arc::clone(inbox);
         let waiting = Arc::clone(&waiting);
         let next = move || waiting.lock().recv();
-        threads::spawn(name, breakdown.clone(), move || {
+        threads::spawn(name, fatal_errors.clone(), move || {
             if kind == Readers::Queries {
                 lower_priority();
             }
@@ -72,11 +72,11 @@ pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
-    breakdown: Breakdown,
+    fatal_errors: FatalErrorSender,
 ) -> io::Result<(Sender<Job>, Handle)> {
     let (works, waiting) = channel();
     let handle =
-        threads::spawn("work", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
+        threads::spawn("work", fatal_errors, move || serve(disk, &waiting, &inbox, &metrics))?;
     Ok((works, handle))
 }
 
@@ -92,7 +92,7 @@ fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox, metrics: &M
                     if writes {
                         metrics.wrote_checkpoint_file(begun.elapsed());
                     }
-                    if job.is_of_copy() {
+                    if job.is_checkpoint_fetch() {
                         metrics.counted.copy_steps.inc();
                     }
                     job.on_done(done);

@@ -101,7 +101,7 @@ pub fn user_of(socket: &TcpStream) -> io::Result<u32> {
 }
 
 /// Sends a preamble and returns the response. The caller must enforce a timeout.
-pub async fn ask<T: DeserializeOwned>(
+pub async fn query<T: DeserializeOwned>(
     socket: &mut TcpStream,
     preamble: &Preamble,
 ) -> io::Result<T> {

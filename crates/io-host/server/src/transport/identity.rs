@@ -16,7 +16,7 @@ pub(crate) struct Origin {
     pub(crate) from: IpAddr,
     pub(crate) keyspace: KeyspaceId,
     /// True if the connection arrived on an admin socket.
-    pub(crate) is_at_socket: bool,
+    pub(crate) is_admin_socket: bool,
     peer: Option<Peer>,
     /// The certificate's common name. It is private, so that only a verified certificate can
     /// identify a user.
@@ -40,7 +40,7 @@ impl Origin {
         Self {
             from,
             keyspace,
-            is_at_socket: false,
+            is_admin_socket: false,
             peer: None,
             common_name: None,
             trust: Trust::Nothing,
@@ -95,7 +95,7 @@ impl Origin {
     /// Returns true if the caller is an administrator. Requests from a proxy or a browser never
     /// qualify, because their Unix user does not identify the original caller.
     pub(crate) fn is_administrator(&self, headers: &HeaderMap) -> bool {
-        self.is_at_socket
+        self.is_admin_socket
             && ![VIA, "via", "forwarded", "x-forwarded-for"]
                 .iter()
                 .any(|it| headers.contains_key(*it))

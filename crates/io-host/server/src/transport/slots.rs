@@ -21,7 +21,7 @@ const ADMINISTRATORS_MAX: usize = 256;
 const OWN_FILES: usize = 128;
 
 /// How long a handshake is protected from eviction.
-const SILENT_GRACE: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_GRACE: Duration = Duration::from_secs(1);
 
 /// The last eighth of the client slots is reserved for addresses with fewer connections than this,
 /// so that one machine cannot lock out the others.
@@ -31,7 +31,7 @@ const RESERVE_PER_ADDRESS: usize = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionSlots {
     /// Connections whose protocol or first request is not known yet.
-    pub(crate) silent: Arc<EvictOldest>,
+    pub(crate) unresponsive: Arc<EvictOldest>,
     /// Connections that only request health checks, metrics and version information.
     pub(crate) probes: Arc<EvictOldest>,
     clients: Arc<Mutex<Tally>>,
@@ -52,7 +52,7 @@ pub(crate) struct ConnectionSlot {
 /// through the variants in order.
 #[derive(Debug)]
 enum Role {
-    Silent,
+    Unresponsive,
     Probe,
     Client { _slot: ConnectionSlot },
 }
@@ -78,7 +78,7 @@ impl ConnectionSlots {
         counted.connections_max.set(clients as u64);
         let (open, closed) = mpsc::channel(1);
         let slots = Self {
-            silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
+            unresponsive: Arc::new(EvictOldest::new(few).with_grace(UNRESPONSIVE_GRACE, files / 8)),
             probes: Arc::new(EvictOldest::new(few)),
             clients: Arc::default(),
             clients_max: clients,
@@ -91,7 +91,7 @@ impl ConnectionSlots {
     /// Returns a separate set of slots for the admin socket.
     pub(crate) fn for_administrators(&self) -> Self {
         Self {
-            silent: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
+            unresponsive: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             probes: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
             clients: Arc::default(),
             clients_max: ADMINISTRATORS_MAX,
@@ -100,8 +100,8 @@ impl ConnectionSlots {
     }
 
     /// Counts a connection that was closed because no slot was free.
-    pub(crate) fn refuse(&self) {
-        self.counted.connections_refused.inc();
+    pub(crate) fn reject(&self) {
+        self.counted.connections_rejected.inc();
     }
 
     /// Acquires a client slot, if one is free for this address.
@@ -110,7 +110,7 @@ impl ConnectionSlots {
         let may_use_reserve = taken.of(Some(from.into())) < RESERVE_PER_ADDRESS;
         let reserve = if may_use_reserve { 0 } else { self.clients_max / 8 };
         if taken.all >= self.clients_max - reserve {
-            self.refuse();
+            self.reject();
             return None;
         }
         taken.add(Some(from.into()));
@@ -121,7 +121,7 @@ impl ConnectionSlots {
 
 impl Http1Slot {
     pub(crate) fn new(slots: ConnectionSlots, from: IpAddr) -> Self {
-        Self { slots, from, role: watch::Sender::new(Role::Silent) }
+        Self { slots, from, role: watch::Sender::new(Role::Unresponsive) }
     }
 
     /// Records a request. Returns false if it needs a client slot and none is free.
@@ -145,7 +145,7 @@ impl Http1Slot {
             let left = async { drop(role.wait_for(|role| !is_in(role)).await) };
             !is_there || among.run(*from, left).await.is_some()
         };
-        if stays(&slots.silent, |role| matches!(role, Role::Silent)).await
+        if stays(&slots.unresponsive, |role| matches!(role, Role::Unresponsive)).await
             && stays(&slots.probes, |role| matches!(role, Role::Probe)).await
         {
             std::future::pending().await

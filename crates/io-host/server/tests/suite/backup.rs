@@ -78,8 +78,8 @@ fn unread_backup_streams_block_no_write_and_are_limited_in_number() {
             blobs.message().await.unwrap().unwrap();
             open.push(blobs);
         }
-        let refused = begin(&world).await.unwrap_err();
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
+        let rejected = begin(&world).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected:?}");
         world.kv(0).put(put("k", "v")).await.unwrap();
         // Closing the streams frees their slots.
         open.clear();

@@ -199,8 +199,8 @@ fn an_unauthenticated_caller_is_rejected_before_a_large_message_is_buffered() {
         let mut anonymous = connect(&world).await;
         let calls = (0..1000).map(|_| begin(&mut anonymous, head(LOGIN, &[]), Bytes::new()));
         let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
-        let refused = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
-        assert_eq!(refused.0.text, "etcdserver: too many requests");
+        let rejected = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
+        assert_eq!(rejected.0.text, "etcdserver: too many requests");
         token(&mut client, "root").await;
     });
 }
@@ -215,8 +215,8 @@ fn unfinished_messages_are_rejected_beyond_the_per_connection_limit() {
         let mut client = connect(&world).await;
         let calls = (0..100).map(|_| begin(&mut client, head(PUT, &[]), message.slice(..MIB)));
         let (responses, _open): (Vec<_>, Vec<_>) = calls.unzip();
-        let refused = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
-        assert_eq!(refused.0.text, "etcdserver: too many requests");
+        let rejected = select_all(responses.into_iter().map(|it| Box::pin(outcome(it)))).await;
+        assert_eq!(rejected.0.text, "etcdserver: too many requests");
         assert_served(&call(&mut connect(&world).await, PUT, message.clone()).await, 1);
     });
 }
@@ -256,12 +256,12 @@ fn watches_are_rejected_beyond_the_per_connection_limit() {
             begin(&mut connect(&world).await, head(WATCH, &[]), Bytes::new());
         let mut responses = response.await.unwrap().into_body();
         let mut read = BytesMut::new();
-        let mut ask = async |request: Bytes| {
+        let mut query = async |request: Bytes| {
             requests.send_data(request, false).unwrap();
             next::<wire::WatchResponse>(&mut responses, &mut read).await
         };
         let mut open = 0;
-        while ask(large.clone()).await.cancel_reason != "etcdserver: too many requests" {
+        while query(large.clone()).await.cancel_reason != "etcdserver: too many requests" {
             open += 1;
             assert!(open <= 512 / 3);
         }
@@ -269,8 +269,8 @@ fn watches_are_rejected_beyond_the_per_connection_limit() {
         let mut other = other.await.unwrap().into_body();
         assert!(!next::<wire::WatchResponse>(&mut other, &mut BytesMut::new()).await.canceled);
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
-        assert!(ask(frame(&wire::WatchRequest { request_union: Some(cancel) })).await.canceled);
-        assert!(!ask(large.clone()).await.canceled, "a cancelled watch makes room");
+        assert!(query(frame(&wire::WatchRequest { request_union: Some(cancel) })).await.canceled);
+        assert!(!query(large.clone()).await.canceled, "a cancelled watch makes room");
     });
 }
 
@@ -376,8 +376,8 @@ fn long_lists_are_rejected_before_they_are_decoded() {
     world.run(async {
         let mut client = connect(&world).await;
         for (path, message, why) in cases {
-            let refused = call(&mut client, path, raw_frame(0, &message)).await;
-            assert!(refused.code == 3 && refused.text.contains(why), "{path}: {refused:?}");
+            let rejected = call(&mut client, path, raw_frame(0, &message)).await;
+            assert!(rejected.code == 3 && rejected.text.contains(why), "{path}: {rejected:?}");
         }
     });
 }

@@ -111,8 +111,8 @@ pub(crate) async fn next<M: Message + Default>(stream: &mut RecvStream, read: &m
 /// Creates a watch, and pipelines a put right after it on the same connection.
 async fn watch_and_put(client: &mut SendRequest<Bytes>, key: &str) {
     let head = request(WATCH).body(()).unwrap();
-    let (watching, mut asks) = client.send_request(head, false).unwrap();
-    asks.send_data(frame(&create(key)), false).unwrap();
+    let (watching, mut requests) = client.send_request(head, false).unwrap();
+    requests.send_data(frame(&create(key)), false).unwrap();
     let writing = send(client, request(PUT).body(()).unwrap(), frame(&put(key, "v"))).await;
     let mut told = watching.await.unwrap().into_body();
     let mut read = BytesMut::new();
@@ -153,8 +153,8 @@ fn calls_may_be_compressed() {
         kv.put(put("k", &"v".repeat(1 << 20))).await.unwrap();
         assert_eq!(told.message().await.unwrap().unwrap().events.len(), 1);
         // The limit applies to the decompressed size.
-        let refused = kv.put(put("k", &large)).await.unwrap_err();
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
+        let rejected = kv.put(put("k", &large)).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected:?}");
         let range = wire::RangeRequest { key: "k".into(), ..Default::default() };
         let seen = kv.range(range.clone()).await.unwrap().into_inner();
         assert_eq!(seen.kvs.first().map(|kv| kv.value.len()), Some(1 << 20));

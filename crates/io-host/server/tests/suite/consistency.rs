@@ -61,10 +61,10 @@ fn response_reports_its_consistency_level_only_if_the_read_requested_one() {
         assert_eq!([CONSISTENCY, AGE, SESSION].map(|key| told(&plain, key)), [None, None, None]);
         let write = kv.put(with(&[(CONSISTENCY, "eventual")], put("k", "v"))).await.unwrap();
         assert_eq!(told(&write, CONSISTENCY), None);
-        for (asked, level) in
+        for (requested, level) in
             [("linearizable<1m,eventual", "linearizable"), ("bounded=60s", "bounded=1m")]
         {
-            let read = kv.range(with(&[(CONSISTENCY, asked)], range("k"))).await.unwrap();
+            let read = kv.range(with(&[(CONSISTENCY, requested)], range("k"))).await.unwrap();
             assert_eq!(told(&read, CONSISTENCY).unwrap(), level);
             assert!(told(&read, AGE).unwrap().parse::<u32>().unwrap() <= 60_000);
         }
@@ -110,9 +110,9 @@ fn invalid_levels_and_tokens_are_rejected_with_a_reason() {
             ),
         ] {
             let read = with(&metadata, wire::RangeRequest { serializable, ..range("k") });
-            let refused = kv.range(read).await.unwrap_err();
-            assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
-            assert!(refused.message().contains(reason), "{refused:?}");
+            let rejected = kv.range(read).await.unwrap_err();
+            assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected:?}");
+            assert!(rejected.message().contains(reason), "{rejected:?}");
         }
     });
 }

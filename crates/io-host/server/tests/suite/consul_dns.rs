@@ -130,7 +130,7 @@ impl Dns {
         buffer[..length].into()
     }
 
-    fn ask(&self, name: &str, kind: impl Into<QTYPE>) -> Reply {
+    fn lookup(&self, name: &str, kind: impl Into<QTYPE>) -> Reply {
         reply(&self.exchange(&query(name, kind)))
     }
 
@@ -187,7 +187,7 @@ fn service_node_address_and_reverse_lookups_return_their_records() {
         (&reverse_six, TYPE::PTR, &["PTR six.node.dc1.consul"]),
         ("consul", TYPE::SOA, &["SOA consul"]),
     ] {
-        let reply = dns.ask(name, kind);
+        let reply = dns.lookup(name, kind);
         assert_eq!(
             (reply.code, reply.authority.len()),
             (RCODE::NoError, records.is_empty().into()),
@@ -195,10 +195,10 @@ fn service_node_address_and_reverse_lookups_return_their_records() {
         );
         assert_eq!(reply.records, records, "{name}");
     }
-    let additional = dns.ask("web.service.consul", TYPE::SRV).additional;
+    let additional = dns.lookup("web.service.consul", TYPE::SRV).additional;
     assert_eq!(additional, ["0a000102.addr.dc1.consul 10.0.1.2", "a.node.dc1.consul 10.0.0.1"]);
     eventually("the member is listed", || {
-        dns.ask("consul", TYPE::NS).records == ["NS n1.node.dc1.consul"]
+        dns.lookup("consul", TYPE::NS).records == ["NS n1.node.dc1.consul"]
     });
 }
 
@@ -208,7 +208,7 @@ fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
     assert_eq!(
-        dns.ask("consul.service.consul", TYPE::A).code,
+        dns.lookup("consul.service.consul", TYPE::A).code,
         RCODE::NameError,
         "there is no keyspace yet"
     );
@@ -220,7 +220,7 @@ fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
         "zz.addr.consul",
         "x.consul",
     ] {
-        let reply = dns.ask(name, TYPE::A);
+        let reply = dns.lookup(name, TYPE::A);
         assert_eq!(
             (reply.code, reply.authority),
             (RCODE::NameError, vec!["SOA consul".into()]),
@@ -233,10 +233,10 @@ fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
         ("web.query.consul", RCODE::NotImplemented),
         ("9.0.0.10.in-addr.arpa", RCODE::NameError),
     ] {
-        assert_eq!(dns.ask(name, TYPE::A).code, code, "{name}");
+        assert_eq!(dns.lookup(name, TYPE::A).code, code, "{name}");
     }
     register(&consul, "a", "10.0.0.1", "web", json!({"Port": 80}), "critical");
-    assert_eq!(dns.ask("web.service.consul", TYPE::A).records, ["10.0.1.2"]);
+    assert_eq!(dns.lookup("web.service.consul", TYPE::A).records, ["10.0.1.2"]);
 }
 
 #[test]
@@ -288,9 +288,9 @@ fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
         assert_eq!(Packet::parse(&response).unwrap().opt().is_some(), query != all);
     }
     // Additional records are optional.
-    let few = dns.ask("few.web.service.consul", TYPE::SRV);
+    let few = dns.lookup("few.web.service.consul", TYPE::SRV);
     assert_eq!((few.is_truncated, few.records.len(), few.additional.len() < 10), (false, 10, true));
-    let any = dns.ask("web.service.consul", QTYPE::ANY);
+    let any = dns.lookup("web.service.consul", QTYPE::ANY);
     assert_eq!((any.is_truncated, any.records.len()), (false, 1));
 
     let mut socket = dns.connect();
@@ -317,7 +317,7 @@ fn the_dns_token_filters_results_even_without_a_leader() {
     let dns = Dns::of(&world, 0);
     register_web(&consul);
     register(&consul, "a", "10.0.0.1", "db", json!({}), "passing");
-    let becomes = |name, code| eventually(name, || dns.ask(name, TYPE::A).code == code);
+    let becomes = |name, code| eventually(name, || dns.lookup(name, TYPE::A).code == code);
     becomes("db.service.consul", RCODE::NoError);
     let management = consul.ok("PUT", "acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
     becomes("web.service.consul", RCODE::Refused);
@@ -339,8 +339,8 @@ fn the_dns_token_filters_results_even_without_a_leader() {
     eventually("the node has confirmed its users", || stale() == 200);
     world.nodes[1..].iter_mut().for_each(|node| node.kill());
     eventually("it no longer trusts them", || stale() != 200);
-    assert_eq!(dns.ask("web.service.consul", TYPE::A).records, ["10.0.0.1", "10.0.1.2"]);
-    assert_eq!(dns.ask("db.service.consul", TYPE::A).code, RCODE::NameError);
+    assert_eq!(dns.lookup("web.service.consul", TYPE::A).records, ["10.0.0.1", "10.0.1.2"]);
+    assert_eq!(dns.lookup("db.service.consul", TYPE::A).code, RCODE::NameError);
 }
 
 /// The rows of a response are cached, and reused as long as the state shows that they are current.
@@ -361,7 +361,8 @@ fn the_next_response_reflects_each_change_to_an_instance_node_or_policy() {
     let token = json!({"SecretID": SECRET, "Policies": [{"Name": "dns"}]});
     root.ok("PUT", "acl/token", &token.to_string());
     let shows = |addresses: &[&str]| {
-        (0..2).for_each(|_| assert_eq!(dns.ask("web.service.consul", TYPE::A).records, addresses));
+        (0..2)
+            .for_each(|_| assert_eq!(dns.lookup("web.service.consul", TYPE::A).records, addresses));
     };
     register(&root, "a", "10.0.0.1", "web", json!({}), "passing");
     shows(&["10.0.0.1"]);
@@ -376,15 +377,15 @@ fn the_next_response_reflects_each_change_to_an_instance_node_or_policy() {
 }
 
 #[test]
-fn queries_are_refused_if_users_are_enabled_but_acls_are_not() {
+fn queries_are_rejected_if_users_are_enabled_but_acls_are_not() {
     let world = world("dns-users", 1, None);
     let consul = world.consul(0);
     let dns = Dns::of(&world, 0);
     register_web(&consul);
-    assert_eq!(dns.ask("web.service.consul", TYPE::A).code, RCODE::NoError);
+    assert_eq!(dns.lookup("web.service.consul", TYPE::A).code, RCODE::NoError);
     world.run(async { crate::rights::prepare(&mut connect_to(consul.address).await).await });
-    eventually("DNS refuses", || dns.ask("web.service.consul", TYPE::A).code == RCODE::Refused);
-    assert_eq!(dns.ask("1.0.0.10.in-addr.arpa", TYPE::PTR).code, RCODE::Refused);
+    eventually("DNS refuses", || dns.lookup("web.service.consul", TYPE::A).code == RCODE::Refused);
+    assert_eq!(dns.lookup("1.0.0.10.in-addr.arpa", TYPE::PTR).code, RCODE::Refused);
 }
 
 #[test]
@@ -403,7 +404,7 @@ fn malformed_packet_gets_an_error_or_is_dropped() {
         assert_eq!((response.len(), response[3]), (12, code));
     }
     assert_eq!(reply(&dns.exchange(&changed(good.len() - 1, 3))).code, RCODE::Refused);
-    assert_eq!(dns.ask("consul", QTYPE::AXFR).code, RCODE::NotImplemented);
+    assert_eq!(dns.lookup("consul", QTYPE::AXFR).code, RCODE::NotImplemented);
     let bad_version = dns.exchange(&with_edns(good.clone(), 512, 1));
     assert_eq!(bad_version[good.len()..], [0, 0, 41, 4, 208, 1, 0, 0, 0, 0, 0]);
     let unknown_type = query("web.service.consul", TYPE::Unknown(65_280));

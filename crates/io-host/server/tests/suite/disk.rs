@@ -243,8 +243,8 @@ fn open_error_names_the_directory_that_cannot_be_created() {
     let path = place("blocked");
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, b"a file").unwrap();
-    let refused = RealDisk::open(&path).unwrap_err().to_string();
-    assert!(refused.contains("blocked"), "{refused}");
+    let rejected = RealDisk::open(&path).unwrap_err().to_string();
+    assert!(rejected.contains("blocked"), "{rejected}");
     fs::remove_file(&path).unwrap();
 }
 

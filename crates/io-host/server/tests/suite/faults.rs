@@ -48,21 +48,21 @@ fn out_of_range_limits_revisions_and_leases_behave_as_in_etcd() {
         }
         let future = "etcdserver: mvcc: required revision is a future revision";
         for revision in [newest + 1, i64::MAX] {
-            let asked = wire::RangeRequest { revision, ..all() };
-            let refused = kv.range(asked).await.unwrap_err();
-            assert_eq!(words(&refused), (Code::OutOfRange, future));
+            let requested = wire::RangeRequest { revision, ..all() };
+            let rejected = kv.range(requested).await.unwrap_err();
+            assert_eq!(words(&rejected), (Code::OutOfRange, future));
         }
         let compacted = "etcdserver: mvcc: required revision has been compacted";
         let compact = |revision| wire::CompactionRequest { revision, physical: false };
-        let refused = kv.compact(compact(-1)).await.unwrap_err();
-        assert_eq!(words(&refused), (Code::OutOfRange, compacted));
+        let rejected = kv.compact(compact(-1)).await.unwrap_err();
+        assert_eq!(words(&rejected), (Code::OutOfRange, compacted));
         kv.compact(compact(newest)).await.unwrap();
-        let asked = wire::RangeRequest { revision: revisions[0], ..all() };
-        let refused = kv.range(asked).await.unwrap_err();
-        assert_eq!(words(&refused), (Code::OutOfRange, compacted));
+        let requested = wire::RangeRequest { revision: revisions[0], ..all() };
+        let rejected = kv.range(requested).await.unwrap_err();
+        assert_eq!(words(&rejected), (Code::OutOfRange, compacted));
         let leased = wire::PutRequest { lease: -5, ..put("a", "v") };
-        let refused = kv.put(leased).await.unwrap_err();
-        assert_eq!(words(&refused), (Code::NotFound, "etcdserver: requested lease not found"));
+        let rejected = kv.put(leased).await.unwrap_err();
+        assert_eq!(words(&rejected), (Code::NotFound, "etcdserver: requested lease not found"));
     });
 }
 
@@ -72,9 +72,9 @@ fn transaction_is_limited_to_128_operations() {
     world.ready();
     let mut kv = world.kv(0);
     world.run(async {
-        let refused = kv.txn(operations(129)).await.unwrap_err();
+        let rejected = kv.txn(operations(129)).await.unwrap_err();
         let text = "etcdserver: too many operations in txn request";
-        assert_eq!(words(&refused), (Code::InvalidArgument, text));
+        assert_eq!(words(&rejected), (Code::InvalidArgument, text));
         let done = kv.txn(operations(128)).await.unwrap().into_inner();
         assert_eq!(done.responses.len(), 128);
     });
@@ -170,12 +170,12 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_wiped() {
             return node;
         }
     };
-    let emptied = (leader(&world) + 1) % 3;
-    let target_id = id(&world, emptied);
-    world.nodes[emptied].kill();
-    fs::remove_dir_all(&world.nodes[emptied].config.data_dir).unwrap();
-    world.nodes[emptied].start();
-    let channel = world.channel((emptied + 1) % 3);
+    let wiped = (leader(&world) + 1) % 3;
+    let target_id = id(&world, wiped);
+    world.nodes[wiped].kill();
+    fs::remove_dir_all(&world.nodes[wiped].config.data_dir).unwrap();
+    world.nodes[wiped].start();
+    let channel = world.channel((wiped + 1) % 3);
     // The node's lane halts once it has a successor, and `Server::start` does not boot a new one.
     world.run(async {
         let mut cluster = proto::client::ClusterClient::new(channel);
@@ -187,17 +187,17 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_wiped() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     });
-    world.nodes[emptied].kill();
+    world.nodes[wiped].kill();
     assert_eq!(world.get(leader(&world), "k").as_deref(), Some("kept"));
-    let refused = loop {
+    let rejected = loop {
         let mut upkeep = MaintenanceClient::new(world.channel(leader(&world)));
-        let refused = world.run(upkeep.move_leader(wire::MoveLeaderRequest { target_id }));
-        let refused = refused.expect_err("it never leads");
+        let rejected = world.run(upkeep.move_leader(wire::MoveLeaderRequest { target_id }));
+        let rejected = rejected.expect_err("it never leads");
         // The leader may have changed since it was looked up.
-        if refused.message() != "etcdserver: not leader" {
-            break refused;
+        if rejected.message() != "etcdserver: not leader" {
+            break rejected;
         }
     };
-    assert_eq!(words(&refused), (Code::FailedPrecondition, "etcdserver: bad leader transferee"));
-    assert_ne!(leader(&world), emptied);
+    assert_eq!(words(&rejected), (Code::FailedPrecondition, "etcdserver: bad leader transferee"));
+    assert_ne!(leader(&world), wiped);
 }

@@ -67,7 +67,7 @@ fn nodes_at(data: &[PathBuf]) -> World {
 }
 
 /// Writes until a put is rejected. Returns the number of acknowledged puts and the error.
-fn put_until_refused(world: &World, from: usize, value: &str) -> (usize, tonic::Status) {
+fn put_until_rejected(world: &World, from: usize, value: &str) -> (usize, tonic::Status) {
     world.run(async {
         let mut kv = world.kv(0);
         let mut count = from;
@@ -106,7 +106,7 @@ fn a_full_disk_rejects_writes_and_loses_nothing() {
     let ballast = mount.0.join("ballast");
     fs::write(&ballast, vec![1; 16 << 20]).unwrap();
 
-    let (acknowledged, why) = put_until_refused(&world, 0, &value);
+    let (acknowledged, why) = put_until_rejected(&world, 0, &value);
     assert_eq!(
         (why.code(), why.message()),
         (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded")
@@ -133,7 +133,7 @@ fn a_full_disk_rejects_writes_and_loses_nothing() {
         assert_eq!(world.get(0, &format!("key {key}")).as_ref(), Some(&value), "key {key}");
     }
     assert_eq!(world.get(0, "first"), None);
-    let (more, why) = put_until_refused(&world, acknowledged, &value);
+    let (more, why) = put_until_rejected(&world, acknowledged, &value);
     assert_eq!(why.code(), Code::ResourceExhausted);
 
     fs::remove_file(&ballast).unwrap();

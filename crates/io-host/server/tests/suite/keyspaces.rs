@@ -61,8 +61,8 @@ fn revision_of_a_multi_shard_range_is_rejected_in_later_requests() {
             let then = wire::RangeRequest { revision: shown, ..range(key) };
             let newer = wire::RangeRequest { min_mod_revision: shown + 1, ..range(key) };
             for used in [then, newer] {
-                let refused = kv.range(about("many", used)).await.unwrap_err();
-                assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+                let rejected = kv.range(about("many", used)).await.unwrap_err();
+                assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected:?}");
             }
             let compare = wire::Compare {
                 key: key.clone().into(),
@@ -71,8 +71,8 @@ fn revision_of_a_multi_shard_range_is_rejected_in_later_requests() {
                 ..Default::default()
             };
             let txn = wire::TxnRequest { compare: vec![compare], ..Default::default() };
-            let refused = kv.txn(about("many", txn)).await.unwrap_err();
-            assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+            let rejected = kv.txn(about("many", txn)).await.unwrap_err();
+            assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected:?}");
             // The workaround is to use the revision from a single-key read.
             let found = kv.range(about("many", range(key))).await.unwrap().into_inner();
             let next = found.header.unwrap().revision + 1;
@@ -113,24 +113,24 @@ fn lease_of_another_keyspace_is_rejected_with_the_name_of_that_keyspace() {
             said.message().await.unwrap_err(),
             leases.lease_revoke(wire::LeaseRevokeRequest { id: theirs }).await.unwrap_err(),
         ];
-        for refused in stray {
-            assert_eq!(refused.code(), Code::NotFound);
-            assert!(refused.message().contains("belongs to the keyspace orders"), "{refused:?}");
+        for rejected in stray {
+            assert_eq!(rejected.code(), Code::NotFound);
+            assert!(rejected.message().contains("belongs to the keyspace orders"), "{rejected:?}");
         }
         let look = wire::LeaseTimeToLiveRequest { id: ours, keys: false };
-        let refused = leases.lease_time_to_live(about("orders", look)).await.unwrap_err();
-        assert!(refused.message().contains("belongs to the keyspace default"), "{refused:?}");
+        let rejected = leases.lease_time_to_live(about("orders", look)).await.unwrap_err();
+        assert!(rejected.message().contains("belongs to the keyspace default"), "{rejected:?}");
         // Attaching a key to the lease is also rejected, directly or in a transaction.
         let hang = || wire::PutRequest { lease: theirs, ..put("k", "v") };
         let op = wire::RequestOp { request: Some(RequestPut(hang())) };
         let txn = wire::TxnRequest { success: vec![op], ..Default::default() };
         for mut kv in [world.kv(0), world.kv(0).send_compressed(CompressionEncoding::Gzip)] {
             let stray = [kv.put(hang()).await.unwrap_err(), kv.txn(txn.clone()).await.unwrap_err()];
-            for refused in stray {
-                assert_eq!(refused.code(), Code::NotFound);
+            for rejected in stray {
+                assert_eq!(rejected.code(), Code::NotFound);
                 assert!(
-                    refused.message().contains("belongs to the keyspace orders"),
-                    "{refused:?}"
+                    rejected.message().contains("belongs to the keyspace orders"),
+                    "{rejected:?}"
                 );
             }
             let nowhere = kv.put(wire::PutRequest { lease: 77, ..put("k", "v") }).await;
@@ -177,8 +177,8 @@ fn a_call_that_names_a_shard_creates_no_key_and_reaches_no_other_keyspace() {
         for (keyspace, group) in
             [("orders", "0"), ("orders", "1"), ("orders", "x"), ("default", "2")]
         {
-            let refused = kv.range(in_shard(keyspace, group, range("k"))).await.unwrap_err();
-            assert_eq!(refused.code(), Code::NotFound, "{keyspace} {group}");
+            let rejected = kv.range(in_shard(keyspace, group, range("k"))).await.unwrap_err();
+            assert_eq!(rejected.code(), Code::NotFound, "{keyspace} {group}");
             let mut watches = WatchClient::new(world.channel(0));
             if let Ok(told) = watches.watch(in_shard(keyspace, group, watch("k", 0))).await {
                 let told = told.into_inner().message().await.unwrap().unwrap();

@@ -92,7 +92,7 @@ fn keepalive_removes_the_watch_of_a_vanished_client() {
     relay.forget();
     let begun = Instant::now();
     while watches() > 0.0 {
-        assert!(begun.elapsed() < crate::world::LONG, "it is there for ever");
+        assert!(begun.elapsed() < crate::world::LONG, "it is there forever");
     }
 }
 

@@ -27,32 +27,32 @@ struct At {
 }
 
 impl At {
-    fn ask<T>(&self, message: T) -> Request<T> {
+    fn query<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(KEYSPACE, MetadataValue::from_static(self.keyspace));
         request
     }
 
     async fn lease(&self) -> i64 {
-        let grant = self.ask(LeaseGrantRequest { ttl: 60, id: 0 });
+        let grant = self.query(LeaseGrantRequest { ttl: 60, id: 0 });
         LeaseClient::new(self.channel.clone()).lease_grant(grant).await.unwrap().into_inner().id
     }
 
     async fn leases(&self) -> usize {
-        let all = self.ask(LeaseLeasesRequest {});
+        let all = self.query(LeaseLeasesRequest {});
         let mut client = LeaseClient::new(self.channel.clone());
         client.lease_leases(all).await.unwrap().into_inner().leases.len()
     }
 
-    async fn lock(&self, name: &str, lease: i64, patience: Duration) -> Result<Vec<u8>, Status> {
-        let mut request = self.ask(LockRequest { name: name.to_owned().into(), lease });
-        request.set_timeout(patience);
+    async fn lock(&self, name: &str, lease: i64, timeout: Duration) -> Result<Vec<u8>, Status> {
+        let mut request = self.query(LockRequest { name: name.to_owned().into(), lease });
+        request.set_timeout(timeout);
         let mut client = LockClient::new(self.channel.clone());
         Ok(client.lock(request).await?.into_inner().key.into())
     }
 
     async fn unlock(&self, key: Vec<u8>) {
-        let request = self.ask(UnlockRequest { key: key.into() });
+        let request = self.query(UnlockRequest { key: key.into() });
         LockClient::new(self.channel.clone()).unlock(request).await.unwrap();
     }
 
@@ -61,8 +61,8 @@ impl At {
         let [key, range_end] = ["/", "0"].map(|end| format!("{name}{end}").into());
         let all = RangeRequest { key, range_end, count_only: true, ..Default::default() };
         loop {
-            let answer = KvClient::new(self.channel.clone()).range(self.ask(all.clone())).await;
-            if answer.is_ok_and(|answer| answer.into_inner().count == count) {
+            let response = KvClient::new(self.channel.clone()).range(self.query(all.clone())).await;
+            if response.is_ok_and(|response| response.into_inner().count == count) {
                 return;
             }
         }
@@ -82,8 +82,8 @@ fn leader(world: &World) -> usize {
     world.run(async {
         loop {
             for node in 0..world.nodes.len() {
-                let mut asked = MaintenanceClient::new(world.channel(node));
-                let Ok(status) = asked.status(StatusRequest::default()).await else { continue };
+                let mut requested = MaintenanceClient::new(world.channel(node));
+                let Ok(status) = requested.status(StatusRequest::default()).await else { continue };
                 let status = status.into_inner();
                 if status.leader == status.header.expect("a header").member_id {
                     return node;
@@ -205,13 +205,13 @@ fn a_name_that_spans_shards_cannot_be_locked() {
         }
         let spread = world.at(1, "spread");
         for lease in [0, spread.lease().await] {
-            let refused = spread.lock("job", lease, crate::world::LONG).await.unwrap_err();
-            assert_eq!(refused.code(), Code::FailedPrecondition);
-            assert!(refused.message().contains("--partition /"), "{refused:?}");
+            let rejected = spread.lock("job", lease, crate::world::LONG).await.unwrap_err();
+            assert_eq!(rejected.code(), Code::FailedPrecondition);
+            assert!(rejected.message().contains("--partition /"), "{rejected:?}");
         }
         assert_eq!(spread.leases().await, 1, "what was made for the lock is gone");
         let mut elections = ElectionClient::new(spread.channel.clone());
-        let leader = elections.leader(spread.ask(LeaderRequest { name: "boss".into() })).await;
+        let leader = elections.leader(spread.query(LeaderRequest { name: "boss".into() })).await;
         assert_eq!(leader.unwrap_err().code(), Code::FailedPrecondition);
 
         // Locking works through every node, regardless of where the shard is.
@@ -232,8 +232,8 @@ fn a_name_that_spans_shards_cannot_be_locked() {
         let at = world.at(0, "together");
         let campaign = CampaignRequest { name: "boss".into(), lease: 0, value: "n1".into() };
         let mut elections = ElectionClient::new(at.channel.clone());
-        elections.campaign(at.ask(campaign)).await.unwrap();
-        let leader = elections.leader(at.ask(LeaderRequest { name: "boss".into() })).await;
+        elections.campaign(at.query(campaign)).await.unwrap();
+        let leader = elections.leader(at.query(LeaderRequest { name: "boss".into() })).await;
         assert_eq!(&leader.unwrap().into_inner().kv.unwrap().value[..], b"n1");
     });
 }

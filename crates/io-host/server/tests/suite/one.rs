@@ -247,15 +247,15 @@ fn disk_error_fails_the_write_and_stops_the_server() {
         assert_eq!(why.kind(), ErrorKind::DirectoryNotEmpty, "one was made in this moment");
     }
     let large = "v".repeat(1_000_000);
-    let refused = world.run(async {
+    let rejected = world.run(async {
         let mut kv = world.kv(0);
         loop {
-            if let Err(refused) = kv.put(put("k", &large)).await {
-                return refused;
+            if let Err(rejected) = kv.put(put("k", &large)).await {
+                return rejected;
             }
         }
     });
-    assert_eq!(refused.code(), Code::Unavailable);
+    assert_eq!(rejected.code(), Code::Unavailable);
     let server = world.nodes[0].server.take().unwrap();
     let why = world.run(server.ended());
     // The error depends on whether the log file was open when it was deleted.
@@ -282,8 +282,8 @@ fn startup_error_names_the_address_in_use() {
     let mut config = world.nodes[0].config.clone();
     config.data_dir.set_extension("other");
     let address = config.listen_client[0].address.to_string();
-    let refused = Server::start(&config).unwrap_err().to_string();
-    assert!(refused.contains(&address), "{refused}");
+    let rejected = Server::start(&config).unwrap_err().to_string();
+    assert!(rejected.contains(&address), "{rejected}");
 }
 
 #[test]

@@ -40,12 +40,12 @@ impl Watch {
         let range_end = "l".into();
         let create =
             wire::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        let created = watch.ask(RequestUnion::CreateRequest(create)).await;
+        let created = watch.query(RequestUnion::CreateRequest(create)).await;
         assert!(created.created && !created.canceled, "{created:?}");
         watch
     }
 
-    async fn ask(&mut self, request: RequestUnion) -> wire::WatchResponse {
+    async fn query(&mut self, request: RequestUnion) -> wire::WatchResponse {
         self.requests.send(wire::WatchRequest { request_union: Some(request) }).await.unwrap();
         self.responses.message().await.unwrap().unwrap()
     }
@@ -219,11 +219,12 @@ fn equal_watches_share_one_upstream_and_each_gets_its_own_events() {
         assert_eq!(front.metric("watches").await, [3]);
 
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
-        assert!(early.ask(cancel).await.canceled);
+        assert!(early.query(cancel).await.canceled);
         kv.put(put("k", "4")).await.unwrap();
         kv.put(put("other", "5")).await.unwrap();
         assert_eq!((late.until(4).await, from_start.until(4).await), (vec![4], vec![4]));
-        let progress = late.ask(RequestUnion::ProgressRequest(wire::WatchProgressRequest {})).await;
+        let progress =
+            late.query(RequestUnion::ProgressRequest(wire::WatchProgressRequest {})).await;
         assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 5));
         drop((late, from_start));
         front.until("upstream_watches", |it| it == [0]).await;
@@ -324,14 +325,14 @@ fn partial_requests_and_unread_responses_use_bounded_proxy_memory() {
         let half = frame(&put("half", &value)).slice(..200 << 10);
         let mut held = Vec::new();
         for (method, body) in [("Put", half.clone()), ("Range", frame(&range("large")))] {
-            let refused = front.metric("buffer_bytes_refused_total").await[0];
+            let rejected = front.metric("buffer_bytes_refused_total").await[0];
             let mut hog = connect_to(front.0).await;
             for _ in 0..80 {
                 let (response, mut stream) = hog.send_request(head(method), false).unwrap();
                 stream.send_data(body.clone(), method == "Range").unwrap();
                 held.push((response, stream));
             }
-            front.until("buffer_bytes_refused_total", |it| it[0] > refused).await;
+            front.until("buffer_bytes_refused_total", |it| it[0] > rejected).await;
         }
         for revision in 3..=40 {
             kv.put(put("k", &value)).await.unwrap();

@@ -33,7 +33,7 @@ const CALLERS: [Option<&str>; 4] = [None, Some("none"), Some("few"), Some("root"
 
 /// Makes a call and returns its authorization error, or `None` if it was not rejected for that
 /// reason.
-async fn refusal(
+async fn rejection(
     client: &mut SendRequest<Bytes>,
     path: &str,
     token: Option<&str>,
@@ -387,7 +387,7 @@ fn check_matrix(world: &World, address: SocketAddr) {
                     (For::KeysFromB | For::Root, Some(_)) => Some("permission denied"),
                 };
                 let path = format!("/{path}");
-                let got = refusal(&mut client, &path, token.as_deref(), body.clone()).await;
+                let got = rejection(&mut client, &path, token.as_deref(), body.clone()).await;
                 assert_eq!(got, wanted, "{path} by {caller:?}");
             }
         }
@@ -455,7 +455,7 @@ fn published_authorization_bypasses_are_rejected() {
             for (body, wanted) in [(permitted, None), (bypass, Some("permission denied"))] {
                 let path = format!("/etcdserverpb.{call}");
                 assert_eq!(
-                    refusal(&mut client, &path, Some(&token), body).await,
+                    rejection(&mut client, &path, Some(&token), body).await,
                     wanted,
                     "{advisory}"
                 );

@@ -17,8 +17,8 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 async fn works(client: &mut SendRequest<Bytes>) {
     let done = call(client, PUT, frame(&put("k", "v"))).await;
     assert_eq!((done.http, done.code), (StatusCode::OK, 0), "{done:?}");
-    let answer = wire::PutResponse::decode(&done.body[5..]).unwrap();
-    assert!(answer.header.unwrap().revision > 1);
+    let response = wire::PutResponse::decode(&done.body[5..]).unwrap();
+    assert!(response.header.unwrap().revision > 1);
 }
 
 #[test]
@@ -42,17 +42,17 @@ fn malformed_message_is_rejected_and_the_connection_stays_usable() {
     world.run(async {
         let mut client = connect(&world).await;
         for (body, code, text) in table {
-            let refused = call(&mut client, PUT, body).await;
-            assert_eq!((refused.http, refused.code), (StatusCode::OK, code), "{refused:?}");
-            assert!(refused.text.contains(text), "{refused:?}");
+            let rejected = call(&mut client, PUT, body).await;
+            assert_eq!((rejected.http, rejected.code), (StatusCode::OK, code), "{rejected:?}");
+            assert!(rejected.text.contains(text), "{rejected:?}");
             works(&mut client).await;
         }
         let gzip = request(PUT).header("grpc-encoding", "gzip").body(()).unwrap();
-        let refused = outcome(send(&mut client, gzip, raw_frame(1, b"x")).await).await;
-        assert_eq!(refused.code, 13, "{refused:?}");
+        let rejected = outcome(send(&mut client, gzip, raw_frame(1, b"x")).await).await;
+        assert_eq!(rejected.code, 13, "{rejected:?}");
         let snappy = request(PUT).header("grpc-encoding", "snappy").body(()).unwrap();
-        let refused = outcome(send(&mut client, snappy, raw_frame(1, b"x")).await).await;
-        assert_eq!(refused.code, 12, "{refused:?}");
+        let rejected = outcome(send(&mut client, snappy, raw_frame(1, b"x")).await).await;
+        assert_eq!(rejected.code, 12, "{rejected:?}");
         let found = call(&mut client, RANGE, frame(&range("a"))).await;
         assert_eq!(wire::RangeResponse::decode(&found.body[5..]).unwrap().count, 0);
     });
@@ -72,11 +72,11 @@ fn unknown_rpc_wrong_content_type_and_get_are_rejected() {
         }
         let builder = Request::builder().method(Method::POST).uri(format!("http://t{PUT}"));
         let json = builder.header("content-type", "application/json").body(()).unwrap();
-        let refused = outcome(send(&mut client, json, Bytes::from_static(b"{}")).await).await;
-        assert_eq!(refused.http, StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        let rejected = outcome(send(&mut client, json, Bytes::from_static(b"{}")).await).await;
+        assert_eq!(rejected.http, StatusCode::UNSUPPORTED_MEDIA_TYPE);
         let get = request(PUT).method(Method::GET).body(()).unwrap();
-        let refused = outcome(send(&mut client, get, Bytes::new()).await).await;
-        assert_eq!(refused.http, StatusCode::METHOD_NOT_ALLOWED);
+        let rejected = outcome(send(&mut client, get, Bytes::new()).await).await;
+        assert_eq!(rejected.http, StatusCode::METHOD_NOT_ALLOWED);
         works(&mut client).await;
     });
 }
@@ -154,10 +154,10 @@ fn a_rapid_reset_flood_harms_no_other_connection() {
         let mut client = connect(&world).await;
         let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let (mut from, mut to) = TcpStream::connect(address).await.unwrap().into_split();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         // The server closes the connection if it cannot keep up, in which case the write fails.
         let attack = async move { to.write_all(&flood).await };
-        let _ = tokio::join!(attack, from.read_to_end(&mut answers), works(&mut client));
+        let _ = tokio::join!(attack, from.read_to_end(&mut responses), works(&mut client));
         works(&mut client).await;
     });
 }
@@ -188,8 +188,8 @@ fn cancelled_and_timed_out_calls_leave_the_connection_usable() {
         let late = outcome(response).await;
         assert_eq!((late.code, &late.text[..]), (4, "context deadline exceeded"));
         let head = request(PUT).header("grpc-timeout", "soon").body(()).unwrap();
-        let refused = outcome(send(&mut client, head, frame(&put("k", "v"))).await).await;
-        assert_eq!(refused.code, 13);
+        let rejected = outcome(send(&mut client, head, frame(&put("k", "v"))).await).await;
+        assert_eq!(rejected.code, 13);
         works(&mut client).await;
     });
 }
@@ -227,8 +227,8 @@ fn a_thousand_concurrent_calls_on_one_connection_are_all_served() {
         for response in responses {
             let done = outcome(response).await;
             assert_eq!(done.code, 0, "{done:?}");
-            let answer = wire::PutResponse::decode(&done.body[5..]).unwrap();
-            revisions.push(answer.header.unwrap().revision);
+            let reply = wire::PutResponse::decode(&done.body[5..]).unwrap();
+            revisions.push(reply.header.unwrap().revision);
         }
         revisions.sort_unstable();
         assert_eq!(revisions, (2..1002).collect::<Vec<_>>());
@@ -242,13 +242,13 @@ fn stopped_server_closes_its_client_connections() {
     let mut client = world.run(connect(&world));
     world.run(works(&mut client));
     world.nodes[0].stop();
-    let refused = world.run(async {
+    let rejected = world.run(async {
         match client.ready().await {
             Ok(mut client) => client.send_request(request(PUT).body(()).unwrap(), true).err(),
             Err(why) => Some(why),
         }
     });
-    assert!(refused.is_some());
+    assert!(rejected.is_some());
 }
 
 /// `P` is also the first byte of the HTTP/2 preface.
@@ -342,8 +342,8 @@ fn the_etcdctl_health_check_fails_until_a_member_knows_that_it_is_a_voter() {
     }
     world.nodes[0].start();
     let mut kv = world.kv(0);
-    let refusal = world.run(kv.range(range("health"))).unwrap_err();
-    assert!(refusal.message().contains("cannot vote yet"), "{refusal:?}");
+    let rejection = world.run(kv.range(range("health"))).unwrap_err();
+    assert!(rejection.message().contains("cannot vote yet"), "{rejection:?}");
     world.nodes[1].start();
     eventually("it is healthy", || world.run(kv.range(range("health"))).is_ok());
 }

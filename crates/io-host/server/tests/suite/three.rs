@@ -24,8 +24,8 @@ fn leader(world: &World) -> usize {
     world.run(async {
         loop {
             for &node in &running {
-                let mut asked = MaintenanceClient::new(world.channel(node));
-                let Ok(status) = asked.status(wire::StatusRequest::default()).await else {
+                let mut requested = MaintenanceClient::new(world.channel(node));
+                let Ok(status) = requested.status(wire::StatusRequest::default()).await else {
                     continue;
                 };
                 let status = status.into_inner();
@@ -119,7 +119,7 @@ fn peer_port_closes_connections_without_a_valid_handshake() {
 }
 
 /// Returns the removal notices that the leader of groups 0 and 1 sends to a removed node.
-fn farewells() -> Vec<u8> {
+fn removal_notices() -> Vec<u8> {
     let mut frame = vec![1, 0];
     for group in [0, 1] {
         let body = [&[group, 1][..], &[0; 16]].concat();
@@ -161,7 +161,7 @@ fn forged_member_removed_notices_do_not_remove_a_member() {
         TcpStream::connect(world.nodes[2].config.listen_peer[0].address.tcp().unwrap()).unwrap();
     line.set_read_timeout(Some(crate::world::LONG)).unwrap();
     line.write_all(&hello.encode()).unwrap();
-    line.write_all(&farewells().repeat(10)).unwrap();
+    line.write_all(&removal_notices().repeat(10)).unwrap();
     // The forged connection stays open until the real member reconnects.
     drop(line.read_to_end(&mut Vec::new()));
     world.put(2, "k", "again");
@@ -169,7 +169,7 @@ fn forged_member_removed_notices_do_not_remove_a_member() {
 }
 
 /// Connects to the peer port with the certificate in `own`, and returns true if the node responds.
-async fn answered(world: &World, hello: &Hello, own: &Options) -> bool {
+async fn responded(world: &World, hello: &Hello, own: &Options) -> bool {
     let url = format!("https://{}", world.nodes[0].config.listen_peer[0].address.tcp().unwrap());
     let mut line = tls::dial(Some(&Security::new(own.clone()).unwrap()), &url).await.unwrap();
     line.write_all(&hello.encode()).await.unwrap();
@@ -235,7 +235,7 @@ fn peer_port_accepts_only_member_certificates_or_allowed_names() {
             for hello in [known, unknown] {
                 for (own, heard) in [&member, &client, &elsewhere].into_iter().zip(heard) {
                     let own_name = own.files.own.as_ref().unwrap().certificate.display();
-                    assert_eq!(answered(&world, &hello, own).await, heard, "{name}: {own_name}");
+                    assert_eq!(responded(&world, &hello, own).await, heard, "{name}: {own_name}");
                 }
             }
         });

@@ -49,9 +49,9 @@ fn lease_is_granted_listed_and_revoked_with_its_keys() {
         assert_eq!(kv.range(range("k")).await.unwrap().into_inner().count, 0);
         let gone = leases.lease_time_to_live(look(lease.id)).await.unwrap().into_inner();
         assert_eq!((gone.id, gone.ttl, gone.granted_ttl), (lease.id, -1, 0));
-        let refused = leases.lease_revoke(revoke).await.unwrap_err();
-        assert_eq!(refused.code(), Code::NotFound);
-        assert_eq!(refused.message(), "etcdserver: requested lease not found");
+        let rejected = leases.lease_revoke(revoke).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::NotFound);
+        assert_eq!(rejected.message(), "etcdserver: requested lease not found");
     });
 }
 
@@ -74,12 +74,12 @@ fn lease_grant_rejects_duplicate_ids_and_huge_ttls_and_raises_short_ttls() {
 }
 
 async fn renewed(leases: &mut LeaseClient<Channel>, ids: &[i64]) -> Vec<(i64, i64)> {
-    let asks: Vec<_> = ids.iter().map(|&id| wire::LeaseKeepAliveRequest { id }).collect();
-    let answers = leases.lease_keep_alive(tokio_stream::iter(asks)).await.unwrap();
-    let mut answers = answers.into_inner();
+    let requests: Vec<_> = ids.iter().map(|&id| wire::LeaseKeepAliveRequest { id }).collect();
+    let responses = leases.lease_keep_alive(tokio_stream::iter(requests)).await.unwrap();
+    let mut responses = responses.into_inner();
     let mut told = Vec::new();
-    while let Some(answer) = answers.message().await.unwrap() {
-        told.push((answer.id, answer.ttl));
+    while let Some(response) = responses.message().await.unwrap() {
+        told.push((response.id, response.ttl));
     }
     told
 }
@@ -124,17 +124,17 @@ fn nospace_alarm_rejects_puts_until_it_is_disarmed() {
     let world = ready("alarm");
     let mut kv = world.kv(0);
     let mut upkeep = MaintenanceClient::new(world.channel(0));
-    let ask = |action| wire::AlarmRequest { action, member_id: 5, alarm: 1 };
+    let query = |action| wire::AlarmRequest { action, member_id: 5, alarm: 1 };
     let full = wire::AlarmMember { member_id: 5, alarm: 1 };
     world.run(async {
-        let raised = upkeep.alarm(ask(1)).await.unwrap().into_inner();
+        let raised = upkeep.alarm(query(1)).await.unwrap().into_inner();
         assert_eq!(raised.alarms, [full]);
-        let refused = kv.put(put("k", "v")).await.unwrap_err();
-        assert_eq!(refused.code(), Code::ResourceExhausted);
-        assert_eq!(refused.message(), "etcdserver: mvcc: database space exceeded");
-        assert_eq!(upkeep.alarm(ask(0)).await.unwrap().into_inner().alarms, [full]);
-        assert_eq!(upkeep.alarm(ask(2)).await.unwrap().into_inner().alarms, [full]);
-        assert_eq!(upkeep.alarm(ask(0)).await.unwrap().into_inner().alarms, []);
+        let rejected = kv.put(put("k", "v")).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::ResourceExhausted);
+        assert_eq!(rejected.message(), "etcdserver: mvcc: database space exceeded");
+        assert_eq!(upkeep.alarm(query(0)).await.unwrap().into_inner().alarms, [full]);
+        assert_eq!(upkeep.alarm(query(2)).await.unwrap().into_inner().alarms, [full]);
+        assert_eq!(upkeep.alarm(query(0)).await.unwrap().into_inner().alarms, []);
         kv.put(put("k", "v")).await.unwrap();
     });
 }
@@ -144,9 +144,9 @@ fn alarms_appear_in_status_and_health_checks() {
     let world = ready("alarming");
     let mut upkeep = MaintenanceClient::new(world.channel(0));
     let mut change = |action, alarm| {
-        let ask = wire::AlarmRequest { action, member_id: 5, alarm };
+        let request = wire::AlarmRequest { action, member_id: 5, alarm };
         world.run(async {
-            upkeep.alarm(ask).await.unwrap();
+            upkeep.alarm(request).await.unwrap();
             upkeep.status(wire::StatusRequest {}).await.unwrap().into_inner()
         })
     };
@@ -203,8 +203,8 @@ fn hash_kv_is_stable_for_a_revision_and_reports_that_revision() {
     });
 }
 
-async fn next(answers: &mut tonic::Streaming<wire::WatchResponse>) -> wire::WatchResponse {
-    answers.message().await.unwrap().unwrap()
+async fn next(responses: &mut tonic::Streaming<wire::WatchResponse>) -> wire::WatchResponse {
+    responses.message().await.unwrap().unwrap()
 }
 
 #[test]
@@ -213,25 +213,25 @@ fn watch_progress_is_sent_on_request_and_periodically() {
     let revision = world.put(0, "other", "v");
     let mut watches = WatchClient::new(world.channel(0));
     world.run(async {
-        let (asks, sent) = mpsc::channel(4);
-        let ask = |union| wire::WatchRequest { request_union: Some(union) };
+        let (requests, sent) = mpsc::channel(4);
+        let query = |union| wire::WatchRequest { request_union: Some(union) };
         let create = |progress_notify| {
             let key = "k".into();
             let create = wire::WatchCreateRequest { key, progress_notify, ..Default::default() };
-            ask(RequestUnion::CreateRequest(create))
+            query(RequestUnion::CreateRequest(create))
         };
-        asks.send(create(false)).await.unwrap();
-        let mut answers = watches.watch(ReceiverStream::new(sent)).await.unwrap().into_inner();
-        assert!(next(&mut answers).await.created);
-        let progress = ask(RequestUnion::ProgressRequest(wire::WatchProgressRequest {}));
-        asks.send(progress).await.unwrap();
-        let told = next(&mut answers).await;
+        requests.send(create(false)).await.unwrap();
+        let mut responses = watches.watch(ReceiverStream::new(sent)).await.unwrap().into_inner();
+        assert!(next(&mut responses).await.created);
+        let progress = query(RequestUnion::ProgressRequest(wire::WatchProgressRequest {}));
+        requests.send(progress).await.unwrap();
+        let told = next(&mut responses).await;
         assert_eq!((told.watch_id, told.header.unwrap().revision), (-1, revision));
         assert!(told.events.is_empty() && !told.canceled);
-        asks.send(create(true)).await.unwrap();
-        assert!(next(&mut answers).await.created);
+        requests.send(create(true)).await.unwrap();
+        assert!(next(&mut responses).await.created);
         for _ in 0..2 {
-            let told = next(&mut answers).await;
+            let told = next(&mut responses).await;
             assert_eq!((told.watch_id, told.header.unwrap().revision), (1, revision));
             assert!(told.events.is_empty() && !told.canceled);
         }
@@ -298,16 +298,16 @@ fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
         let create = wire::WatchCreateRequest { key: "k".into(), ..Default::default() };
         wire::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
     };
-    let (mut wanting, mut patient, asks) = world.run(async {
+    let (mut wanting, mut long_timeout, requests) = world.run(async {
         kv.put(with_leader(put("k", "v"))).await.unwrap();
         let only = tokio_stream::iter([create()]);
         let mut wanting = watches.watch(with_leader(only)).await.unwrap().into_inner();
         assert!(next(&mut wanting).await.created);
-        let (asks, sent) = mpsc::channel(4);
-        asks.send(create()).await.unwrap();
-        let mut patient = watches.watch(ReceiverStream::new(sent)).await.unwrap().into_inner();
-        assert!(next(&mut patient).await.created);
-        (wanting, patient, asks)
+        let (requests, sent) = mpsc::channel(4);
+        requests.send(create()).await.unwrap();
+        let mut long_timeout = watches.watch(ReceiverStream::new(sent)).await.unwrap().into_inner();
+        assert!(next(&mut long_timeout).await.created);
+        (wanting, long_timeout, requests)
     });
     world.nodes[1].kill();
     world.nodes[2].kill();
@@ -318,12 +318,12 @@ fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
             }
         };
         assert_eq!((ended.code(), ended.message()), (Code::Unavailable, "etcdserver: no leader"));
-        for refused in [
+        for rejected in [
             kv.put(with_leader(put("k", "w"))).await.unwrap_err(),
             kv.range(with_leader(range("k"))).await.unwrap_err(),
             leases.lease_grant(with_leader(grant(0, 60))).await.unwrap_err(),
         ] {
-            let said = (refused.code(), refused.message());
+            let said = (rejected.code(), rejected.message());
             assert_eq!(said, (Code::Unavailable, "etcdserver: no leader"));
         }
         // A new watch waits for a leader as long as an existing one would, and misses no events in
@@ -336,8 +336,8 @@ fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
             }
         };
         assert_eq!((ended.code(), ended.message()), (Code::Unavailable, "etcdserver: no leader"));
-        asks.send(create()).await.unwrap();
-        assert!(next(&mut patient).await.created, "it is still open");
+        requests.send(create()).await.unwrap();
+        assert!(next(&mut long_timeout).await.created, "it is still open");
     });
 }
 
@@ -345,13 +345,13 @@ fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
 fn grpc_health_service_reports_serving_until_shutdown() {
     let mut world = ready("health");
     let mut health = HealthClient::new(world.channel(0));
-    let ask = |service: &str| HealthCheckRequest { service: service.into() };
+    let query = |service: &str| HealthCheckRequest { service: service.into() };
     let mut watched = world.run(async {
-        assert_eq!(health.check(ask("")).await.unwrap().into_inner().status, 1);
-        assert_eq!(health.check(ask("x")).await.unwrap_err().code(), Code::NotFound);
-        let mut unknown = health.watch(ask("x")).await.unwrap().into_inner();
+        assert_eq!(health.check(query("")).await.unwrap().into_inner().status, 1);
+        assert_eq!(health.check(query("x")).await.unwrap_err().code(), Code::NotFound);
+        let mut unknown = health.watch(query("x")).await.unwrap().into_inner();
         assert_eq!(unknown.message().await.unwrap().unwrap().status, 3);
-        let mut watched = health.watch(ask("")).await.unwrap().into_inner();
+        let mut watched = health.watch(query("")).await.unwrap().into_inner();
         assert_eq!(watched.message().await.unwrap().unwrap().status, 1);
         watched
     });
@@ -383,9 +383,9 @@ fn every_queue_has_a_metric() {
     let create = wire::WatchRequest { request_union: Some(create) };
     let _watch = world.run(async {
         let only = tokio_stream::iter([create]);
-        let mut answers = watches.watch(only).await.unwrap().into_inner();
-        assert!(next(&mut answers).await.created);
-        answers
+        let mut responses = watches.watch(only).await.unwrap().into_inner();
+        assert!(next(&mut responses).await.created);
+        responses
     });
     let (_, numbers) = world.get_page("/metrics");
     for (name, least, most) in [
@@ -424,12 +424,12 @@ fn every_queue_has_a_metric() {
     world.nodes[1].kill();
     world.nodes[2].kill();
     world.run(async {
-        let refused = world.kv(0).put(put("k", "v")).await.unwrap_err();
-        assert_eq!(refused.code(), Code::Unavailable);
+        let rejected = world.kv(0).put(put("k", "v")).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::Unavailable);
     });
     let (_, numbers) = world.get_page("/metrics");
-    let refused = number(&numbers, "trimaran_requests_refused_total{reason=");
-    assert!(refused.is_some_and(|it| it >= 1.0), "{numbers}");
+    let rejected = number(&numbers, "trimaran_requests_refused_total{reason=");
+    assert!(rejected.is_some_and(|it| it >= 1.0), "{numbers}");
     let lost = number(&numbers, "trimaran_peer_frames_lost_total{To=");
     assert!(lost.is_some_and(|it| it >= 1.0), "{numbers}");
 }

@@ -39,8 +39,8 @@ fn retry<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-fn connect(address: SocketAddr, asked: Session) -> Option<(Client, Session)> {
-    let mut client = Client::open(address, &asked.request(0));
+fn connect(address: SocketAddr, requested: Session) -> Option<(Client, Session)> {
+    let mut client = Client::open(address, &requested.request(0));
     client.session().ok().map(|session| (client, session))
 }
 
@@ -85,18 +85,18 @@ fn leaderless_node_serves_read_only_sessions_until_a_leader_returns() {
     assert_eq!(client.error_of(CREATE, &create("/a", b"")), 0);
     world.nodes[1].kill();
 
-    let asked = Session { is_read_only: true, ..Session::default() };
+    let requested = Session { is_read_only: true, ..Session::default() };
     let mut reader = retry(|| {
         // A request that arrives before the node has given up on its leader waits for a new leader.
-        let mut reader = Client::open(address, &asked.request(0));
+        let mut reader = Client::open(address, &requested.request(0));
         reader.0.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         reader.session().is_ok_and(|it| it.is_read_only).then_some(reader)
     });
     reader.0.set_read_timeout(Some(LONG)).unwrap();
     assert_eq!(reader.error_of(GET_DATA, &get("/a", false)), 0);
     assert_eq!(reader.error_of(CREATE, &create("/b", b"")), -119);
-    for refused in [Session::default(), Session { is_read_only: true, ..session }] {
-        assert_eq!(Client::open(address, &refused.request(0)).rest(), "");
+    for rejected in [Session::default(), Session { is_read_only: true, ..session }] {
+        assert_eq!(Client::open(address, &rejected.request(0)).rest(), "");
     }
     world.nodes[1].start();
     assert_eq!(reader.rest(), "");

@@ -50,7 +50,7 @@ impl Call for LeaseKeepAliveRequest {
             response.map(Response::new).ok_or_else(lost)
         };
         let response = client.unary(Repeat::SlowRead, call).await?;
-        client.maybe_discover(Interest { is_lasting: true, ..Interest::default() });
+        client.maybe_discover(Interest { is_long_lived: true, ..Interest::default() });
         Ok(response)
     }
 }

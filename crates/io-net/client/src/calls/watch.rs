@@ -107,7 +107,7 @@ impl WatchStream {
     }
 
     /// Requests a progress notification. The request is dropped if no stream is open.
-    pub fn ask_progress(&self) {
+    pub fn request_progress(&self) {
         let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
         if let Some(open) = &self.open {
             let _ = open.requests.try_send(WatchRequest { request_union: Some(request) });
@@ -135,7 +135,7 @@ impl WatchStream {
         };
         let input = match &failure {
             CallFailure::Unreachable { .. } => WatchInput::Unreachable,
-            refusal => WatchInput::Ended(refusal.cause()),
+            rejection => WatchInput::Ended(rejection.cause()),
         };
         if self.step(input) == WatchAction::Fail { Err(failure.into()) } else { Ok(()) }
     }
@@ -200,7 +200,7 @@ mod tests {
         let error = cancellation(WatchResponse { compact_revision: 9, ..Default::default() });
         assert!(matches!(error, Error::Compacted { oldest: 9 }), "{error:?}");
         let reason = "mvcc: watcher range is empty";
-        let refusal = WatchResponse { cancel_reason: reason.into(), ..Default::default() };
-        assert_eq!(cancellation(refusal).to_string(), reason);
+        let rejection = WatchResponse { cancel_reason: reason.into(), ..Default::default() };
+        assert_eq!(cancellation(rejection).to_string(), reason);
     }
 }

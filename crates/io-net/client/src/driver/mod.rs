@@ -18,6 +18,6 @@ pub const PROXIED: &str = "trimaran-proxied";
 
 /// Returns the ID of the member that rejected an auth token, if `status` contains one.
 #[must_use]
-pub fn refusing_member(status: &tonic::Status) -> Option<u64> {
+pub fn rejecting_member(status: &tonic::Status) -> Option<u64> {
     status.metadata().get(proto::metadata::MEMBER)?.to_str().ok()?.parse().ok()
 }

@@ -76,7 +76,7 @@ impl MemberSlot {
 
     /// Drops the connection if the response count is still `responses`. Of all the calls waiting on
     /// a dead connection, only the first drops it, so that the others cannot drop its replacement.
-    pub(crate) async fn disconnect_if_silent(&self, responses: u64) {
+    pub(crate) async fn disconnect_if_unresponsive(&self, responses: u64) {
         let order = Ordering::Relaxed;
         if self.responses.compare_exchange(responses, responses + 1, order, order).is_ok() {
             self.disconnect().await;
@@ -118,14 +118,14 @@ mod tests {
         let is_open = async || slot.channel.lock().await.is_some();
         open().await;
         let begun = slot.responses();
-        slot.disconnect_if_silent(begun).await;
+        slot.disconnect_if_unresponsive(begun).await;
         assert!(!is_open().await);
         open().await;
-        slot.disconnect_if_silent(begun).await;
+        slot.disconnect_if_unresponsive(begun).await;
         assert!(is_open().await, "the replacement connection must be kept");
         let begun = slot.responses();
         slot.record_response();
-        slot.disconnect_if_silent(begun).await;
+        slot.disconnect_if_unresponsive(begun).await;
         assert!(is_open().await, "a responsive connection must be kept");
     }
 }

@@ -7,8 +7,7 @@ use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::members::pool::{MemberSlot, unsent};
 use base::Time;
 use client_core::{
-    CallFailure, CallPlan, Interest, Placement, Relogin, Repeat, ShardChoice, Target,
-    repetition_time,
+    CallFailure, CallPlan, Interest, Placement, Relogin, Repeat, ShardChoice, Target, next_retry_at,
 };
 use proto::cause::Cause;
 use proto::metadata::SESSION;
@@ -125,7 +124,7 @@ pub async fn through_outage<T, F: IntoFuture<Output = Result<T, Error>>>(
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        let Some(at) = repetition_time(now(), error.call_cause(), gives_up_at) else {
+        let Some(at) = next_retry_at(now(), error.call_cause(), gives_up_at) else {
             return Err(error);
         };
         report(&error);
@@ -169,12 +168,12 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
     let outcome = within(until, pin!(exchange)).await;
     let Some(outcome) = outcome else {
         if begun.elapsed() >= SILENCE_MAX {
-            slot.disconnect_if_silent(responses).await;
+            slot.disconnect_if_unresponsive(responses).await;
         }
         if is_logging_in && repeat.is_write() {
             return Err(Failure::of_login(Cause::Transport.unavailable("login timed out")));
         }
-        return Err(Failure::Silent);
+        return Err(Failure::Unresponsive);
     };
     slot.record_response();
     let status = match outcome {

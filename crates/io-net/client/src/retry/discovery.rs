@@ -1,12 +1,12 @@
 //! Sends the requests that `client_core` uses to discover members and shards.
 
 use crate::client::Client;
-use crate::driver::{PROXIED, instant, now, refusing_member};
+use crate::driver::{PROXIED, instant, now, rejecting_member};
 use crate::error::Error;
 use crate::members::pool::MemberSlot;
 use client_core::{
     CallPlan, Discovery, DiscoveryAction, DiscoveryEvent, Interest, MemberListing, MemberProbe,
-    Placement, ProbeAnswer, Repeat, ShardLayout,
+    Placement, ProbeResponse, Repeat, ShardLayout,
 };
 use proto::cause::RetryAdvice;
 use proto::client::{ClusterClient, MaintenanceClient};
@@ -84,7 +84,7 @@ impl Client {
                 Err(Error::Rejected { cause, .. }) if cause.retry() == RetryAdvice::Later => {
                     DiscoveryEvent::Failed
                 }
-                Err(Error::Rejected { .. } | Error::Login { .. }) => DiscoveryEvent::Refused,
+                Err(Error::Rejected { .. } | Error::Login { .. }) => DiscoveryEvent::Rejected,
                 Err(_) => DiscoveryEvent::Failed,
             })
         };
@@ -125,14 +125,16 @@ impl Client {
     }
 
     async fn probe(self, probe: MemberProbe<MemberSlot>) {
-        let ask = async {
+        let request = async {
             let connection = self.context.metadata.on(probe.link.channel().await.ok()?);
             match MaintenanceClient::new(connection).status(StatusRequest {}).await {
-                Ok(response) => Some(ProbeAnswer::Member(response.into_inner().header?.member_id)),
-                Err(status) => refusing_member(&status).map(ProbeAnswer::Refusal),
+                Ok(response) => {
+                    Some(ProbeResponse::Member(response.into_inner().header?.member_id))
+                }
+                Err(status) => rejecting_member(&status).map(ProbeResponse::Rejection),
             }
         };
-        let answer = timeout(self.timeouts.command, ask).await.ok().flatten();
-        self.members.lock().on_probed(probe, answer);
+        let reply = timeout(self.timeouts.command, request).await.ok().flatten();
+        self.members.lock().on_probed(probe, reply);
     }
 }

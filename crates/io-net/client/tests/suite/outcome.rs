@@ -1,7 +1,7 @@
 //! Tests the errors returned when members are down, unresponsive or close the connection, and in
 //! particular whether a write is reported as possibly applied.
 
-use crate::member::{Member, Then, told};
+use crate::member::{Member, Then, respond_with};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use trimaran_client::{AtLevel, Client, Consistency, Error, Policy};
 /// connect.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A long timeout for tests that do not expect it to expire.
-const PATIENT: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the address of a closed port.
 async fn dead() -> String {
@@ -50,7 +50,7 @@ async fn calls_to_closed_ports_fail_as_unreachable() {
 #[ignore = "long"]
 async fn a_write_without_a_response_has_an_unknown_outcome() {
     let deaf = |method: &str, _| match method {
-        "Txn" => told(&TxnResponse::default()),
+        "Txn" => respond_with(&TxnResponse::default()),
         _ => Then::Silence,
     };
     let member = Member::new(deaf).await;
@@ -71,8 +71,8 @@ async fn a_dead_connection_is_not_reused() {
     let heals = Arc::new(AtomicBool::new(false));
     let healed = Arc::clone(&heals);
     let deaf_at_first = move |_: &str, _| match healed.load(Ordering::SeqCst) {
-        false => Then::Deafness,
-        true => told(&RangeResponse::default()),
+        false => Then::Blackhole,
+        true => respond_with(&RangeResponse::default()),
     };
     let member = Member::new(deaf_at_first).await;
     let client =
@@ -100,13 +100,14 @@ async fn write_is_not_sent_if_writer_registration_times_out() {
 #[tokio::test]
 async fn interrupted_write_is_retried_with_the_same_sequence_number() {
     let hangs_up = |method: &str, _| match method {
-        "Txn" => told(&TxnResponse::default()),
+        "Txn" => respond_with(&TxnResponse::default()),
         _ => Then::HangUp,
     };
     let first = Member::new(hangs_up).await;
-    let second = Member::new(|_, _| told(&PutResponse::default())).await;
+    let second = Member::new(|_, _| respond_with(&PutResponse::default())).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("invalid settings");
+    let client =
+        Client::builder(&endpoints).timeout(LONG_TIMEOUT).build().expect("invalid settings");
     client.send(put()).await.expect("the second member should respond");
     client.send(put()).await.expect("the next write should succeed");
     let cut = first.heard("Put");
@@ -132,7 +133,8 @@ async fn write_is_not_retried_if_the_server_does_not_deduplicate() {
     let first = Member::new(plain).await;
     let second = Member::new(plain).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("invalid settings");
+    let client =
+        Client::builder(&endpoints).timeout(LONG_TIMEOUT).build().expect("invalid settings");
     let error = client.send(put()).await.expect_err("the connection was closed");
     assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
     assert_eq!((first.heard("Put"), second.heard("Put").len()), (vec![None], 0));
@@ -143,13 +145,13 @@ async fn write_is_not_retried_if_the_server_does_not_deduplicate() {
 async fn rejected_retry_after_a_lost_response_has_an_unknown_outcome() {
     let full = "etcdserver: mvcc: database space exceeded";
     let script = move |method: &str, nth| match (method, nth) {
-        ("Txn", _) => told(&TxnResponse::default()),
+        ("Txn", _) => respond_with(&TxnResponse::default()),
         (_, 0) => Then::HangUp,
-        _ => Then::Refuse(8, full),
+        _ => Then::Reject(8, full),
     };
     let member = Member::new(script).await;
     let client =
-        Client::builder([&member.address]).timeout(PATIENT).build().expect("invalid settings");
+        Client::builder([&member.address]).timeout(LONG_TIMEOUT).build().expect("invalid settings");
     let error = client.send(put()).await.expect_err("the write is rejected");
     assert!(matches!(&error, Error::UnknownOutcome { text, .. } if text == full), "{error:?}");
     let error = client.send(put()).await.expect_err("the write is rejected");
@@ -161,13 +163,13 @@ async fn rejected_retry_after_a_lost_response_has_an_unknown_outcome() {
 #[tokio::test]
 async fn client_registers_a_new_writer_after_a_sequence_gap_error() {
     let script = |method: &str, nth| match (method, nth) {
-        ("Txn", _) => told(&TxnResponse::default()),
-        (_, 1) => Then::Refuse(9, "etcdserver: sequence number has a gap"),
-        _ => told(&PutResponse::default()),
+        ("Txn", _) => respond_with(&TxnResponse::default()),
+        (_, 1) => Then::Reject(9, "etcdserver: sequence number has a gap"),
+        _ => respond_with(&PutResponse::default()),
     };
     let member = Member::new(script).await;
     let client =
-        Client::builder([&member.address]).timeout(PATIENT).build().expect("invalid settings");
+        Client::builder([&member.address]).timeout(LONG_TIMEOUT).build().expect("invalid settings");
     client.send(put()).await.expect("the call should succeed");
     client.send(put()).await.expect("the call should succeed");
     let numbers = member.heard("Put");
@@ -182,8 +184,8 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
     let header = wire::ResponseHeader { member_id: 7, ..Default::default() };
     let status = StatusResponse { header: Some(header), ..Default::default() };
     let leader = Member::new(move |method, _| match method {
-        "Status" => told(&status),
-        _ => told(&RangeResponse::default()),
+        "Status" => respond_with(&status),
+        _ => respond_with(&RangeResponse::default()),
     });
     let leader = leader.await;
     let url = format!("http://{}", leader.address);
@@ -191,13 +193,15 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
         "MemberList" => {
             let member =
                 wire::Member { id: 7, client_urls: vec![url.clone()], ..Default::default() };
-            told(&MemberListResponse { members: vec![member], ..Default::default() })
+            respond_with(&MemberListResponse { members: vec![member], ..Default::default() })
         }
-        "Status" => told(&StatusResponse { leader: 7, ..Default::default() }),
-        _ => told(&RangeResponse::default()),
+        "Status" => respond_with(&StatusResponse { leader: 7, ..Default::default() }),
+        _ => respond_with(&RangeResponse::default()),
     });
-    let client =
-        Client::builder([given.await.address]).timeout(PATIENT).build().expect("invalid settings");
+    let client = Client::builder([given.await.address])
+        .timeout(LONG_TIMEOUT)
+        .build()
+        .expect("invalid settings");
     while leader.heard("Range").is_empty() {
         client.send(RangeRequest::default()).await.expect("the call should succeed");
     }
@@ -207,9 +211,9 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
 #[tokio::test]
 async fn a_weak_read_is_hedged_and_an_unresponsive_member_is_ejected() {
     let paused = Member::new(|_, _| Then::Silence).await;
-    let live = Member::new(|_, _| told(&RangeResponse::default())).await;
+    let live = Member::new(|_, _| respond_with(&RangeResponse::default())).await;
     let client = Client::builder([&paused.address, &live.address])
-        .timeout(PATIENT)
+        .timeout(LONG_TIMEOUT)
         .policy(Policy::RoundRobin)
         .build()
         .expect("invalid settings");
@@ -226,8 +230,8 @@ async fn a_weak_read_is_hedged_and_an_unresponsive_member_is_ejected() {
 async fn a_watch_opens_at_the_next_member_if_the_first_is_paused() {
     let paused = Member::new(|_, _| Then::Silence).await;
     let created = wire::WatchResponse { created: true, ..Default::default() };
-    let live = Member::new(move |_, _| told(&created)).await;
-    let builder = Client::builder([&paused.address, &live.address]).timeout(PATIENT);
+    let live = Member::new(move |_, _| respond_with(&created)).await;
+    let builder = Client::builder([&paused.address, &live.address]).timeout(LONG_TIMEOUT);
     let client = builder.connect_timeout(Duration::from_secs(2)).build().expect("invalid settings");
     client.watch("k").await.expect("the live member should create the watch");
 }
@@ -246,13 +250,16 @@ async fn a_client_with_one_endpoint_discovers_the_members_while_idle() {
     let (methods, mut heard) = tokio::sync::mpsc::unbounded_channel();
     let member = Member::new(move |method, _| {
         _ = methods.send(method.to_owned());
-        told(&RangeResponse::default())
+        respond_with(&RangeResponse::default())
     });
-    let client =
-        Client::builder([member.await.address]).timeout(PATIENT).build().expect("invalid settings");
+    let client = Client::builder([member.await.address])
+        .timeout(LONG_TIMEOUT)
+        .build()
+        .expect("invalid settings");
     client.get("k").await.expect("the call should succeed");
     for expected in ["Range", "MemberList"] {
-        let method = tokio::time::timeout(PATIENT, heard.recv()).await.expect("no call arrived");
+        let method =
+            tokio::time::timeout(LONG_TIMEOUT, heard.recv()).await.expect("no call arrived");
         assert_eq!(method.as_deref(), Some(expected));
     }
 }
@@ -266,18 +273,22 @@ async fn a_login_on_a_hung_member_does_not_block_calls_to_other_members() {
         Then::Silence
     })
     .await;
-    let refusal = "etcdserver: authentication failed, invalid user ID or password";
-    let healthy = Member::new(move |_, _| Then::Refuse(3, refusal)).await;
+    let rejection = "etcdserver: authentication failed, invalid user ID or password";
+    let healthy = Member::new(move |_, _| Then::Reject(3, rejection)).await;
     let builder = Client::builder([&hung.address, &healthy.address]).user("user", "password");
-    let client =
-        builder.timeout(10 * PATIENT).connect_timeout(TIMEOUT).build().expect("invalid settings");
-    let patient = client.clone();
-    let _waiting = tokio::spawn(async move { patient.send(RangeRequest::default()).await });
+    let client = builder
+        .timeout(10 * LONG_TIMEOUT)
+        .connect_timeout(TIMEOUT)
+        .build()
+        .expect("invalid settings");
+    let long_timeout = client.clone();
+    let _waiting = tokio::spawn(async move { long_timeout.send(RangeRequest::default()).await });
     has_begun.notified().await;
     // A watch gives up on an unresponsive member after the connect timeout, long before the read
     // does.
     let mut watch = client.send_watch(WatchCreateRequest::default());
-    let result = tokio::time::timeout(PATIENT, watch.next()).await.expect("the watch was blocked");
+    let result =
+        tokio::time::timeout(LONG_TIMEOUT, watch.next()).await.expect("the watch was blocked");
     assert!(result.is_err());
     assert!(!healthy.heard("Authenticate").is_empty());
 }

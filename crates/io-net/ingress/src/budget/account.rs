@@ -35,7 +35,7 @@ pub struct Meter {
     /// The amount that is currently reserved.
     pub used: Gauge<u64, AtomicU64>,
     /// The number of calls that were rejected or aborted.
-    pub refused: Counter,
+    pub rejected: Counter,
 }
 
 /// A limited resource of a node or proxy, which is shared among its clients.
@@ -182,8 +182,8 @@ impl Account {
     }
 
     /// Counts a call that was rejected or aborted because of this budget.
-    pub fn count_refusal(&self) {
-        self.budget.meter.refused.inc();
+    pub fn count_rejection(&self) {
+        self.budget.meter.rejected.inc();
     }
 
     /// Returns how much more this account's user and address may reserve.

@@ -145,7 +145,7 @@ impl<O: Owner> Charge<O> {
     /// Resizes the charge. Fails if that would exceed the limits.
     pub fn try_resize(&mut self, bytes: usize) -> Result<(), O::Error> {
         if !self.pool.change(self.bytes, bytes, Reservation::try_resize) {
-            self.pool.account.count_refusal();
+            self.pool.account.count_rejection();
             return Err(O::over_budget());
         }
         self.bytes = bytes;
@@ -247,7 +247,7 @@ mod tests {
         let budget = Budget::new(Limit { total: 3000, connection: 3000 }, meter.clone());
         let pool = Pool::new(budget.account(None, [10, 0, 0, 1].into()), 100);
         let mut charges: Vec<_> = (0..).map_while(|_| pool.try_charge(10).ok()).collect();
-        assert_eq!((charges.len(), meter.refused.get()), (110, 1));
+        assert_eq!((charges.len(), meter.rejected.get()), (110, 1));
         while charges.pop().is_some() {
             let needed = (10 * charges.len() as u64).saturating_sub(100);
             assert!((needed..=2 * needed).contains(&meter.used.get()), "{needed}");

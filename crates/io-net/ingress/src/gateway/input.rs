@@ -111,7 +111,7 @@ impl JsonRequests {
                     .allowance
                     .too_large
                     .as_ref()
-                    .map_or_else(|| Status::resource_exhausted(text), |refuse| refuse()));
+                    .map_or_else(|| Status::resource_exhausted(text), |reject| reject()));
             }
             json.extend_from_slice(&piece);
             let reserved = self.reserve(json.capacity())?;
@@ -202,13 +202,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_message_is_bounded_in_size_cost_and_time() {
         let begun = || iter([b"{\"x\":[".to_vec()]);
-        let costly = [b"0,".repeat(1_000), b"0]}".to_vec()];
+        let expensive = [b"0,".repeat(1_000), b"0]}".to_vec()];
         for (mut requests, code) in [
             (
                 requests(begun().chain(iter(std::iter::repeat(vec![b' '; 99])))),
                 Code::ResourceExhausted,
             ),
-            (requests(begun().chain(iter(costly))), Code::ResourceExhausted),
+            (requests(begun().chain(iter(expensive))), Code::ResourceExhausted),
             (requests(begun().chain(pending())), Code::DeadlineExceeded),
             (requests(begun()), Code::InvalidArgument),
         ] {

@@ -18,7 +18,7 @@ use h2::client::SendRequest;
 use http::request::Parts;
 use http::{Method, Response};
 pub use input::RequestBody;
-pub(crate) use output::refusal;
+pub(crate) use output::rejection;
 pub use output::{ResponseBody, whole};
 use std::fmt;
 use std::sync::Arc;

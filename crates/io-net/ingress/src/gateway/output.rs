@@ -147,7 +147,7 @@ pub(super) fn error(why: &Status, is_stream: bool) -> Response<ResponseBody> {
 }
 
 /// Builds an error response with an explicit HTTP status, instead of the one derived from its code.
-pub(crate) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> {
+pub(crate) fn rejection(http: StatusCode, why: &Status) -> Response<ResponseBody> {
     let mut response = error(why, false);
     *response.status_mut() = http;
     response

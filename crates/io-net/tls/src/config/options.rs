@@ -122,7 +122,7 @@ impl Options {
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
             }
         };
-        let own = own.as_ref().inspect(|own| warn_of_chain(own));
+        let own = own.as_ref().inspect(|own| warn_about_chain(own));
         let own_chain = own.iter().flat_map(|own| &own.chain);
         Ok(Loaded {
             accepts: accepts.map(|verifier| self.server(own, verifier)).transpose()?,
@@ -208,7 +208,7 @@ fn key_pair_error(why: rustls::Error, own: &OwnKey<'_>) -> Error {
 }
 
 /// Warns if this side's certificate has expired or expires soon, or if its chain is too large.
-fn warn_of_chain(own: &OwnKey<'_>) {
+fn warn_about_chain(own: &OwnKey<'_>) {
     let Some((first, others)) = own.chain.split_first() else { return };
     let file = own.files.certificate.display();
     if let Some(days) = Certificate::read(first).map(|it| it.days_left())

@@ -232,10 +232,10 @@ pub(super) mod tests {
 
     #[test]
     fn addresses_share_time_fairly_and_new_ones_have_no_credit() {
-        let [cheap, costly] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
+        let [cheap, expensive] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
         let mut queue = StepQueue::default();
         let mut costs = Vec::new();
-        for (address, served) in [(costly, 2), (cheap, 9)] {
+        for (address, served) in [(expensive, 2), (cheap, 9)] {
             (0..10).for_each(|number| queue.push(address, number, Box::new(|| {})));
             for _ in 0..served {
                 let (turn, _) = queue.pop().unwrap();

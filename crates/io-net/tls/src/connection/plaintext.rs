@@ -53,11 +53,12 @@ pub(crate) async fn close_gracefully(socket: &mut TcpStream) {
     let _ = tokio::time::timeout(DRAIN_MAX, drain).await;
 }
 
-/// Returns true if `answer` is how a TLS port rejects a plaintext client: either this module's
+/// Returns true if `response` is how a TLS port rejects a plaintext client: either this module's
 /// GOAWAY frame or a TLS alert.
 #[must_use]
-pub fn needs_tls(answer: &[u8]) -> bool {
-    answer.starts_with(&[ALERT, 3]) || HTTP2.starts_with(answer) && answer.len() > SETTINGS_BYTES
+pub fn needs_tls(response: &[u8]) -> bool {
+    response.starts_with(&[ALERT, 3])
+        || HTTP2.starts_with(response) && response.len() > SETTINGS_BYTES
 }
 
 #[cfg(test)]

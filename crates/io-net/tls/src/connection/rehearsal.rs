@@ -22,7 +22,7 @@ pub struct Rehearsed {
 
 /// The side that would be rejected in a handshake, and the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum Rejected {
     /// The client rejects the server.
     Server(String),
     /// The server rejects the client.
@@ -31,27 +31,27 @@ pub enum Refused {
 
 /// Performs a handshake between the client `dials` and the server `accepts`, as if the server were
 /// at `host`. Does not open a socket.
-pub fn rehearse(dials: &Security, accepts: &Security, host: &str) -> Result<Rehearsed, Refused> {
+pub fn rehearse(dials: &Security, accepts: &Security, host: &str) -> Result<Rehearsed, Rejected> {
     let name = server_name(host)
-        .ok_or_else(|| Refused::Server("the host is not a valid DNS name or IP address".into()))?;
+        .ok_or_else(|| Rejected::Server("the host is not a valid DNS name or IP address".into()))?;
     let client = dials.loaded.borrow().dials.clone();
     let server = accepts.loaded.borrow().accepts.clone();
     let (Some(client), Some(server)) = (client, server) else {
-        return Err(Refused::Server("no server certificate is configured".into()));
+        return Err(Rejected::Server("no server certificate is configured".into()));
     };
     let client = ClientConnection::new(client, name);
-    let mut client = Connection::from(client.map_err(|why| Refused::Client(explain(&why)))?);
+    let mut client = Connection::from(client.map_err(|why| Rejected::Client(explain(&why)))?);
     let server = ServerConnection::new(server);
-    let mut server = Connection::from(server.map_err(|why| Refused::Server(explain(&why)))?);
+    let mut server = Connection::from(server.map_err(|why| Rejected::Server(explain(&why)))?);
     for _ in 0..ROUND_TRIPS {
-        transfer(&mut client, &mut server).map_err(Refused::Client)?;
-        transfer(&mut server, &mut client).map_err(Refused::Server)?;
+        transfer(&mut client, &mut server).map_err(Rejected::Client)?;
+        transfer(&mut server, &mut client).map_err(Rejected::Server)?;
     }
     let peer = |connection: &Connection, verifier: &Security| {
         Peer::of(connection, verifier.loaded.subscribe())
     };
     match client.is_handshaking() || server.is_handshaking() {
-        true => Err(Refused::Server("the handshake did not complete".into())),
+        true => Err(Rejected::Server("the handshake did not complete".into())),
         false => Ok(Rehearsed { server: peer(&client, dials), client: peer(&server, accepts) }),
     }
 }

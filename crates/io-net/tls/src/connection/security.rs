@@ -213,7 +213,7 @@ impl Security {
 
     /// Returns true if all certificates are being rejected because the CRL cannot be loaded.
     #[must_use]
-    pub fn refuses_all(&self) -> bool {
+    pub fn rejects_all(&self) -> bool {
         self.read.lock().list_failures >= LIST_FAILURES_MAX
     }
 

@@ -106,7 +106,7 @@ impl Target {
             return Ok(());
         }
         let _ = timeout(time_limit, self.addresses()).await;
-        self.last_answer().map(drop)
+        self.last_response().map(drop)
     }
 
     /// Returns an error if the cached addresses may be stale, because the last lookup failed or the
@@ -145,10 +145,10 @@ impl Target {
         } else {
             ended.await;
         }
-        self.last_answer()
+        self.last_response()
     }
 
-    fn last_answer(&self) -> Result<Vec<SocketAddr>, DnsFailure> {
+    fn last_response(&self) -> Result<Vec<SocketAddr>, DnsFailure> {
         let lookups = self.lookups.borrow();
         if lookups.addresses.is_empty() {
             return Err(self.failure(&lookups));
@@ -180,12 +180,12 @@ impl Target {
         let address = self.address().to_owned();
         let lookups = Arc::clone(&self.lookups);
         let look_up = move || {
-            let answer = address.to_socket_addrs().map(interleave);
-            if answer.is_ok() && began.elapsed() > LOOKUP_SLOW {
+            let response = address.to_socket_addrs().map(interleave);
+            if response.is_ok() && began.elapsed() > LOOKUP_SLOW {
                 let seconds = began.elapsed().as_secs();
                 warn!(address, seconds, "slow DNS lookup; a name server may be unresponsive");
             }
-            lookups.send_modify(|it| it.finish(answer));
+            lookups.send_modify(|it| it.finish(response));
         };
         // Use a dedicated thread, because the runtime would wait for a blocking task on shutdown.
         if let Err(why) = std::thread::Builder::new().name("dns".into()).spawn(look_up) {
@@ -195,10 +195,10 @@ impl Target {
 }
 
 impl Lookups {
-    fn finish(&mut self, answer: io::Result<Vec<SocketAddr>>) {
+    fn finish(&mut self, response: io::Result<Vec<SocketAddr>>) {
         self.running = None;
         self.ended = Some(Instant::now());
-        match answer {
+        match response {
             Ok(addresses) if addresses.is_empty() => {
                 self.failure = Some("no addresses found".into())
             }
@@ -263,9 +263,9 @@ mod tests {
     #[test]
     fn address_families_alternate() {
         let parse = |all: [&str; 4]| all.map(|it| it.parse::<SocketAddr>().unwrap());
-        let answer = parse(["[::1]:1", "[::2]:1", "[::3]:1", "10.0.0.1:1"]);
+        let response = parse(["[::1]:1", "[::2]:1", "[::3]:1", "10.0.0.1:1"]);
         let expected = parse(["[::1]:1", "10.0.0.1:1", "[::2]:1", "[::3]:1"]);
-        assert_eq!(interleave(answer.into_iter()), expected);
+        assert_eq!(interleave(response.into_iter()), expected);
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@
     reason = "in a test a panic is the message"
 )]
 
-use crate::chains::{HOST, assert_refused, chain, issue, verdicts};
+use crate::chains::{HOST, assert_rejected, chain, issue, verdicts};
 use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, CodeSigning, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
 use rcgen::{
@@ -95,6 +95,6 @@ fn an_intermediate_ca_without_key_cert_sign_cannot_sign() {
     for level in [1, 2] {
         let mut chain = chain(2);
         chain[level].key_usages = vec![DigitalSignature, CrlSign];
-        assert_refused(&issue("chain-key-usage", &chain), "keyCertSign");
+        assert_rejected(&issue("chain-key-usage", &chain), "keyCertSign");
     }
 }

@@ -10,7 +10,7 @@
 use rcgen::{BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, Issuer};
 use std::fs;
 use std::path::{Path, PathBuf};
-use tls::{Files, KeyPair, Options, Refused, Role, Security, rehearse};
+use tls::{Files, KeyPair, Options, Rejected, Role, Security, rehearse};
 
 pub(crate) const HOST: &str = "node.example.org";
 
@@ -57,12 +57,12 @@ pub(crate) fn verdicts(dir: &Path) -> [Result<(), String>; 2] {
         let server = load(Role::Server { client_certificates: !verify })?;
         match rehearse(&client, &server, HOST) {
             Ok(_) => Ok(()),
-            Err(Refused::Server(why) | Refused::Client(why)) => Err(why),
+            Err(Rejected::Server(why) | Rejected::Client(why)) => Err(why),
         }
     })
 }
 
-pub(crate) fn assert_refused(dir: &Path, part: &str) {
+pub(crate) fn assert_rejected(dir: &Path, part: &str) {
     for why in verdicts(dir).map(Result::unwrap_err) {
         assert!(why.contains(part), "{why}");
     }
@@ -73,9 +73,9 @@ fn more_than_four_intermediates_are_rejected_before_verification() {
     let longest = issue("chain-longest", &chain(4));
     assert_eq!(verdicts(&longest), [Ok(()), Ok(())]);
     let longer = issue("chain-longer", &chain(5));
-    assert_refused(&longer, "5 additional certificates");
+    assert_rejected(&longer, "5 additional certificates");
     fs::copy(longest.join("ca.crt"), longer.join("ca.crt")).unwrap();
-    assert_refused(&longer, "5 additional certificates");
+    assert_rejected(&longer, "5 additional certificates");
 }
 
 #[test]
@@ -89,5 +89,5 @@ fn a_chain_larger_than_32_kb_is_rejected() {
         issue("chain-large", &chain)
     };
     assert_eq!(verdicts(&padded(15_500)), [Ok(()), Ok(())]);
-    assert_refused(&padded(15_800), "4 and 32000");
+    assert_rejected(&padded(15_800), "4 and 32000");
 }

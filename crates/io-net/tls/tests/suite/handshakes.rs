@@ -206,7 +206,7 @@ async fn plaintext_request_on_a_tls_port_gets_an_error_in_its_protocol() {
     let home = Home::new("plain");
     let node = security(&home.node("node", LOCAL, YEAR));
     let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
-    for (said, answer) in [
+    for (said, response) in [
         ("GET / HTTP/1.1\r\n\r\n", "Client sent an HTTP request to an HTTPS server"),
         ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "this port needs TLS"),
     ] {
@@ -219,7 +219,7 @@ async fn plaintext_request_on_a_tls_port_gets_an_error_in_its_protocol() {
         };
         let server = async { accept(Some(&node), listener.accept().await.unwrap().0).await };
         let (heard, server) = tokio::join!(client, server);
-        assert!(heard.contains(answer), "{heard}");
+        assert!(heard.contains(response), "{heard}");
         assert!(server.unwrap_err().to_string().contains("plaintext request on a TLS port"));
     }
 }
@@ -382,7 +382,7 @@ async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
     let mut server = home.node("server", LOCAL, YEAR);
     let client = home.node("client", LOCAL, YEAR);
     server.files.revoked = Some(home.dir.join("crl.pem"));
-    fs::write(home.dir.join("crl.pem"), home.authority.revoke_nothing().unwrap()).unwrap();
+    fs::write(home.dir.join("crl.pem"), home.authority.empty_crl().unwrap()).unwrap();
     let server = security(&server);
     let open = meet(&security(&client), &server, LOCAL).await.1.unwrap();
     fs::write(home.dir.join("ca.crt"), Authority::create("next", YEAR).unwrap().certificate)
@@ -423,7 +423,7 @@ async fn revoking_a_trusted_intermediate_ca_revokes_all_of_its_certificates() {
     fs::write(home.dir.join("ca.crt"), trusted.concat()).unwrap();
     let root = Authority::load(&root).unwrap();
     let list = home.dir.join("crl.pem");
-    fs::write(&list, root.revoke_nothing().unwrap()).unwrap();
+    fs::write(&list, root.empty_crl().unwrap()).unwrap();
     good.files.revoked = Some(list.clone());
     let good = security(&good);
     let open = meet(&security(&direct), &good, LOCAL).await.1.unwrap();
@@ -493,8 +493,8 @@ async fn an_expired_ca_is_not_trusted() {
     client.role = Role::Client { verify: true };
     server.role = Role::Server { client_certificates: true };
     let server = security(&server);
-    let refusal = meet(&security(&client), &server, LOCAL).await.1.unwrap_err().to_string();
-    assert!(refusal.contains("expired"), "{refusal}");
+    let rejection = meet(&security(&client), &server, LOCAL).await.1.unwrap_err().to_string();
+    assert!(rejection.contains("expired"), "{rejection}");
     assert_eq!(server.authority_expires(), Some(server.authorities()[0].not_after));
 }
 
@@ -521,9 +521,9 @@ async fn a_client_without_verification_accepts_a_version_1_certificate() {
         for verify in [true, false] {
             let client = security(&home.options("old", Role::Client { verify }));
             let far = async { server.accept(listener.accept().await.unwrap().0).await };
-            let refusal = tokio::join!(dial(Some(&client), &url), far).0.err();
+            let rejection = tokio::join!(dial(Some(&client), &url), far).0.err();
             assert_eq!(
-                refusal.map(|it| it.to_string().contains("version 1")),
+                rejection.map(|it| it.to_string().contains("version 1")),
                 verify.then_some(true)
             );
         }

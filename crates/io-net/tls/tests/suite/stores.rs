@@ -41,7 +41,7 @@ fn stores_with_old_and_new_ciphers_serve_both_sides_of_a_handshake() {
 
 #[test]
 fn an_unusable_store_is_rejected_with_a_hint() {
-    for [keys, trusted, password, remedy] in [
+    for [keys, trusted, password, hint] in [
         ["real.jks", "ca.crt", PASSWORD, "JKS format is not supported; convert it with `keytool"],
         ["openssl-legacy.p12", "real.jks", PASSWORD, "-deststoretype PKCS12"],
         ["openssl-legacy.p12", "ca.crt", "guess", "password is wrong"],
@@ -51,7 +51,7 @@ fn an_unusable_store_is_rejected_with_a_hint() {
         ["openssl-legacy.p12", "openssl-legacy.p12", PASSWORD, "-importcert"],
     ] {
         let error = Security::new(options(keys, trusted, password)).unwrap_err().to_string();
-        assert!(error.contains(remedy) && !error.contains(password), "{error}");
+        assert!(error.contains(hint) && !error.contains(password), "{error}");
     }
 }
 

@@ -38,7 +38,7 @@ pub enum Failure<E> {
     /// The request may have taken effect.
     Unknown(E),
     /// The attempt timed out. The request may have taken effect.
-    Silent,
+    Unresponsive,
     /// The member failed while it was serving a blocking query. This resets the call's count of
     /// earlier failures.
     Interrupted(E),
@@ -57,7 +57,7 @@ pub enum CallFailure<E> {
         has_tls_failure: bool,
     },
     /// The call had no effect, either because it was a read or because it was rejected.
-    Refused(E),
+    Rejected(E),
     /// The call was a write that may have been applied.
     Unknown {
         /// The last member that may have applied it.
@@ -119,7 +119,9 @@ impl<E: AttemptError> Failure<E> {
             Self::Unknown(error) => {
                 error.cause() != Cause::Failed || error.code() == DEADLINE_EXCEEDED
             }
-            Self::Unsent(_) | Self::Handshake(_) | Self::Silent | Self::Interrupted(_) => true,
+            Self::Unsent(_) | Self::Handshake(_) | Self::Unresponsive | Self::Interrupted(_) => {
+                true
+            }
         }
     }
 }
@@ -130,7 +132,7 @@ impl<E: AttemptError> CallFailure<E> {
     pub fn cause(&self) -> Cause {
         match self {
             Self::Unreachable { .. } => Cause::Unreachable,
-            Self::Refused(error) => error.cause(),
+            Self::Rejected(error) => error.cause(),
             Self::Unknown { .. } => Cause::OutcomeUnknown,
         }
     }

@@ -12,7 +12,7 @@ mod round;
 #[cfg(test)]
 mod tests;
 
-use crate::members::balancer::{Balancer, LEADER_PATIENCE};
+use crate::members::balancer::{Balancer, LEADER_TIMEOUT};
 use crate::members::member::{ChosenAs, Link, MemberKey, MemberState, Target};
 use crate::members::table::{Members, Profile};
 use alloc::{format, string::String};
@@ -31,7 +31,7 @@ pub const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// How long an urgent call waits for a response before it is also sent to another member, and the
 /// limit on its concurrent attempts.
-const URGENT_PATIENCE: Duration = Duration::from_millis(400);
+const URGENT_TIMEOUT: Duration = Duration::from_millis(400);
 const URGENT_ATTEMPTS_MAX: usize = 3;
 
 /// One attempt of a call. The driver passes it back together with its result, unless the call has
@@ -41,7 +41,7 @@ pub struct Attempt<L> {
     /// The member to send the request to.
     pub target: Target<L>,
     /// The time at which the driver abandons the attempt and reports [`Failure::Unsent`] or
-    /// [`Failure::Silent`]. `None` means no time limit.
+    /// [`Failure::Unresponsive`]. `None` means no time limit.
     pub until: Option<Time>,
     begun: Time,
 }
@@ -197,7 +197,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let share = timeout / u32::try_from(members.configured).unwrap_or(1);
         let share = match target.reason {
             _ if !self.repeat.is_idempotent() => return Some(ends_at),
-            ChosenAs::Leader => share.min(LEADER_PATIENCE),
+            ChosenAs::Leader => share.min(LEADER_TIMEOUT),
             _ if has_choice => mutant!(SoleEndpointGetsAllTime, share.min(timeout / 2), share),
             _ => share,
         };
@@ -240,7 +240,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
             // The client library hedges only weak reads, and does so early enough that a healthy
             // leader may lose the race.
             if members.profile == Profile::Proxy {
-                self.avoid(overtaken, MemberState::Silent, members);
+                self.avoid(overtaken, MemberState::Unresponsive, members);
             }
         }
     }
@@ -262,8 +262,9 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let is_stuck = matches!(&failure, Failure::Declined(error)
             if self.repeat == Repeat::Stream || error.cause().effect() == CallEffect::Unknown);
         if failure.is_members_fault() || is_stuck && self.round.route.is_sticky {
-            let is_silent = is_unsent || matches!(failure, Failure::Silent);
-            let state = if is_silent { MemberState::Silent } else { MemberState::Failing };
+            let is_unresponsive = is_unsent || matches!(failure, Failure::Unresponsive);
+            let state =
+                if is_unresponsive { MemberState::Unresponsive } else { MemberState::Failing };
             self.count_failure(now, target.key, members);
             self.avoid(target, state, members);
         }
@@ -283,7 +284,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
             Failure::Declined(error) | Failure::Unknown(error) if self.repeat == Repeat::Stream => {
                 failures.unreachable.push(format!("{name}: {}", error.text()));
             }
-            Failure::Silent if self.repeat == Repeat::Stream => {
+            Failure::Unresponsive if self.repeat == Repeat::Stream => {
                 failures.unreachable.push(format!("{name}: timed out waiting for a response"));
             }
             Failure::Declined(error) if self.repeat != Repeat::IfUnsent => {
@@ -295,10 +296,10 @@ impl<L: Link, E: AttemptError> Call<L, E> {
             Failure::Declined(error) | Failure::Unknown(error) => self.on_lost(name, error)?,
             // The last attempt of a read is usually cut short by the deadline. Do not let that
             // timeout hide why the earlier attempts failed.
-            Failure::Silent if !self.repeat.is_write() && self.error.is_some() => {
+            Failure::Unresponsive if !self.repeat.is_write() && self.error.is_some() => {
                 failures.was_lost = true
             }
-            Failure::Silent => {
+            Failure::Unresponsive => {
                 self.on_lost(name, E::silence(format!("{name} did not respond in time")))?
             }
             Failure::Interrupted(error) => {
@@ -397,8 +398,8 @@ impl<L: Link, E: AttemptError> Call<L, E> {
     fn hedge_delay(&mut self, now: Time, members: &mut Members<L>) -> Option<Duration> {
         let newest = self.round.in_flight().last()?.key;
         match self.repeat {
-            Repeat::Numbered | Repeat::Read if self.ends_at.is_none() => Some(LEADER_PATIENCE),
-            Repeat::Urgent => Some(URGENT_PATIENCE),
+            Repeat::Numbered | Repeat::Read if self.ends_at.is_none() => Some(LEADER_TIMEOUT),
+            Repeat::Urgent => Some(URGENT_TIMEOUT),
             // A plain client does not balance calls unless it has a policy.
             Repeat::WeakRead if !self.round.route.is_plain || members.policy.is_some() => {
                 let next = self.round.peek(now, members)?.key;
@@ -418,7 +419,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
             // The caller may give up before any attempt finishes, and its next call must start on a
             // different member.
             for target in late {
-                self.avoid(target, MemberState::Silent, members);
+                self.avoid(target, MemberState::Unresponsive, members);
             }
             return late.len() < URGENT_ATTEMPTS_MAX;
         }
@@ -431,7 +432,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
     }
 
     fn give_up(&mut self) -> CallFailure<E> {
-        let is_unreachable = self.applied_at.is_none() && self.round.has_reached_nobody();
+        let is_unreachable = self.applied_at.is_none() && self.round.all_unreachable();
         match self.error.take() {
             Some(error) if !is_unreachable => self.conclude(error),
             _ if self.round.has_no_members() => CallFailure::Unreachable {
@@ -451,7 +452,7 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let pending = self.round.in_flight().first().filter(|_| self.repeat.is_write());
         match self.applied_at.take().or_else(|| pending.map(|it| it.link.url().into())) {
             Some(member) => CallFailure::Unknown { member, status },
-            None => CallFailure::Refused(status),
+            None => CallFailure::Rejected(status),
         }
     }
 }

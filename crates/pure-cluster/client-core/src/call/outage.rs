@@ -14,7 +14,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Returns the time at which to retry a call that failed with `cause`, or `None` if the failure is
 /// final.
 #[must_use]
-pub fn repetition_time(now: Time, cause: Cause, gives_up_at: Time) -> Option<Time> {
+pub fn next_retry_at(now: Time, cause: Cause, gives_up_at: Time) -> Option<Time> {
     let is_transient = cause.retry() == RetryAdvice::Elsewhere
         || matches!(cause, Cause::Failed | Cause::TooManyRequests);
     (is_transient && now < gives_up_at).then_some(now + RETRY_PAUSE)
@@ -28,9 +28,9 @@ mod tests {
     fn a_call_is_retried_until_it_is_rejected_or_times_out() {
         let end = Time::ZERO + RETRY_PAUSE;
         for cause in [Cause::Unreachable, Cause::OutcomeUnknown, Cause::TooManyRequests] {
-            assert_eq!(repetition_time(Time::ZERO, cause, end), Some(end));
-            assert_eq!(repetition_time(end, cause, end), None);
+            assert_eq!(next_retry_at(Time::ZERO, cause, end), Some(end));
+            assert_eq!(next_retry_at(end, cause, end), None);
         }
-        assert_eq!(repetition_time(Time::ZERO, Cause::PermissionDenied, end), None);
+        assert_eq!(next_retry_at(Time::ZERO, Cause::PermissionDenied, end), None);
     }
 }

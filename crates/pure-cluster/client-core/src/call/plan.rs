@@ -125,7 +125,7 @@ impl Repeat {
 
     /// Returns true if the call moves on quickly when a member is paused. Only such calls are used
     /// to test whether an ejected member has recovered.
-    pub(super) const fn is_impatient(self) -> bool {
+    pub(super) const fn fails_over_quickly(self) -> bool {
         matches!(self, Self::Numbered | Self::Read | Self::WeakRead)
     }
 }

@@ -132,7 +132,7 @@ impl<L: Link> Round<L> {
             is_plain: plan.is_plain,
             is_sticky: members.profile != Profile::Proxy || plan.placement == Placement::Sticky,
             is_balanced: plan.repeat == Repeat::WeakRead,
-            allows_trials: plan.repeat.is_impatient(),
+            allows_trials: plan.repeat.fails_over_quickly(),
         };
         let mut targets = route.first(now, plan, members);
         route.is_balanced |= plan.placement == Placement::Strong && targets.is_empty();
@@ -215,7 +215,7 @@ impl<L: Link> Round<L> {
     }
 
     /// Returns true if every member was tried and none of them received the request.
-    pub(super) const fn has_reached_nobody(&self) -> bool {
+    pub(super) const fn all_unreachable(&self) -> bool {
         self.is_complete && self.failures.unreachable.len() == self.targets.len()
     }
 }

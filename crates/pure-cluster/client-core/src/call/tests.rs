@@ -24,7 +24,7 @@ const LEADER: MemberKey = MemberKey(0);
 fn result(word: &str) -> Option<Failure<Cause>> {
     Some(match word {
         "ok" => return None,
-        "silent" => Failure::Silent,
+        "silent" => Failure::Unresponsive,
         "interrupted" => Failure::Interrupted(Cause::Transport),
         "unsent" => Cause::Unreachable.into(),
         "leaderless" => Cause::NoLeader.into(),
@@ -72,7 +72,7 @@ impl Cluster {
                 Some(CallAction::Fail(CallFailure::Unreachable { .. })) => {
                     break "unreachable".into();
                 }
-                Some(CallAction::Fail(CallFailure::Refused(cause))) => {
+                Some(CallAction::Fail(CallFailure::Rejected(cause))) => {
                     break format!("refused: {cause:?}");
                 }
                 Some(CallAction::Fail(CallFailure::Unknown { member, status })) => {

@@ -21,7 +21,7 @@ use core::time::Duration;
 
 /// How long to wait after a request to list the members was denied. Each denial adds a line to the
 /// member's audit log.
-const REFUSED_PAUSE: Duration = Duration::from_secs(60);
+const REJECTED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The delay between the first successful call and the first member listing, for a client library
 /// with a single endpoint. Such a client needs other members to fail over to, but a CLI command
@@ -63,7 +63,7 @@ pub struct Interest<'a> {
     /// The hash of an auth token that the client cannot renew.
     pub token: Option<u64>,
     /// Whether the caller holds a lease or a watch.
-    pub is_lasting: bool,
+    pub is_long_lived: bool,
 }
 
 /// An input to a [`Discovery`].
@@ -76,7 +76,7 @@ pub enum DiscoveryEvent {
     /// The response to [`DiscoveryAction::Map`].
     Mapped(ShardLayout),
     /// The request was denied.
-    Refused,
+    Rejected,
     /// The request failed for any other reason.
     Failed,
 }
@@ -107,7 +107,7 @@ struct Claim {
 enum DiscoveryPhase {
     Waiting { until: Time },
     Claimed(Claim),
-    Asking { until: Option<Time> },
+    Querying { until: Option<Time> },
     Ended,
 }
 
@@ -127,12 +127,13 @@ impl Interest<'_> {
     fn claim<L>(self, now: Time, may_list: bool, members: &mut Members<L>) -> Claim {
         let cache = &mut members.cache;
         let calls_min = if members.profile == Profile::Proxy { 0 } else { CALLS_BEFORE_MAP };
-        let is_key_call = self.keyspace.is_some() && !self.is_lasting;
+        let is_key_call = self.keyspace.is_some() && !self.is_long_lived;
         let lists = match self.keyspace {
             _ if !mutant!(OnlyKeyCallsDiscover, may_list, is_key_call) => false,
             Some(keyspace) => cache.claim_map(now, keyspace, calls_min),
             None => {
-                self.credentials == Credentials::Agent || cache.claim_listing(now, self.is_lasting)
+                self.credentials == Credentials::Agent
+                    || cache.claim_listing(now, self.is_long_lived)
             }
         };
         Claim { lists, extends_token: self.token.is_some_and(|it| cache.claim_extension(now, it)) }
@@ -181,7 +182,7 @@ impl Discovery {
         match self.phase {
             DiscoveryPhase::Waiting { until } => Some(until),
             DiscoveryPhase::Claimed(_) => Some(Time::ZERO),
-            DiscoveryPhase::Asking { until } => until,
+            DiscoveryPhase::Querying { until } => until,
             DiscoveryPhase::Ended => None,
         }
     }
@@ -214,7 +215,7 @@ impl Discovery {
                 cached.is_suspect |= matches!(layout, ShardLayout::Single(0));
                 self.end_round(now, members);
             }
-            DiscoveryEvent::Refused => self.on_refused(now, members),
+            DiscoveryEvent::Rejected => self.on_rejected(now, members),
             DiscoveryEvent::Failed => self.on_failed(now, members, out),
         }
     }
@@ -229,7 +230,7 @@ impl Discovery {
         let keyspace = self.keyspace.as_deref();
         let claim = match self.phase {
             DiscoveryPhase::Claimed(claim) => claim,
-            DiscoveryPhase::Asking { .. } => return self.on_failed(now, members, out),
+            DiscoveryPhase::Querying { .. } => return self.on_failed(now, members, out),
             // A caller that has never made a successful call must not be able to fill the caches.
             _ if credentials != Credentials::Anonymous
                 && keyspace.is_some_and(|it| !members.cache.has_served(it, token)) =>
@@ -237,7 +238,7 @@ impl Discovery {
                 return self.end_round(now, members);
             }
             _ => {
-                let interest = Interest { keyspace, credentials, token, is_lasting: true };
+                let interest = Interest { keyspace, credentials, token, is_long_lived: true };
                 interest.claim(now, self.paused_until <= now, members)
             }
         };
@@ -250,12 +251,12 @@ impl Discovery {
         // Client library calls have their own deadlines.
         let limit = if credentials == Credentials::Agent { AGENT_TIMEOUT } else { RETRY_TIME };
         let until = (members.profile == Profile::Proxy).then_some(now + limit);
-        self.phase = DiscoveryPhase::Asking { until };
+        self.phase = DiscoveryPhase::Querying { until };
         out.push(DiscoveryAction::List);
     }
 
-    fn on_refused<L>(&mut self, now: Time, members: &mut Members<L>) {
-        let until = now + REFUSED_PAUSE;
+    fn on_rejected<L>(&mut self, now: Time, members: &mut Members<L>) {
+        let until = now + REJECTED_PAUSE;
         match (self.credentials, &self.keyspace) {
             (Credentials::Agent, _) => {}
             (_, None) => members.cache.listed_at = Some(until),

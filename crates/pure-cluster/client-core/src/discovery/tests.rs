@@ -22,13 +22,13 @@ fn listed(ids: &[u64]) -> DiscoveryEvent {
     DiscoveryEvent::Listed(MemberListing { voters: voters(ids), ..MemberListing::default() })
 }
 
-/// Runs the next discovery round, completing its request with `event`. `answer` is called with the
+/// Runs the next discovery round, completing its request with `event`. `response` is called with the
 /// ID of each probed address.
 fn round(
     discovery: &mut Discovery,
     members: &mut Members<String>,
     event: DiscoveryEvent,
-    answer: impl Fn(u64) -> Option<ProbeAnswer>,
+    respond: impl Fn(u64) -> Option<ProbeResponse>,
 ) {
     let now = discovery.deadline().unwrap();
     let mut out = Vec::new();
@@ -38,7 +38,7 @@ fn round(
     for action in out {
         let DiscoveryAction::Probe(probe) = action else { panic!("{action:?}") };
         let id = probe.link.strip_prefix("https://").expect("TLS is kept").parse().unwrap();
-        members.on_probed(probe, answer(id));
+        members.on_probed(probe, respond(id));
     }
 }
 
@@ -50,9 +50,9 @@ fn urls(members: &Members<String>) -> Vec<&str> {
 fn periodic_discovery_finds_new_members_without_calls_and_with_an_expired_token() {
     let members = &mut members(LIBRARY);
     let follower = &mut Discovery::follow(Interest::default());
-    round(follower, members, listed(&[1, 2, 3]), |_| Some(ProbeAnswer::Member(2)));
+    round(follower, members, listed(&[1, 2, 3]), |_| Some(ProbeResponse::Member(2)));
     assert_eq!(urls(members), ["https://1", "https://2"]);
-    round(follower, members, listed(&[4]), |id| Some(ProbeAnswer::Refusal(id)));
+    round(follower, members, listed(&[4]), |id| Some(ProbeResponse::Rejection(id)));
     assert_eq!(urls(members), ["https://1", "https://4"]);
 }
 
@@ -61,7 +61,7 @@ fn periodic_discovery_finds_new_members_without_calls_and_with_an_expired_token(
 #[test]
 fn a_long_lived_client_lists_the_members_immediately_and_only_once() {
     let members = &mut members(LIBRARY);
-    let lasting = Interest { is_lasting: true, ..Interest::default() };
+    let lasting = Interest { is_long_lived: true, ..Interest::default() };
     let mut planned = Discovery::if_due(START, Interest::default(), members).unwrap();
     assert_eq!(Discovery::if_due(START, lasting, members).unwrap().deadline(), Some(START));
     assert!(Discovery::if_due(START, lasting, members).is_none());
@@ -78,7 +78,7 @@ fn a_client_with_one_endpoint_lists_the_members_soon_but_not_with_its_first_call
     let planned = &mut Discovery::if_due(START, Interest::default(), members).unwrap();
     assert_eq!(planned.deadline(), Some(START + super::FIRST_LISTING_DELAY));
     assert!(Discovery::if_due(START, Interest::default(), members).is_none());
-    round(planned, members, listed(&[1, 2]), |id| Some(ProbeAnswer::Member(id)));
+    round(planned, members, listed(&[1, 2]), |id| Some(ProbeResponse::Member(id)));
     assert_eq!(urls(members), ["https://1", "https://2"]);
     assert_eq!(planned.deadline(), None);
 }
@@ -89,7 +89,7 @@ fn a_client_with_one_endpoint_lists_the_members_soon_but_not_with_its_first_call
 fn the_only_endpoint_gets_half_of_the_time_and_comes_last_after_it_has_hung() {
     let members = &mut members(LIBRARY);
     let once = &mut Discovery::once(Interest::default());
-    round(once, members, listed(&[1, 2]), |id| Some(ProbeAnswer::Member(id)));
+    round(once, members, listed(&[1, 2]), |id| Some(ProbeResponse::Member(id)));
     let plan = CallPlan::new(Placement::Sticky, Repeat::SlowRead);
     for url in ["https://1", "https://2"] {
         let mut call = Call::<_, Cause>::new(START, &plan, members);
@@ -97,7 +97,7 @@ fn the_only_endpoint_gets_half_of_the_time_and_comes_last_after_it_has_hung() {
         let Some(CallAction::Send(attempt)) = action else { panic!("{action:?}") };
         assert_eq!(attempt.target.link.url(), url);
         assert_eq!(attempt.until, Some(START + TIMEOUT / 2));
-        call.step(START, CallEvent::Failed(&attempt, Failure::Silent), members);
+        call.step(START, CallEvent::Failed(&attempt, Failure::Unresponsive), members);
     }
     assert_eq!(urls(members).len(), 2, "a failed member must not be forgotten");
 }
@@ -109,7 +109,7 @@ fn the_endpoint_of_a_removed_member_is_tried_after_the_current_members() {
     let members = &mut members(LIBRARY);
     let follower = &mut Discovery::follow(Interest::default());
     round(follower, members, listed(&[1]), |_| None);
-    round(follower, members, listed(&[2]), |id| Some(ProbeAnswer::Member(id)));
+    round(follower, members, listed(&[2]), |id| Some(ProbeResponse::Member(id)));
     let plan = CallPlan::new(Placement::Sticky, Repeat::SlowRead);
     let action = Call::<_, Cause>::new(START, &plan, members).step(START, CallEvent::Tick, members);
     let Some(CallAction::Send(attempt)) = action else { panic!("{action:?}") };
@@ -122,7 +122,7 @@ fn a_denial_pauses_only_the_callers_with_those_credentials() {
         let members = &mut members(Profile::Proxy);
         let interest = Interest { keyspace: Some(b"k"), credentials, ..Interest::default() };
         let once = &mut Discovery::if_due(START, interest, members).unwrap();
-        round(once, members, DiscoveryEvent::Refused, |_| None);
+        round(once, members, DiscoveryEvent::Rejected, |_| None);
         let next = Discovery::if_due(START + DISCOVERY_INTERVAL, interest, members);
         assert_eq!(next.is_some(), credentials == Credentials::Borrowed);
     }
@@ -136,8 +136,8 @@ fn an_agent_trusts_a_survivor_only_if_no_remembered_server_lists_a_majority() {
         members.remember(voters(&[1, 2, 3]));
         let interest = Interest { credentials: Credentials::Agent, ..Interest::default() };
         round(&mut Discovery::follow(interest), members, DiscoveryEvent::Failed, |id| match id {
-            2 => Some(ProbeAnswer::Lists(vec![2, 4])),
-            3 => Some(ProbeAnswer::Lists(third.clone())),
+            2 => Some(ProbeResponse::Lists(vec![2, 4])),
+            3 => Some(ProbeResponse::Lists(third.clone())),
             _ => None,
         });
         assert_eq!(urls(members), ["https://1", trusted]);
@@ -154,7 +154,7 @@ fn first_attempt(
     let action = call.step(START, CallEvent::Tick, members);
     let Some(CallAction::Send(attempt)) = action else { panic!("{action:?}") };
     if attempt.target.url() == dead {
-        call.step(START, CallEvent::Failed(&attempt, Failure::Silent), members);
+        call.step(START, CallEvent::Failed(&attempt, Failure::Unresponsive), members);
     }
     call.step(START, CallEvent::Cancelled, members);
     attempt
@@ -170,7 +170,7 @@ fn a_failed_holder_gets_no_weak_reads_until_it_passes_a_probe() {
     let plan = CallPlan::new(Placement::Spread, Repeat::WeakRead);
     let dead = "https://2";
     for _ in 0..2 {
-        round(follower, members, listed(&[1, 2, 3]), |id| Some(ProbeAnswer::Member(id)));
+        round(follower, members, listed(&[1, 2, 3]), |id| Some(ProbeResponse::Member(id)));
         mapper.step(
             START,
             DiscoveryEvent::Mapped(ShardLayout::Single(1)),

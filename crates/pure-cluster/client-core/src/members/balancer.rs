@@ -1,7 +1,7 @@
 //! Orders members according to a load-balancing policy, and tracks the budget for retries and
 //! hedged attempts.
 
-use super::load::Standing;
+use super::load::LoadSnapshot;
 use super::policy::Policy;
 use alloc::vec::Vec;
 use base::prng::Prng;
@@ -9,7 +9,7 @@ use core::time::Duration;
 
 /// How long a call waits for the leader of its shard before it also tries other members, which can
 /// forward it to the current leader.
-pub(crate) const LEADER_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A weak read is hedged after this multiple of the next member's latency, but no sooner than
 /// [`HEDGE_DELAY_MIN`] (Dean and Barroso, "The Tail at Scale", 2013).
@@ -52,12 +52,12 @@ pub struct ExtraAttempts {
 /// A member that is being considered for a call.
 pub(super) struct Candidate<M> {
     member: M,
-    standing: Standing,
+    standing: LoadSnapshot,
     is_admitted: bool,
 }
 
 impl<M> Candidate<M> {
-    pub(super) const fn new(member: M, standing: Standing) -> Self {
+    pub(super) const fn new(member: M, standing: LoadSnapshot) -> Self {
         Self { member, standing, is_admitted: false }
     }
 }
@@ -87,7 +87,7 @@ impl Balancer {
 
     /// Returns how long a weak read waits before it is hedged to a member with the given latency.
     pub(crate) fn hedge_delay(latency: Option<Duration>) -> Duration {
-        latency.map_or(LEADER_PATIENCE, |it| (it * HEDGE_FACTOR).max(HEDGE_DELAY_MIN))
+        latency.map_or(LEADER_TIMEOUT, |it| (it * HEDGE_FACTOR).max(HEDGE_DELAY_MIN))
     }
 
     /// Records a new call, which adds a tenth of an attempt to the budget.
@@ -139,7 +139,7 @@ impl Balancer {
 
 /// Returns true if `one` has the shorter expected wait, estimated as its latency times its calls in
 /// flight, including the new call.
-fn is_better(one: Standing, other: Standing) -> bool {
+fn is_better(one: LoadSnapshot, other: LoadSnapshot) -> bool {
     let low = one.latency.min(other.latency);
     let high = one.latency.max(other.latency);
     if high <= low * 2 + LATENCY_TOLERANCE {

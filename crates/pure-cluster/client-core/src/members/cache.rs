@@ -88,8 +88,8 @@ impl DiscoveryCache {
 
     /// Claims a member listing if one is due. A short-lived client needs no list, but a client with
     /// a lease or watch needs one right away, before its endpoint can fail.
-    pub(crate) fn claim_listing(&mut self, now: Time, is_lasting: bool) -> bool {
-        let is_due = is_lasting && self.listed_at.is_none()
+    pub(crate) fn claim_listing(&mut self, now: Time, is_long_lived: bool) -> bool {
+        let is_due = is_long_lived && self.listed_at.is_none()
             || now >= self.listed_at.unwrap_or(self.created_at) + DISCOVERY_INTERVAL;
         if is_due {
             self.listed_at = Some(now);

@@ -35,12 +35,12 @@ pub struct MemberProbe<L> {
 
 /// The result of a probe that received a response.
 #[derive(Debug)]
-pub enum ProbeAnswer {
+pub enum ProbeResponse {
     /// The member with this ID responded.
     Member(u64),
     /// The member with this ID responded, but rejected the auth token. A new member does not
     /// recognize tokens issued before it joined.
-    Refusal(u64),
+    Rejection(u64),
     /// The server has the cluster identity that the agent follows.
     SameIdentity,
     /// The server has no cluster identity, and lists the members with these IDs.
@@ -85,20 +85,26 @@ impl<L: Link> Members<L> {
 
     /// Records the result of a probe, and returns the addresses that have become eligible for
     /// calls.
-    pub fn on_probed(&mut self, probe: MemberProbe<L>, answer: Option<ProbeAnswer>) -> Vec<Arc<L>> {
-        let overlap = match answer {
+    pub fn on_probed(
+        &mut self,
+        probe: MemberProbe<L>,
+        response: Option<ProbeResponse>,
+    ) -> Vec<Arc<L>> {
+        let overlap = match response {
             None => Overlap::None,
-            Some(ProbeAnswer::Refusal(_)) if mutant!(RefusedProbeIgnored, false, true) => {
+            Some(ProbeResponse::Rejection(_)) if mutant!(RefusedProbeIgnored, false, true) => {
                 Overlap::None
             }
-            Some(ProbeAnswer::Member(id) | ProbeAnswer::Refusal(id)) if id != probe.expected => {
+            Some(ProbeResponse::Member(id) | ProbeResponse::Rejection(id))
+                if id != probe.expected =>
+            {
                 // The address of a failed member now belongs to another machine.
                 if !self.is_configured(probe.key) {
                     self.set_state(probe.key, MemberState::Unverified);
                 }
                 Overlap::None
             }
-            Some(ProbeAnswer::Lists(ids)) => Overlap::between(&ids, &self.listed),
+            Some(ProbeResponse::Lists(ids)) => Overlap::between(&ids, &self.listed),
             Some(_) => Overlap::Majority,
         };
         let mut verified = Vec::from_iter((overlap == Overlap::Majority).then_some(probe.key));
@@ -124,7 +130,7 @@ impl<L: Link> Members<L> {
             // The configured address of a removed member is kept, but calls must try the current
             // members before waiting on it.
             if !self.listed.values().any(|it| *it == Some(key)) {
-                self.set_state(key, MemberState::Silent);
+                self.set_state(key, MemberState::Unresponsive);
             }
         }
         self.entries.retain(|key, _| {

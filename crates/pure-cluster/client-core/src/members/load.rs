@@ -62,7 +62,7 @@ pub struct LoadReport {
 
 /// A snapshot of a member's load, used to compare candidates.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
+pub(super) struct LoadSnapshot {
     pub(super) outstanding: u32,
     /// The average latency, or zero if a measurement is due, so that the policies pick the member
     /// once.
@@ -136,12 +136,12 @@ impl Load {
 
     /// Returns the member's current standing, and counts one more selection in which it was a
     /// candidate.
-    pub(super) fn consider(&mut self, now: Time) -> Standing {
+    pub(super) fn consider(&mut self, now: Time) -> LoadSnapshot {
         self.choices = self.choices.saturating_add(1);
         let LoadReport { outstanding, latency, .. } = self.report;
         let is_due = outstanding == 0 && (latency.is_none() || self.is_stale(now));
         let latency = if is_due { Duration::ZERO } else { latency.unwrap_or(UNMEASURED) };
-        Standing { outstanding, latency, percent: self.percent(now) }
+        LoadSnapshot { outstanding, latency, percent: self.percent(now) }
     }
 
     fn is_stale(&self, now: Time) -> bool {

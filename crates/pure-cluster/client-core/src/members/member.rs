@@ -45,7 +45,7 @@ pub(crate) enum MemberState {
     /// The member responded that it cannot serve requests, or the connection broke.
     Failing,
     /// The member did not respond, so another attempt is likely to time out as well.
-    Silent,
+    Unresponsive,
     /// The address was a server during the agent's previous run. It receives no calls, but is
     /// included in identity surveys.
     Remembered,
@@ -94,7 +94,7 @@ impl<L> MemberEntry<L> {
 
     /// Returns true if the address is eligible for calls.
     pub(crate) fn is_trusted(&self) -> bool {
-        self.state <= MemberState::Silent
+        self.state <= MemberState::Unresponsive
     }
 
     pub(crate) fn target(&self, key: MemberKey, reason: ChosenAs) -> Target<L> {

@@ -95,7 +95,7 @@ pub enum Change {
         on: bool,
     },
     /// Marks a member as unresponsive because no voter is hearing from it, or clears that mark.
-    Silent {
+    Unresponsive {
         /// The member's ID.
         node: NodeId,
         /// True if the member is unresponsive.
@@ -271,7 +271,7 @@ base::variants!(Change {
     26 => Offline { node: Fixed, on: Flag },
     27 => Dead { node: Fixed, on: Flag },
     28 => RaiseVersion(version),
-    40 => Silent { node: Fixed, on: Flag },
+    40 => Unresponsive { node: Fixed, on: Flag },
     41 => Leave(node: Fixed),
     42 => Replace { old: Fixed, new: Fixed },
     43 => SetQuota { keyspace: Fixed, quota: ZeroAsNone },
@@ -292,7 +292,7 @@ base::variants!(Change {
 
 impl Change {
     /// Returns true if this change can alter the set of voters.
-    pub const fn is_of_voters(&self) -> bool {
+    pub const fn changes_voters(&self) -> bool {
         matches!(
             self,
             Self::Promote(_) | Self::Vote { .. } | Self::Remove { .. } | Self::Replace { .. }
@@ -357,7 +357,7 @@ impl Change {
             | Self::LimitVoters(_)
             | Self::Offline { .. }
             | Self::Dead { .. }
-            | Self::Silent { .. }
+            | Self::Unresponsive { .. }
             | Self::Leave(_)
             | Self::Remove { .. }
             | Self::Replace { .. }

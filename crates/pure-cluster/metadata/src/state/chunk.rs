@@ -11,8 +11,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::codec::{Codec, CodecError, Reader, Writer};
 use base::limits::{
-    CHUNK_BYTES_MAX, GONE_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
-    NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,
+    CHUNK_BYTES_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
+    NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,
 };
 use base::{ClusterIdentity, Index};
 use bytes::Bytes;
@@ -46,7 +46,7 @@ const _: () = {
     let bytes = rebuild
         + MEMBERS_MAX * member
         + URLS_BYTES_MAX
-        + GONE_MAX * removed
+        + REMOVED_MEMBERS_MAX * removed
         + KEYSPACES_MAX * keyspace_or_tombstone
         + GROUPS_MAX * (shard + remaining_holders)
         + users;

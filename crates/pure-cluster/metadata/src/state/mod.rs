@@ -148,7 +148,7 @@ impl Metadata {
         self.identity
     }
 
-    fn lacks_identity(&self) -> bool {
+    fn needs_identity(&self) -> bool {
         self.identity.is_none() && self.version() >= Version::V2
     }
 
@@ -214,7 +214,7 @@ impl Metadata {
     fn apply_change(&mut self, change: Change) -> Option<ChangeOutcome> {
         let entry = self.entry();
         match change {
-            Change::Identify(identity) if self.lacks_identity() => self.identity = Some(identity),
+            Change::Identify(identity) if self.needs_identity() => self.identity = Some(identity),
             Change::Publish { node, supported, .. } if self.members.has(node) => {
                 self.members.record(change);
                 self.on_supported(node, supported);
@@ -223,7 +223,7 @@ impl Metadata {
             | Change::Incarnation { .. }
             | Change::Describe { .. }
             | Change::Dead { .. }
-            | Change::Silent { .. }
+            | Change::Unresponsive { .. }
             | Change::LimitVoters(_)
             | Change::Followed { .. } => self.members.record(change)?,
             Change::Vote { from, to, after } => self.members.move_vote(entry, from, to, after),
@@ -245,7 +245,7 @@ impl Metadata {
             }
             Change::InheritProtection(level) => self.access.inherit_protection(level),
             Change::Users(UsersChange::GrantPermission { permission, .. })
-                if self.keyspaces.lacks(permission.scope.keyspace) =>
+                if self.keyspaces.is_missing(permission.scope.keyspace) =>
             {
                 return Some(ChangeOutcome::NoSuchKeyspace);
             }
@@ -280,7 +280,7 @@ impl Metadata {
     /// 4. The cluster identity, if this node is the leader.
     /// 5. The node's peer URLs, name, zone, client URLs and supported versions.
     /// 6. The servers in the node's `zoo.cfg`.
-    pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
+    pub fn is_missing(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
             return first.then(|| Change::Bootstrap(own.bootstrap.clone()));
@@ -295,11 +295,11 @@ impl Metadata {
         }
         if let Some(level) = own.protection
             && self.version() >= Version::V2
-            && self.access.asked_level(own.me) != Some(level)
+            && self.access.requested_level(own.me) != Some(level)
         {
             return Some(Change::Protect { node: own.me, level });
         }
-        if leads && self.lacks_identity() {
+        if leads && self.needs_identity() {
             return Some(Change::Identify(own.proposed_identity));
         }
         if let Some(change) = self.members.change_of_urls(member, &own.new_peer_urls)
@@ -349,7 +349,7 @@ impl Metadata {
         copy
     }
 
-    /// Creates metadata that contains only the given users, as input for [`Self::refounded`].
+    /// Creates metadata that contains only the given users, as input for [`Self::rebootstrapped`].
     pub fn of_users(users: Users) -> Self {
         let mut metadata = Self::default();
         metadata.access.users = users;
@@ -358,7 +358,7 @@ impl Metadata {
 
     /// Converts the metadata for a newly bootstrapped cluster. The new cluster inherits the
     /// keyspaces and the protection level, and also the users if `users` is true.
-    pub fn refounded(self, bootstrap: Bootstrap, users: bool) -> Self {
+    pub fn rebootstrapped(self, bootstrap: Bootstrap, users: bool) -> Self {
         let members: Vec<NodeId> = bootstrap.members.iter().map(|member| member.id).collect();
         let mut new = Self::default();
         new.keep_protection_of(&self);
@@ -369,7 +369,7 @@ impl Metadata {
         new.apply(Index(1), Some(Change::Bootstrap(bootstrap)));
         new.keyspaces = self.keyspaces;
         new.adjust_replicas();
-        new.keyspaces = new.keyspaces.refounded(new.applied, &members);
+        new.keyspaces = new.keyspaces.rebootstrapped(new.applied, &members);
         new
     }
 
@@ -415,7 +415,7 @@ mod tests {
     use crate::bootstrap::MemberSpec;
     use crate::users::Caller;
     use base::Incarnation;
-    use base::limits::{GONE_MAX, MEMBERS_MAX};
+    use base::limits::{MEMBERS_MAX, REMOVED_MEMBERS_MAX};
     use consensus::kind::ProtocolKind;
 
     fn own() -> LocalNode {
@@ -496,12 +496,12 @@ mod tests {
     fn a_node_proposes_its_missing_records_and_the_metadata_round_trips() {
         let own = own();
         let mut metadata = Metadata::default();
-        assert_eq!(metadata.lacks(&own, false), None);
+        assert_eq!(metadata.is_missing(&own, false), None);
         for index in 1..=4 {
-            let change = metadata.lacks(&own, true).unwrap();
+            let change = metadata.is_missing(&own, true).unwrap();
             metadata.apply(Index(index), Some(change));
         }
-        assert_eq!(metadata.lacks(&own, true), None);
+        assert_eq!(metadata.is_missing(&own, true), None);
         assert_eq!(metadata.members.shown()[0].client_urls, own.client_urls);
         let chunk = metadata.encode();
         let restored = Metadata::decode(&chunk).unwrap();
@@ -537,7 +537,7 @@ mod tests {
             Change::Remove { node, dead: true },
             Change::Join(joiner(9, false)),
         ]);
-        let counted = |answer: &Option<ChangeOutcome>| match answer {
+        let counted = |response: &Option<ChangeOutcome>| match response {
             Some(ChangeOutcome::Joined { members, .. } | ChangeOutcome::Members(Ok(members))) => {
                 members.len()
             }
@@ -555,12 +555,12 @@ mod tests {
     #[test]
     fn the_bounded_list_of_removed_members_always_keeps_the_newest() {
         let (mut metadata, _) = changed(Vec::new());
-        for id in (10..GONE_MAX as u64 + 30).rev() {
+        for id in (10..REMOVED_MEMBERS_MAX as u64 + 30).rev() {
             metadata.apply(Index(2), Some(Change::Join(joiner(id, true))));
             metadata.apply(Index(3), Some(Change::Remove { node: NodeId(id), dead: true }));
             assert!(metadata.members.gone(NodeId(id)).is_some(), "{id}");
         }
-        assert_eq!(metadata.members.all_gone().count(), GONE_MAX);
+        assert_eq!(metadata.members.all_removed().count(), REMOVED_MEMBERS_MAX);
     }
 
     /// The planner also checks this, but its view of the metadata may be stale.

@@ -7,7 +7,7 @@ use crate::member::{Member, Presence, Role};
 use crate::version::Version;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::REPLICAS_USUAL;
+use base::limits::REPLICAS_DEFAULT;
 use base::{GroupId, NodeId};
 use model::servers::ServerList;
 
@@ -44,7 +44,7 @@ impl Metadata {
             is_metadata && (self.members.is_departing(node) || self.keyspaces.has_holder(node))
         };
         let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
-        let gone = self.members.all_gone().map(|node| (node, role_of_gone(node)));
+        let gone = self.members.all_removed().map(|node| (node, role_of_gone(node)));
         let roles =
             self.members.all().map(|member| (member.id, role(member))).chain(gone).collect();
         DesiredMembers { by: if is_metadata { 0 } else { self.members.roles_changed().0 }, roles }
@@ -127,9 +127,9 @@ impl Metadata {
     ///
     /// A keyspace whose data model cannot be sharded takes the place of an entire cluster of that
     /// system, so it tolerates as many failures as `default` does.
-    pub fn usual_replicas(&self, service: ServiceKind) -> usize {
+    pub fn default_replicas(&self, service: ServiceKind) -> usize {
         if service.is_sharded() {
-            return REPLICAS_USUAL;
+            return REPLICAS_DEFAULT;
         }
         if self.version() < Version::V2 {
             return self.members.voters_max();
@@ -145,7 +145,7 @@ impl Metadata {
     pub(super) fn adjust_replicas(&mut self) {
         let holders = self.holders().count().max(1);
         let automatic = self.keyspaces.all().filter(|it| it.has_automatic_replicas);
-        let wanted = |it: &Keyspace| (it.id, self.usual_replicas(it.service).min(holders));
+        let wanted = |it: &Keyspace| (it.id, self.default_replicas(it.service).min(holders));
         for (id, replicas) in automatic.map(wanted).collect::<Vec<_>>() {
             self.keyspaces.adjust_replicas(id, replicas);
         }

@@ -24,7 +24,7 @@ impl Metadata {
             nodes.extend(shard.holders.iter().map(|it| it.node));
         }
         if self.version() < Version::V3 {
-            nodes.extend(self.members.all_gone());
+            nodes.extend(self.members.all_removed());
         }
         nodes
     }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Fault {
     MajorityLost,
-    RepairRefused,
+    RepairRejected,
     MoveStuck,
     DepartureStuck,
     /// A member was given a replica after its drain had completed.
@@ -188,7 +188,7 @@ impl World {
     fn step(&self, change: &Change, unchanged: &Metadata) -> Result<Option<Self>, Fault> {
         let metadata = self.metadata.after(change.clone());
         if metadata == *unchanged {
-            return if self.is_due_repair(change) { Err(Fault::RepairRefused) } else { Ok(None) };
+            return if self.is_due_repair(change) { Err(Fault::RepairRejected) } else { Ok(None) };
         }
         let before = self.metadata.keyspaces();
         let mut drained = self.metadata.members().drained();

@@ -37,7 +37,7 @@ pub(crate) enum Eligibility {
     /// The node may vote.
     Voter,
     /// The node is querying its peers.
-    Asking {
+    Querying {
         /// The current incarnation of its disk.
         incarnation: Incarnation,
         /// The peers that have confirmed that they know of no earlier incarnation.
@@ -46,13 +46,13 @@ pub(crate) enum Eligibility {
     /// The node is eligible, and that result is being persisted.
     Proven,
     /// The node had an earlier incarnation, so it has lost a disk.
-    Lost,
+    Wiped,
 }
 
 impl Eligibility {
     /// Returns the initial state for a node with a new disk.
     pub(crate) const fn non_voting(incarnation: Incarnation) -> Self {
-        Self::Asking { incarnation, heard: BTreeSet::new() }
+        Self::Querying { incarnation, heard: BTreeSet::new() }
     }
 
     /// Returns true unless the node has been cleared to vote.
@@ -61,27 +61,27 @@ impl Eligibility {
     }
 
     /// Returns true if the node is still waiting for a response from this peer.
-    pub(crate) fn awaits_answer_from(&self, peer: NodeId) -> bool {
-        matches!(self, Self::Asking { heard, .. } if !heard.contains(&peer))
+    pub(crate) fn awaits_response_from(&self, peer: NodeId) -> bool {
+        matches!(self, Self::Querying { heard, .. } if !heard.contains(&peer))
     }
 
-    /// Handles a peer's response. `asked` is the incarnation from the query, and `known` is the one
+    /// Handles a peer's response. `requested` is the incarnation from the query, and `known` is the one
     /// that the peer has on record. Returns true if the response shows that this node has lost a
     /// disk.
-    pub(crate) fn on_answer(
+    pub(crate) fn on_response(
         &mut self,
         from: NodeId,
-        asked: Incarnation,
+        requested: Incarnation,
         known: Option<Incarnation>,
     ) -> bool {
-        let Self::Asking { incarnation, heard } = self else { return false };
-        if asked != *incarnation {
+        let Self::Querying { incarnation, heard } = self else { return false };
+        if requested != *incarnation {
             return false;
         }
         let lost = known.is_some_and(|known| known != *incarnation);
-        if base::mutant!(EmptiedMemberKeepsId, lost, false) {
+        if base::mutant!(WipedMemberKeepsId, lost, false) {
             base::sometimes!(DiskLost);
-            *self = Self::Lost;
+            *self = Self::Wiped;
         } else {
             heard.insert(from);
         }
@@ -91,25 +91,25 @@ impl Eligibility {
     /// Returns true if enough peers have responded to rule out an earlier incarnation. `members` is
     /// the configuration of the metadata group, and the result is false as long as it is unknown.
     pub(crate) fn is_uncontested(&self, members: &Members) -> bool {
-        let Self::Asking { heard, .. } = self else { return false };
-        !members.voters().is_empty() && members.are_needed(|id| heard.contains(&id))
+        let Self::Querying { heard, .. } = self else { return false };
+        !members.voters().is_empty() && members.blocks_quorum(|id| heard.contains(&id))
     }
 
     /// Returns true if this node may bootstrap the cluster: it is an initial member, and no other
     /// initial member knows of an earlier incarnation.
-    pub(crate) fn may_found(&self, me: NodeId, founders: &Voters) -> bool {
-        let Self::Asking { heard, .. } = self else { return false };
-        let is_unanimous = founders.ids().all(|id| id == me || heard.contains(&id));
-        founders.contains(me) && base::mutant!(EmptyMembersFoundAgain, is_unanimous, true)
+    pub(crate) fn may_bootstrap(&self, me: NodeId, initial_members: &Voters) -> bool {
+        let Self::Querying { heard, .. } = self else { return false };
+        let is_unanimous = initial_members.ids().all(|id| id == me || heard.contains(&id));
+        initial_members.contains(me) && base::mutant!(EmptyMembersFoundAgain, is_unanimous, true)
     }
 
     /// Concludes an uncontested query by comparing against the incarnation that is `registered` in
     /// the local metadata. Returns true if the node may vote.
     pub(crate) fn conclude(&mut self, registered: Option<Incarnation>) -> bool {
-        if let Self::Asking { incarnation, .. } = *self {
+        if let Self::Querying { incarnation, .. } = *self {
             let is_own = registered.is_none_or(|it| it == incarnation);
-            let is_own = base::mutant!(EmptiedMemberKeepsId, is_own, true);
-            *self = if is_own { Self::Proven } else { Self::Lost };
+            let is_own = base::mutant!(WipedMemberKeepsId, is_own, true);
+            *self = if is_own { Self::Proven } else { Self::Wiped };
         }
         *self == Self::Proven
     }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn in_a_two_node_cluster_one_peer_response_proves_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(!eligibility.on_answer(NodeId(1), INCARNATION, None));
+        assert!(!eligibility.on_response(NodeId(1), INCARNATION, None));
         assert!(!eligibility.is_uncontested(&of(0)), "the voters are not known yet");
         assert!(eligibility.is_uncontested(&of(2)) && eligibility.conclude(None));
     }
@@ -142,10 +142,10 @@ mod tests {
     #[test]
     fn only_the_registered_incarnation_of_a_node_id_may_vote() {
         for (own, expected) in
-            [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Lost)]
+            [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Wiped)]
         {
             let mut eligibility = Eligibility::non_voting(own);
-            eligibility.on_answer(NodeId(1), own, None);
+            eligibility.on_response(NodeId(1), own, None);
             assert!(eligibility.is_uncontested(&of(2)));
             eligibility.conclude(Some(INCARNATION));
             assert_eq!(eligibility, expected);
@@ -155,25 +155,25 @@ mod tests {
     #[test]
     fn in_a_three_node_cluster_both_peers_must_confirm_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        let answer = |eligibility: &mut Eligibility, from, incarnation, known| {
-            assert!(!eligibility.on_answer(NodeId(from), incarnation, known));
+        let respond = |eligibility: &mut Eligibility, from, incarnation, known| {
+            assert!(!eligibility.on_response(NodeId(from), incarnation, known));
             eligibility.is_uncontested(&of(3))
         };
-        assert!(!answer(&mut eligibility, 1, INCARNATION, None));
+        assert!(!respond(&mut eligibility, 1, INCARNATION, None));
         assert!(
-            !answer(&mut eligibility, 1, INCARNATION, None),
+            !respond(&mut eligibility, 1, INCARNATION, None),
             "a repeated response counts only once"
         );
         assert!(
-            !answer(&mut eligibility, 2, Incarnation(4), None),
+            !respond(&mut eligibility, 2, Incarnation(4), None),
             "the response is for a different incarnation"
         );
         assert!(
             eligibility != Eligibility::Voter
-                && eligibility.awaits_answer_from(NodeId(2))
-                && !eligibility.awaits_answer_from(NodeId(1))
+                && eligibility.awaits_response_from(NodeId(2))
+                && !eligibility.awaits_response_from(NodeId(1))
         );
-        assert!(answer(&mut eligibility, 2, INCARNATION, Some(INCARNATION)));
+        assert!(respond(&mut eligibility, 2, INCARNATION, Some(INCARNATION)));
         assert!(eligibility.conclude(None));
         eligibility.on_written();
         assert_eq!(eligibility, Eligibility::Voter);
@@ -182,11 +182,11 @@ mod tests {
     #[test]
     fn a_node_stays_non_voting_once_a_peer_reports_another_incarnation() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
-        assert!(eligibility.on_answer(NodeId(1), INCARNATION, Some(Incarnation(4))));
+        assert!(eligibility.on_response(NodeId(1), INCARNATION, Some(Incarnation(4))));
         for from in [1, 2] {
-            assert!(!eligibility.on_answer(NodeId(from), INCARNATION, None));
+            assert!(!eligibility.on_response(NodeId(from), INCARNATION, None));
         }
         assert!(!eligibility.is_uncontested(&of(3)));
-        assert_eq!(eligibility, Eligibility::Lost);
+        assert_eq!(eligibility, Eligibility::Wiped);
     }
 }

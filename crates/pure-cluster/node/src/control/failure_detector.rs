@@ -30,7 +30,7 @@
 //! (docs/decisions/0034-late-is-not-lost.md). Either direction can be affected:
 //!
 //! ```text
-//!   this node --request--> peer     the driver reports the replacement (`Event::Lost`)
+//!   this node --request--> peer     the driver reports the replacement (`Event::FramesLost`)
 //!   this node <--response-- peer    the peer reports it (`PeerMessage::Lost`)
 //! ```
 //!
@@ -88,19 +88,20 @@ impl FailureDetector {
             probe_indirectly(&host.groups, &mut host.net, now);
         }
         self.ticks = self.ticks.wrapping_add(1);
-        let silent = host
+        let unresponsive = host
             .net
             .links
             .monitored()
             .filter(|peer| host.net.peers.has(*peer) && !host.net.links.hears(now, *peer));
-        let silent: Vec<NodeId> = silent.collect();
+        let unresponsive: Vec<NodeId> = unresponsive.collect();
         host.wake_if(now, |replica| {
-            !silent.is_empty() && replica.log.participants().iter().any(|id| silent.contains(id))
+            !unresponsive.is_empty()
+                && replica.log.participants().iter().any(|id| unresponsive.contains(id))
         });
         self.suspicions.retain(|peer| host.net.links.monitors(peer));
         // Until the first sync is measured, the disk is assumed to be slow.
         self.suspicions.on_sync(host.disk.stall.latency(now, host.election_timeout()));
-        self.suspect_silent_peers(host, now, out);
+        self.suspect_unresponsive_peers(host, now, out);
         report_delays(host, now, out);
         send_heartbeats(host, now, out);
         let heard = host.net.links.neighbours().map(|peer| (peer, host.net.links.hears(now, peer)));
@@ -119,15 +120,20 @@ impl FailureDetector {
             host.delays.late_heartbeats += 1;
         }
         if self.suspicions.deadline().is_some_and(|due| due <= now) {
-            self.suspect_silent_peers(host, now, out);
+            self.suspect_unresponsive_peers(host, now, out);
         }
     }
 
     /// Treats a suspected leader as if its connection had closed. Only voters do this, since other
     /// replicas cannot elect a new leader.
-    fn suspect_silent_peers(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        for (peer, silent_for) in self.suspicions.take_suspects(now) {
-            out.push(Action::Note(Note::Suspected { peer, silent_for }));
+    fn suspect_unresponsive_peers(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        for (peer, unresponsive_for) in self.suspicions.take_suspects(now) {
+            out.push(Action::Note(Note::Suspected { peer, unresponsive_for }));
             let may_replace = |Replica { log, .. }: &Replica| {
                 log.leader() == Some(peer) && log.members().votes(log.me)
             };
@@ -142,8 +148,8 @@ impl FailureDetector {
 
     /// Records that a peer is alive. Any frame counts, not just heartbeats.
     pub(crate) fn on_frame(&mut self, now: Time, peer: NodeId, out: &mut Vec<Action>) {
-        if let Some(silent_for) = self.suspicions.on_frame(now, peer) {
-            out.push(Action::Note(Note::FalseAlarm { peer, silent_for }));
+        if let Some(unresponsive_for) = self.suspicions.on_frame(now, peer) {
+            out.push(Action::Note(Note::FalseAlarm { peer, unresponsive_for }));
         }
     }
 
@@ -264,7 +270,8 @@ fn probe_indirectly(groups: &Groups, net: &mut Network, now: Time) {
     let Some(replica) = groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else {
         return;
     };
-    let nodes: Vec<NodeId> = net.peers.ids().filter(|it| net.links.is_silent(now, *it)).collect();
+    let nodes: Vec<NodeId> =
+        net.peers.ids().filter(|it| net.links.is_unresponsive(now, *it)).collect();
     if nodes.is_empty() {
         return;
     }
@@ -301,7 +308,10 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     let mut peers: Vec<NodeId> = match leaders {
         _ if log.leads() => host.net.peers.ids().collect(),
         // All the voters that this node knows of may have been replaced while it was offline.
-        None if voters.iter().all(|it| *it == log.me || host.net.links.is_silent(now, *it)) => {
+        None if voters
+            .iter()
+            .all(|it| *it == log.me || host.net.links.is_unresponsive(now, *it)) =>
+        {
             host.net.peers.ids().collect()
         }
         Some((metadata, (default, _))) if !voters.contains(&log.me) => {
@@ -336,7 +346,7 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     }
     host.net.links.expire_monitors(now);
     host.net.links.progress.retain(|node, _| host.net.peers.has(*node));
-    host.net.links.emptied.retain(|node| host.net.peers.has(*node));
+    host.net.links.wiped.retain(|node| host.net.peers.has(*node));
 }
 
 /// Ticks all non-quiescent replicas, and sends each neighbour a single heartbeat that covers the
@@ -401,8 +411,11 @@ fn report_delays(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let stall = &mut host.disk.stall;
     let connectivity = &mut host.net.links;
     out.extend(stall.on_read_tick(now, reading_since).map(Action::Note));
-    let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
-    out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
+    let unresponsive_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
+    out.extend(
+        unresponsive_for
+            .map(|unresponsive_for| Action::Note(Note::DiskStalled { unresponsive_for })),
+    );
     let behind = host.groups.awake().flat_map(|replica| replica.lagging_voters(now));
     // A congested link delays heartbeats too, so late heartbeats alone do not clear a follower's
     // lagging status.

@@ -74,7 +74,7 @@ use metadata::state::change::Change;
 use metadata::users::Caller;
 use model::Version;
 use model::servers::Server;
-pub use planner::RepairPolicy;
+pub use planner::ReplacementPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
 use replacement::{Replacements, evict};
@@ -96,7 +96,7 @@ pub(crate) struct ControlPlane {
 }
 
 impl ControlPlane {
-    pub(crate) fn new(policy: RepairPolicy, shards: ShardReconciler, repair: Repair) -> Self {
+    pub(crate) fn new(policy: ReplacementPolicy, shards: ShardReconciler, repair: Repair) -> Self {
         Self {
             planner: Planner::new(policy),
             membership: MembershipReconciler::default(),
@@ -164,7 +164,7 @@ impl ControlPlane {
                 }
             }
             MemberChange::AddIfHealthy { peer_urls } => {
-                match planner::strict_check::refusal(host, now) {
+                match planner::strict_check::rejection(host, now) {
                     Some(response) => return Ok(Some(response)),
                     None => Change::Join(new_member(host, Role::Standby, peer_urls)),
                 }
@@ -186,7 +186,7 @@ impl ControlPlane {
                 Change::Reconfigure { change, seed: host.prng.next() }
             }
             MemberChange::Drain(node) => Change::Drain { node, on: true },
-            MemberChange::Promote(node) if promotion::lacks_data(&host.groups, node) => {
+            MemberChange::Promote(node) if promotion::is_learner_behind(&host.groups, node) => {
                 return Err(NotProposed::LearnerBehind.into());
             }
             MemberChange::Promote(node) => Change::Promote(node),
@@ -394,7 +394,7 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
             announce(host, now, changes.iter().map(Change::encode), out)
         }
         PlannerStep::Plan(planning) => out.push(Action::job(JobKind::Plan(Box::new(planning)))),
-        PlannerStep::HandOver(group, to) => {
+        PlannerStep::TransferLeadership(group, to) => {
             host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
         }
         PlannerStep::Respond(id, response) => {
@@ -426,7 +426,7 @@ fn announce(
 fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let reachable = host.net.links.neighbours().filter(|peer| host.net.links.reaches(now, *peer));
     host.disk.space.on_tick(reachable.collect());
-    if !host.disk.space.should_hand_over(now, host.election_timeout()) {
+    if !host.disk.space.should_transfer_leadership(now, host.election_timeout()) {
         return;
     }
     let random = host.prng.next();

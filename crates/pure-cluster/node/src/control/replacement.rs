@@ -18,7 +18,7 @@
 //!
 //! See docs/decisions/0067-replacing-an-emptied-member.md for the full safety argument.
 
-use crate::event::{self, Action, Note, RepairStep, ReplacementObstacle, Response};
+use crate::event::{self, Action, AutomaticStep, Note, ReplacementObstacle, Response};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::peer::wire::PeerMessage;
@@ -66,10 +66,10 @@ impl Replacements {
         incarnation: Incarnation,
         out: &mut Vec<Action>,
     ) {
-        let patience = host.election_timeout() * OLD_DISK_SILENCE_ELECTIONS;
+        let timeout = host.election_timeout() * OLD_DISK_SILENCE_ELECTIONS;
         // If the requests were interrupted, this node may also have missed heartbeats from a
         // duplicate process, so start over.
-        self.requests.retain(|_, request| now.since(request.repeated) < patience);
+        self.requests.retain(|_, request| now.since(request.repeated) < timeout);
         let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
         let log = log.filter(|log| log.protocol().status().serves);
         let Some(metadata) = log.and(host.metadata()) else { return };
@@ -83,7 +83,7 @@ impl Replacements {
         let first = Request { incarnation, repeated: now, quiet_since: now, has_duplicate: false };
         let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
         let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
-        let obstacle = if now.since(request.quiet_since) < patience {
+        let obstacle = if now.since(request.quiet_since) < timeout {
             request.has_duplicate.then_some(ReplacementObstacle::DuplicateProcess)
         } else if let Some(group) = self.group_that_needs(host, now, from, &unsettled) {
             Some(ReplacementObstacle::Shard(group))
@@ -94,7 +94,7 @@ impl Replacements {
         };
         self.requests.insert(from, request);
         if let Some(obstacle) = obstacle {
-            host.net.send(from, PeerMessage::ReplacementRefused(obstacle));
+            host.net.send(from, PeerMessage::ReplacementRejected(obstacle));
         }
     }
 
@@ -159,7 +159,8 @@ fn check_eviction(host: &ReplicaHost, now: Time, node: NodeId) -> Result<(), Mem
     let metadata = host.metadata().ok_or(MemberError::Unknown)?;
     let member = metadata.members().get(node).ok_or(MemberError::Unknown)?;
     let is_up = |other| other == host.own.me || host.net.reaches(now, other);
-    let responds = !member.is_silent || is_up(node) || host.net.links.is_heard_by_others(now, node);
+    let responds =
+        !member.is_unresponsive || is_up(node) || host.net.links.is_heard_by_others(now, node);
     let is_excused = member.presence == Presence::Offline || metadata.members().is_drained(node);
     if responds || is_excused {
         Err(MemberError::IdTaken)
@@ -180,7 +181,7 @@ fn unsettled_groups(metadata: &Metadata, node: NodeId) -> Vec<GroupId> {
 
 fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>) {
     let new = NodeId(host.prng.next().max(1));
-    out.push(Action::Note(Note::Repair(RepairStep::Replaced { old, new })));
+    out.push(Action::Note(Note::Repair(AutomaticStep::Replaced { old, new })));
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Housekeeping, Change::Replace { old, new }.encode());
     });

@@ -97,8 +97,8 @@ impl KeyRotation {
         }
         let are_idle = || !host.groups.awake().any(|it| it.checkpoints.stored.is_writing());
         if let Some(rotation) = self.requests.pop_front() {
-            if let Some(why) = self.refusal(host, &rotation) {
-                return self.answer(Some(why), out);
+            if let Some(why) = self.rejection(host, &rotation) {
+                return self.respond(Some(why), out);
             }
             let keys = self.keys.with_master(&rotation.master);
             self.store(if rotation.renews_data_key { keys.rotated() } else { keys }, true, out);
@@ -113,7 +113,7 @@ impl KeyRotation {
 
     /// Returns the reason for rejecting a rotation, if any. A new data key requires every chunk to
     /// be rewritten, which would block all writes on a nearly full disk.
-    fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
+    fn rejection(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
         let needed = pending_writes(&host.groups, &host.disk).largest_checkpoint
             + host.disk.wal.segment_bytes();
         if self.keys.master().is_none() {
@@ -145,7 +145,7 @@ impl KeyRotation {
         self.task = Some(Task::Store { keys, is_requested });
     }
 
-    fn answer(&mut self, failure: Option<String>, out: &mut Vec<Action>) {
+    fn respond(&mut self, failure: Option<String>, out: &mut Vec<Action>) {
         self.handled += 1;
         self.failure = failure;
         self.report(out);
@@ -172,7 +172,7 @@ impl KeyRotation {
             self.keys = keys;
         }
         match result {
-            result if is_requested => self.answer(result.err().map(|why| why.to_string()), out),
+            result if is_requested => self.respond(result.err().map(|why| why.to_string()), out),
             Ok(()) => self.report(out),
             Err(_) => {}
         }

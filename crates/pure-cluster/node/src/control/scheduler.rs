@@ -85,7 +85,7 @@ impl JobScheduler {
             start_maintenance(host, now, ops, out);
         }
         self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
-            it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.lacks_fallback()
+            it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.is_missing_fallback()
         });
         // A round continues after a failed checkpoint, because another group's checkpoint may free
         // enough space.
@@ -113,7 +113,7 @@ impl JobScheduler {
             let is_wanted = |it: &Replica| match is_due {
                 true => belongs_in_round(&host.disk, it),
                 false => {
-                    (it.checkpoints.stored.lacks_fallback() || can_free_space(&host.disk, it))
+                    (it.checkpoints.stored.is_missing_fallback() || can_free_space(&host.disk, it))
                         && it.checkpoints.is_idle()
                 }
             };
@@ -205,10 +205,10 @@ impl JobScheduler {
                     it.log.send(turn, to, part.unwrap_or(PeerMessage::Gone { id }));
                 });
             }
-            Outcome::MissingChunks { group, lacking } => {
+            Outcome::MissingChunks { group, missing } => {
                 let is_needed = !can_go_elsewhere(host, group);
                 host.with_replica(now, out, group, |it, turn| {
-                    it.on_missing_chunks(turn, lacking, is_needed);
+                    it.on_missing_chunks(turn, missing, is_needed);
                 });
             }
             Outcome::Saved { group, chunk, good } => {
@@ -229,7 +229,7 @@ impl JobScheduler {
             }
             Outcome::VoteRegained => control.repair.on_vote_regained(host, now, out),
             Outcome::Marked => control.repair.on_marked(true),
-            Outcome::Healed => control.repair.on_repaired(host, now, out),
+            Outcome::RepairFinished => control.repair.on_repaired(host, now, out),
             Outcome::Cleared(groups) => control.shards.on_cleared(&mut host.disk, groups),
             Outcome::Planned { id, new, placed } => {
                 let step = planned(id, new, placed, host);
@@ -276,7 +276,7 @@ impl JobScheduler {
         // again.
         groups.retain(|group| {
             let bytes = host.groups.get(*group).map_or(0, |it| it.checkpoints.stored.last_bytes());
-            host.disk.space.account.has_room_for(bytes)
+            host.disk.space.account.has_space_for(bytes)
         });
         if host.disk.space.may_checkpoint(now) {
             self.round.extend(groups);
@@ -357,7 +357,7 @@ fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Ac
     let may_not_fit = |it: &&Replica| {
         let bytes = it.checkpoints.stored.last_bytes() + it.checkpoints.stored.since();
         it.checkpoints.has_changed_size(it.machine())
-            && !host.disk.space.account.has_room_for(bytes)
+            && !host.disk.space.account.has_space_for(bytes)
     };
     let groups = host.groups.awake().filter(may_not_fit).map(|it| it.log.sender.group);
     for group in Vec::from_iter(groups) {
@@ -406,7 +406,7 @@ fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
         // If the checkpoint does not fit even now, withholding the segment will not help. Only
         // further deletions can.
         let fits_only_without_segment = (needed..needed + bytes).contains(&free);
-        (stored.lacks_fallback() || wal.is_held_back_by(group))
+        (stored.is_missing_fallback() || wal.is_held_back_by(group))
             && space.has_failed(group)
             && (stored.is_writing() || fits_only_without_segment)
     })
@@ -440,7 +440,7 @@ fn measured_as_full(disk: &Storage) -> DiskError {
 fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut Vec<Action>) {
     out.push(Action::Note(Note::DiskFull { why }));
     send_heartbeats(host, now, out);
-    host.disk.space.should_hand_over(now, host.election_timeout());
+    host.disk.space.should_transfer_leadership(now, host.election_timeout());
     host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
 }
 

@@ -59,7 +59,7 @@ use metadata::state::Metadata;
 use model::UnknownOutcome;
 
 /// The maximum number of replicas that are created or removed in one batch.
-const AT_ONCE: usize = 32;
+const BATCH_MAX: usize = 32;
 
 /// Tracks the replicas that are being created or removed, and the state left behind by removed
 /// ones.
@@ -142,7 +142,7 @@ impl AssignmentView {
             LogState::Assigned(index) | LogState::Reassigned(index) => {
                 self.assignment == Some(index) || !self.is_current && index > self.applied
             }
-            LogState::Repaired => {
+            LogState::Unassigned => {
                 // The log does not record its assignment. However, a replica cannot have run under
                 // an assignment that never reached this disk.
                 let was_stored = |index| self.last_stored.is_none_or(|last| index <= last);
@@ -159,7 +159,7 @@ impl AssignmentView {
 #[derive(Debug)]
 struct Creation {
     /// The initial members of a new shard, or empty if this node is joining an existing shard.
-    founders: Vec<NodeId>,
+    initial_members: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
     /// The index of the metadata entry that assigned the shard to this node.
@@ -176,10 +176,10 @@ impl Creation {
     /// Returns the replica's initial checkpoint, which has no chunks and represents the empty
     /// state.
     fn first_checkpoint(&self, group: GroupId) -> Contents {
-        let members = match self.founders.as_slice() {
+        let members = match self.initial_members.as_slice() {
             [] => Bytes::new(),
-            founders => {
-                let voters = Voters::majority(founders.iter().copied());
+            initial_members => {
+                let voters = Voters::majority(initial_members.iter().copied());
                 Members::new(voters).since(self.assignment.0).encode()
             }
         };
@@ -232,7 +232,7 @@ impl ShardReconciler {
         invariant!(I243, self.in_transition().all(|group| !host.groups.has(group)));
         invariant!(I243, self.creating.keys().all(|it| !self.retained_votes.contains_key(it)));
         invariant!(I243, self.clearing.keys().all(|it| self.retained_votes.contains_key(it)));
-        invariant!(I243, self.creating.values().filter(|it| it.is_writing()).count() <= AT_ONCE);
+        invariant!(I243, self.creating.values().filter(|it| it.is_writing()).count() <= BATCH_MAX);
     }
 
     pub(super) fn reconcile(
@@ -366,16 +366,18 @@ impl ShardReconciler {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
             let has_log = self.orphans.contains_key(&shard.group) && !is_damaged;
             let may_be_lost = is_damaged && Some(shard.made) <= self.first_current;
-            let founds = since == shard.made && (has_log || !may_have_founded(shard, may_be_lost));
-            let founders = if founds { shard.founders.clone() } else { Vec::new() };
+            let bootstraps =
+                since == shard.made && (has_log || !may_have_bootstrapped(shard, may_be_lost));
+            let initial_members =
+                if bootstraps { shard.initial_members.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
-            Some((shard.group, keyspace.service, keyspace.protocol, founders, since))
+            Some((shard.group, keyspace.service, keyspace.protocol, initial_members, since))
         };
         let missing: Vec<_> = keyspaces.shards().filter_map(missing).collect();
-        for (group, service, protocol, founders, assignment) in missing {
+        for (group, service, protocol, initial_members, assignment) in missing {
             let orphan = self.orphans.get(&group);
             if orphan.is_some_and(|it| base_of(&it.log) > Index::ZERO) {
-                host.halt.get_or_insert(Halt::LostReplica(group));
+                host.halt.get_or_insert(Halt::MissingCheckpoints(group));
                 return;
             }
             let retained = self.retained_votes.remove(&group);
@@ -396,7 +398,7 @@ impl ShardReconciler {
             let step = CreationStep::AwaitingRecord(host.disk.wal.last_lsn());
             self.creating.insert(
                 group,
-                Creation { founders, service, protocol, assignment, retained, step },
+                Creation { initial_members, service, protocol, assignment, retained, step },
             );
         }
     }
@@ -412,7 +414,7 @@ impl ShardReconciler {
         for (group, creation) in &mut self.creating {
             if let CreationStep::AwaitingRecord(lsn) = creation.step
                 && lsn <= host.disk.durable()
-                && batch.len() < AT_ONCE
+                && batch.len() < BATCH_MAX
             {
                 creation.step = CreationStep::WritingCheckpoint;
                 batch.push(creation.first_checkpoint(*group));
@@ -446,7 +448,7 @@ impl ShardReconciler {
         out: &mut Vec<Action>,
     ) {
         let group = kept.contents.group;
-        let Some(Creation { retained, service, founders, protocol, .. }) =
+        let Some(Creation { retained, service, initial_members, protocol, .. }) =
             self.creating.remove(&group)
         else {
             return;
@@ -460,13 +462,13 @@ impl ShardReconciler {
         let is_new = orphan.is_none();
         if let Some(Orphan { log, .. }) = orphan {
             let Ok(resumed) = with_log(stable, protocol, log) else {
-                host.halt.get_or_insert(Halt::LostReplica(group));
+                host.halt.get_or_insert(Halt::MissingCheckpoints(group));
                 return;
             };
             stable = resumed;
         }
-        let healing = self.lost.remove(&group) && is_damaged;
-        let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
+        let repairing = self.lost.remove(&group) && is_damaged;
+        let new = NewReplica { group, state, stable, first, non_voting, repairing, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
             Err(why) => {
@@ -476,7 +478,8 @@ impl ShardReconciler {
         // The preferred leader campaigns before the other replicas time out, which avoids a
         // leadership transfer later.
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
-        if is_new && !founders.is_empty() && shard.is_some_and(|it| it.leader == host.own.me) {
+        if is_new && !initial_members.is_empty() && shard.is_some_and(|it| it.leader == host.own.me)
+        {
             host.with_replica(now, out, group, |it, turn| it.step(turn, Input::Campaign));
         }
     }
@@ -627,11 +630,11 @@ pub(super) fn append_first_record(
 
 /// Returns true if an initial member without a replica must assume that it has already bootstrapped
 /// the shard and lost its copy. Bootstrapping again would create a second, empty shard.
-fn may_have_founded(shard: &Shard, may_be_lost: bool) -> bool {
-    let has_moved_with_all = shard.founders.len() <= 2 && shard.settled > shard.made;
+fn may_have_bootstrapped(shard: &Shard, may_be_lost: bool) -> bool {
+    let has_moved_with_all = shard.initial_members.len() <= 2 && shard.settled > shard.made;
     // A sole initial member would start serving the empty shard immediately, without consulting any
     // other node.
-    has_moved_with_all || may_be_lost && shard.founders.len() == 1
+    has_moved_with_all || may_be_lost && shard.initial_members.len() == 1
 }
 
 /// Returns the next batch of local replicas whose shards have moved away or been deleted.
@@ -653,15 +656,15 @@ fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
         let moved = shard.since(me) != Some(created) && created <= metadata.applied();
         base::mutant!(ReplicaRemovedBeforeMove, moved, !shard.nodes.contains(&me))
     };
-    let moved = host.groups.range(GroupId::DEFAULT.next()..).filter(has_moved).take(AT_ONCE);
-    let deleted = host.groups.iter().filter(|(group, _)| keyspaces.is_gone(*group)).take(AT_ONCE);
+    let moved = host.groups.range(GroupId::DEFAULT.next()..).filter(has_moved).take(BATCH_MAX);
+    let deleted = host.groups.iter().filter(|(group, _)| keyspaces.is_gone(*group)).take(BATCH_MAX);
     moved.chain(deleted).map(|(group, _)| group).collect()
 }
 
 /// Updates each replica that has a repaired log with its current assignment.
 fn reassign_repaired_logs(host: &mut ReplicaHost) {
     let shards = host.groups.range(GroupId::DEFAULT.next()..);
-    let lost = shards.filter(|(_, it)| it.log.state() == LogState::Repaired);
+    let lost = shards.filter(|(_, it)| it.log.state() == LogState::Unassigned);
     let assigned = |group| host.metadata()?.keyspaces().shard(group)?.since(host.own.me);
     let lost: Vec<_> = lost.filter_map(|(group, _)| Some((group, assigned(group)?))).collect();
     for (group, since) in lost {
@@ -715,7 +718,7 @@ mod tests {
     /// with a full disk may need to reclaim those segments before it can follow one.
     #[test]
     fn a_repaired_log_is_released_without_a_leader_once_all_stored_metadata_is_applied() {
-        let state = LogState::Repaired;
+        let state = LogState::Unassigned;
         assert!(!without_leader(None, 10).may_need(state));
         assert!(
             !without_leader(Some(11), 11).may_need(state),

@@ -50,7 +50,7 @@ pub(crate) struct StoredCheckpoints {
     with_leftovers: Option<Slot>,
     /// True if the log does not reach back to the older checkpoint, or to the empty state if there
     /// is no older checkpoint.
-    lacks_fallback: bool,
+    is_missing_fallback: bool,
     /// The checkpoint in progress. There is at most one, because a second job would delete the
     /// first job's files as leftovers (I221).
     writing: Option<CheckpointInProgress>,
@@ -86,14 +86,14 @@ impl StoredCheckpoints {
 
     /// Records at startup that the log has no entries at or before `base`.
     pub(crate) fn on_log_opened(&mut self, base: Index) {
-        self.lacks_fallback =
+        self.is_missing_fallback =
             base > self.older.as_ref().map_or(Index::ZERO, |it| it.contents.index);
     }
 
     /// Returns true if the state could not be recovered locally after damage to the newest
     /// checkpoint. This is the case after a restore, an install or a repair.
-    pub(crate) const fn lacks_fallback(&self) -> bool {
-        self.lacks_fallback
+    pub(crate) const fn is_missing_fallback(&self) -> bool {
+        self.is_missing_fallback
     }
 
     /// Counts an appended entry whose body has `body` bytes. This includes the record overhead,
@@ -235,7 +235,7 @@ impl StoredCheckpoints {
         self.is_requested |= self.with_leftovers.is_some();
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
             self.older = self.newest.replace(kept);
-            self.lacks_fallback = false;
+            self.is_missing_fallback = false;
         }
         self.assert_order();
     }
@@ -260,7 +260,7 @@ impl StoredCheckpoints {
         self.older = None;
         self.failed_bytes = None;
         self.damaged.clear();
-        self.lacks_fallback = true;
+        self.is_missing_fallback = true;
         self.since = 0;
     }
 
@@ -334,7 +334,7 @@ impl StoredCheckpoints {
             self.newest_intact().map(|it| it.contents.index).filter(|it| *it > Index::ZERO)?;
         base::sometimes!(FallbackGivenUp);
         self.older = None;
-        self.lacks_fallback = true;
+        self.is_missing_fallback = true;
         Some(index)
     }
 

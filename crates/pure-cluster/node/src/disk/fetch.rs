@@ -64,7 +64,7 @@ enum FetchStage {
     /// (I225).
     Chunks {
         contents: Contents,
-        lacking: VecDeque<Chunk>,
+        missing: VecDeque<Chunk>,
         requested: BTreeMap<ChunkId, Chunk>,
         saving: usize,
     },
@@ -113,9 +113,9 @@ impl Fetch {
     pub(crate) fn need(&self, replaced_bytes: u64) -> CopySize {
         let (contents, missing) = match &self.stage {
             FetchStage::Contents { .. } | FetchStage::ChunkSearch(_) => return CopySize::default(),
-            FetchStage::Chunks { contents, lacking, requested, .. } => (
+            FetchStage::Chunks { contents, missing, requested, .. } => (
                 contents,
-                lacking.iter().chain(requested.values()).map(|it| u64::from(it.bytes)).sum(),
+                missing.iter().chain(requested.values()).map(|it| u64::from(it.bytes)).sum(),
             ),
             FetchStage::Install(contents) => (contents, 0),
         };
@@ -178,30 +178,30 @@ impl Fetch {
     }
 
     /// Queues the chunks that were found to be missing or damaged.
-    pub(crate) fn on_lacking(&mut self, chunks: Vec<Chunk>) {
+    pub(crate) fn on_missing(&mut self, chunks: Vec<Chunk>) {
         let contents = match &self.stage {
             FetchStage::ChunkSearch(contents) | FetchStage::Install(contents) => contents.clone(),
             FetchStage::Contents { .. } | FetchStage::Chunks { .. } => return,
         };
-        let lacking = chunks.into();
+        let missing = chunks.into();
         let requested = BTreeMap::new();
-        self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
+        self.stage = FetchStage::Chunks { contents, missing, requested, saving: 0 };
     }
 
     /// Queues chunks that could not be read back after saving. They are requested after a backoff,
     /// because the disk may keep failing.
-    pub(crate) fn on_damaged(&mut self, now: Time, patience: Duration, chunks: Vec<Chunk>) {
-        self.paused_until = Some(now + patience / 4 * (1 << self.failures));
+    pub(crate) fn on_damaged(&mut self, now: Time, timeout: Duration, chunks: Vec<Chunk>) {
+        self.paused_until = Some(now + timeout / 4 * (1 << self.failures));
         self.failures = (self.failures + 1).min(PAUSE_DOUBLINGS_MAX);
-        self.on_lacking(chunks);
+        self.on_missing(chunks);
     }
 
     /// Records that a chunk was saved, or queues it again if it failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
-        if let FetchStage::Chunks { lacking, saving, .. } = &mut self.stage {
+        if let FetchStage::Chunks { missing, saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
             if !good {
-                lacking.push_back(chunk);
+                missing.push_back(chunk);
             }
         }
     }
@@ -218,9 +218,9 @@ impl Fetch {
     pub(crate) fn on_lost(&mut self) {
         match &mut self.stage {
             FetchStage::Contents { requested } => *requested = false,
-            FetchStage::Chunks { lacking, requested, .. } => {
+            FetchStage::Chunks { missing, requested, .. } => {
                 base::sometimes!(ChunkRequestedAgain);
-                lacking.extend(core::mem::take(requested).into_values());
+                missing.extend(core::mem::take(requested).into_values());
             }
             FetchStage::ChunkSearch(_) | FetchStage::Install(_) => {}
         }
@@ -233,7 +233,7 @@ impl Fetch {
     }
 
     /// Returns the next step, if any. Must be called after every event.
-    pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<FetchStep> {
+    pub(crate) fn next(&mut self, now: Time, timeout: Duration) -> Option<FetchStep> {
         self.paused_until.take_if(|until| *until <= now);
         if self.gone || self.paused_until.is_some() {
             return None;
@@ -243,7 +243,7 @@ impl Fetch {
             self.checks = 0;
             return Some(next);
         }
-        let due = self.deadline(patience).is_some_and(|due| due <= now);
+        let due = self.deadline(timeout).is_some_and(|due| due <= now);
         self.gone = due && self.checks == CHECKS_MAX;
         let checks = due && !self.gone;
         self.checks += u32::from(checks);
@@ -256,8 +256,8 @@ impl Fetch {
                 *requested = true;
                 Some(FetchStep::Request(Vec::from([self.offer.id])))
             }
-            FetchStage::Chunks { contents, lacking, requested, saving } => {
-                if lacking.is_empty() && requested.is_empty() && *saving == 0 {
+            FetchStage::Chunks { contents, missing, requested, saving } => {
+                if missing.is_empty() && requested.is_empty() && *saving == 0 {
                     // `on_part` rejects a table of contents with any other index.
                     base::invariant!(I225, contents.index == self.offer.index);
                     let contents = contents.clone();
@@ -267,7 +267,7 @@ impl Fetch {
                 let in_flight = requested.len() + *saving;
                 base::invariant!(I225, in_flight <= CHUNKS_IN_FLIGHT_MAX);
                 let capacity = CHUNKS_IN_FLIGHT_MAX - in_flight;
-                let next: Vec<Chunk> = lacking.drain(..capacity.min(lacking.len())).collect();
+                let next: Vec<Chunk> = missing.drain(..capacity.min(missing.len())).collect();
                 requested.extend(next.iter().map(|chunk| (chunk.id, *chunk)));
                 let ids: Vec<ChunkId> = next.into_iter().map(|chunk| chunk.id).collect();
                 (!ids.is_empty()).then_some(FetchStep::Request(ids))
@@ -277,14 +277,14 @@ impl Fetch {
     }
 
     /// Returns the time at which to end the backoff, send a probe or give up.
-    pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
+    pub(crate) fn deadline(&self, timeout: Duration) -> Option<Time> {
         let waits = match &self.stage {
             FetchStage::Contents { .. } => true,
             FetchStage::Chunks { requested, .. } => !requested.is_empty(),
             FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
         let pauses = (2 << self.checks) - 1;
-        let check = waits.then(|| self.since + patience / 2 * pauses);
+        let check = waits.then(|| self.since + timeout / 2 * pauses);
         self.paused_until.or(check).filter(|_| !self.gone)
     }
 
@@ -323,10 +323,10 @@ mod tests {
     use base::{Ballot, GroupId};
     use bytes::Bytes;
 
-    const PATIENCE: Duration = Duration::from_secs(1);
+    const TIMEOUT: Duration = Duration::from_secs(1);
 
     fn at(halves: u32) -> Time {
-        Time::ZERO + PATIENCE / 2 * halves
+        Time::ZERO + TIMEOUT / 2 * halves
     }
 
     /// Returns a fetch that has requested both chunks of a checkpoint, along with the encoded table
@@ -352,14 +352,14 @@ mod tests {
         };
         let offer = Offer { id: contents.id(), index, bytes: 2, memory: 0 };
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));
+        assert_eq!(fetch.next(at(0), TIMEOUT), Some(FetchStep::Request(Vec::from([offer.id]))));
         let plain = contents.encode();
         assert_eq!(
             fetch.on_part(at(0), offer.id, &plain),
             FetchedPart::ChunkSearch(contents.clone())
         );
-        fetch.on_lacking(contents.chunks);
-        assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::clone(&ids))));
+        fetch.on_missing(contents.chunks);
+        assert_eq!(fetch.next(at(0), TIMEOUT), Some(FetchStep::Request(Vec::clone(&ids))));
         (fetch, plain, ids)
     }
 
@@ -368,29 +368,29 @@ mod tests {
         let (mut fetch, plain, ids) = begun();
         let id = fetch.offer.id;
         assert_eq!(fetch.on_part(at(0), id, &plain), FetchedPart::Nothing);
-        assert_eq!(fetch.next(at(0), PATIENCE), None, "no probe was outstanding");
-        assert_eq!(fetch.deadline(PATIENCE), Some(at(1)));
-        assert_eq!(fetch.next(at(1), PATIENCE), Some(FetchStep::Request(Vec::from([id]))));
-        assert_eq!(fetch.next(at(1), PATIENCE), None);
+        assert_eq!(fetch.next(at(0), TIMEOUT), None, "no probe was outstanding");
+        assert_eq!(fetch.deadline(TIMEOUT), Some(at(1)));
+        assert_eq!(fetch.next(at(1), TIMEOUT), Some(FetchStep::Request(Vec::from([id]))));
+        assert_eq!(fetch.next(at(1), TIMEOUT), None);
         assert_eq!(fetch.on_part(at(2), id, &plain), FetchedPart::Nothing);
-        assert_eq!(fetch.next(at(2), PATIENCE), Some(FetchStep::Request(ids)));
+        assert_eq!(fetch.next(at(2), TIMEOUT), Some(FetchStep::Request(ids)));
     }
 
     #[test]
     fn a_chunk_that_is_late_is_not_requested_again() {
         let (mut fetch, plain, ids) = begun();
-        assert!(fetch.next(at(1), PATIENCE).is_some());
+        assert!(fetch.next(at(1), TIMEOUT).is_some());
         let chunk = Bytes::from_static(&[1]);
         assert!(matches!(fetch.on_part(at(2), ids[0], &chunk), FetchedPart::Save(_)));
         assert_eq!(fetch.on_part(at(2), fetch.offer.id, &plain), FetchedPart::Nothing);
-        assert_eq!(fetch.next(at(2), PATIENCE), None);
+        assert_eq!(fetch.next(at(2), TIMEOUT), None);
     }
 
     #[test]
     fn requests_to_an_unresponsive_peer_back_off_and_then_the_fetch_is_abandoned() {
         let (mut fetch, ..) = begun();
         let requested: Vec<u32> =
-            (1..100).filter(|halves| fetch.next(at(*halves), PATIENCE).is_some()).collect();
+            (1..100).filter(|halves| fetch.next(at(*halves), TIMEOUT).is_some()).collect();
         assert_eq!(requested, [1, 3, 7, 15, 31]);
         assert!(fetch.is_over(Index::ZERO));
     }

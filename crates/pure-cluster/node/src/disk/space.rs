@@ -18,7 +18,7 @@ use base::{GroupId, NodeId, Time};
 use consensus::members::Members;
 use core::time::Duration;
 use model::Unavailable;
-use placement::sizing::{Headroom, LogRoom};
+use placement::sizing::{Headroom, LogSpace};
 
 /// The maximum backoff factor for checkpoint retries. Retries are expensive, because a checkpoint
 /// may write for minutes before it runs out of space.
@@ -52,7 +52,7 @@ pub(crate) struct DiskSpace {
     headrooms: BTreeMap<NodeId, Headroom>,
     /// True if, at the last tick, this node or a reachable peer had rejected entries or a shard
     /// copy for lack of space.
-    has_refusals: bool,
+    has_rejections: bool,
 }
 
 impl DiskSpace {
@@ -111,7 +111,7 @@ impl DiskSpace {
 
     /// Returns true if this node or any peer may be out of space for the entries of some group.
     pub(crate) fn is_any_full(&self) -> bool {
-        self.is_full() || !self.full.is_empty() || self.has_refusals
+        self.is_full() || !self.full.is_empty() || self.has_rejections
     }
 
     /// Returns true if the group's last checkpoint ran out of space.
@@ -129,24 +129,24 @@ impl DiskSpace {
 
     /// Returns the kinds of entries that a peer still accepts for a group while no quorum has free
     /// space. A peer that has not reported this is assumed to accept deletions.
-    pub(crate) fn log_room_of(&self, peer: NodeId, group: GroupId) -> LogRoom {
+    pub(crate) fn log_space_of(&self, peer: NodeId, group: GroupId) -> LogSpace {
         match self.headroom_of(peer) {
             // The peer cannot store any new entries until it has caught up.
-            Some(headroom) if headroom.refused.contains(&group) => LogRoom::Internal,
+            Some(headroom) if headroom.rejected.contains(&group) => LogSpace::Internal,
             Some(headroom) if self.is_peer_full(peer) => headroom.log,
-            _ => LogRoom::Deletions,
+            _ => LogSpace::Deletions,
         }
     }
 
-    /// Returns true if `has_room` holds for all voters, or for a quorum of reachable voters.
+    /// Returns true if `has_space` holds for all voters, or for a quorum of reachable voters.
     pub(crate) fn has_quorum_with(
         &self,
         me: NodeId,
         members: &Members,
-        has_room: impl Fn(NodeId) -> bool,
+        has_space: impl Fn(NodeId) -> bool,
     ) -> bool {
-        let can_store = |id| (id == me || self.reachable.contains(&id)) && has_room(id);
-        members.voters().into_iter().all(&has_room) || members.are_enough(can_store)
+        let can_store = |id| (id == me || self.reachable.contains(&id)) && has_space(id);
+        members.voters().into_iter().all(&has_space) || members.is_quorum(can_store)
     }
 
     /// Returns true if a group can accept writes, because no voter's disk is full or a quorum has
@@ -167,23 +167,23 @@ impl DiskSpace {
     /// rejected the group's entries or checkpoint.
     pub(crate) fn is_full_for(&self, me: NodeId, node: NodeId, group: GroupId) -> bool {
         if node == me {
-            return self.is_full() || self.account.has_refused(group);
+            return self.is_full() || self.account.has_rejected(group);
         }
         self.is_peer_full(node)
-            || self.headroom_of(node).is_some_and(|it| it.refused.contains(&group))
+            || self.headroom_of(node).is_some_and(|it| it.rejected.contains(&group))
     }
 
     /// Returns true if a peer is reachable and has rejected neither the entries nor the checkpoint
     /// of a group. Its disk may still be full.
     pub(crate) fn follows_log(&self, peer: NodeId, group: GroupId) -> bool {
         self.reachable.contains(&peer)
-            && self.headroom_of(peer).is_none_or(|it| !it.refused.contains(&group))
+            && self.headroom_of(peer).is_none_or(|it| !it.rejected.contains(&group))
     }
 
     /// Returns each reachable peer and group for which the peer has rejected entries or a
     /// checkpoint.
-    pub(crate) fn refusals_of_peers(&self) -> impl Iterator<Item = (NodeId, GroupId)> {
-        self.headrooms.iter().flat_map(|(peer, it)| it.refused.iter().map(|group| (*peer, *group)))
+    pub(crate) fn rejections_of_peers(&self) -> impl Iterator<Item = (NodeId, GroupId)> {
+        self.headrooms.iter().flat_map(|(peer, it)| it.rejected.iter().map(|group| (*peer, *group)))
     }
 
     /// Returns true if a peer is reachable and has free disk space.
@@ -213,8 +213,8 @@ impl DiskSpace {
     /// Records a peer's headroom, and returns the groups whose entries the peer has started
     /// accepting again.
     pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) -> Vec<GroupId> {
-        let mut resumed = self.headrooms.remove(&from).map(|it| it.refused).unwrap_or_default();
-        resumed.retain(|group| !headroom.refused.contains(group));
+        let mut resumed = self.headrooms.remove(&from).map(|it| it.rejected).unwrap_or_default();
+        resumed.retain(|group| !headroom.rejected.contains(group));
         self.headrooms.insert(from, headroom);
         resumed
     }
@@ -223,30 +223,30 @@ impl DiskSpace {
     pub(crate) fn on_tick(&mut self, reachable: BTreeSet<NodeId>) {
         self.full.retain(|node| reachable.contains(node));
         self.headrooms.retain(|node, _| reachable.contains(node));
-        self.has_refusals = !self.account.refused_groups().is_empty()
-            || self.headrooms.values().any(|it| !it.refused.is_empty());
+        self.has_rejections = !self.account.rejected_groups().is_empty()
+            || self.headrooms.values().any(|it| !it.rejected.is_empty());
         self.reachable = reachable;
     }
 
     /// Returns true if this node should transfer its leaderships now because its disk is full. This
     /// is rate limited.
-    pub(crate) fn should_hand_over(&mut self, now: Time, patience: Duration) -> bool {
+    pub(crate) fn should_transfer_leadership(&mut self, now: Time, timeout: Duration) -> bool {
         let should = self.is_full() && is_due(&mut self.lead_due, now);
         if should {
-            self.lead_due = Some(now + patience * 2);
+            self.lead_due = Some(now + timeout * 2);
         }
         should
     }
 
     /// Records that a log segment could not be created for lack of space.
-    pub(crate) fn on_log_full(&mut self, now: Time, patience: Duration) {
+    pub(crate) fn on_log_full(&mut self, now: Time, timeout: Duration) {
         self.account.state.add(FullCause::LogSegment);
-        self.log_due = Some(now + patience);
+        self.log_due = Some(now + timeout);
     }
 
     /// Records whether the WAL is still waiting for a new segment.
-    pub(crate) fn on_log(&mut self, lacks_segment: bool) {
-        if lacks_segment {
+    pub(crate) fn on_log(&mut self, is_missing_segment: bool) {
+        if is_missing_segment {
             self.account.state.add(FullCause::LogSegment);
         } else {
             self.account.state.resolve(|it| it == FullCause::LogSegment);
@@ -254,10 +254,10 @@ impl DiskSpace {
     }
 
     /// Records that a group's checkpoint ran out of space.
-    pub(crate) fn on_checkpoint_full(&mut self, group: GroupId, now: Time, patience: Duration) {
+    pub(crate) fn on_checkpoint_full(&mut self, group: GroupId, now: Time, timeout: Duration) {
         self.account.state.add(FullCause::Checkpoint(group));
         self.tries = (self.tries + 1).min(BACKOFF_MAX);
-        self.checkpoint_due = Some(now + patience * self.tries);
+        self.checkpoint_due = Some(now + timeout * self.tries);
     }
 
     /// Records that a group has written its checkpoint, or no longer needs one.
@@ -275,9 +275,9 @@ impl DiskSpace {
     }
 
     /// Records that a checkpoint fetch ran out of space.
-    pub(crate) fn on_fetch_full(&mut self, now: Time, patience: Duration) {
+    pub(crate) fn on_fetch_full(&mut self, now: Time, timeout: Duration) {
         base::sometimes!(FetchNoSpace);
-        self.fetch_due = Some(now + patience * (BACKOFF_MAX / 2));
+        self.fetch_due = Some(now + timeout * (BACKOFF_MAX / 2));
     }
 
     /// Returns true if WAL maintenance may run now.

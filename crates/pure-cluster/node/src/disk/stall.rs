@@ -82,8 +82,8 @@ impl Stall {
         } else {
             self.begun = None;
         }
-        let answers = !waits || self.last.is_none_or(|last| last < self.bound);
-        let since = self.since.take_if(|_| answers)?;
+        let responses = !waits || self.last.is_none_or(|last| last < self.bound);
+        let since = self.since.take_if(|_| responses)?;
         self.read_stall.is_none().then(|| now.since(since))
     }
 
@@ -115,8 +115,8 @@ impl Stall {
         let stall = late.filter(|_| was_late).map(|it| now.since(it));
         match (core::mem::replace(&mut self.read_stall, stall), stall) {
             _ if self.since.is_some() => None,
-            (None, Some(silent_for)) => Some(Note::DiskStalled { silent_for }),
-            (Some(lasted), None) => Some(Note::DiskAnswers { lasted }),
+            (None, Some(unresponsive_for)) => Some(Note::DiskStalled { unresponsive_for }),
+            (Some(lasted), None) => Some(Note::DiskStallEnded { lasted }),
             _ => None,
         }
     }
@@ -140,7 +140,7 @@ impl Stall {
     /// Returns the stalled voters if they block writes, or an empty list if the other voters form a
     /// quorum.
     pub(crate) fn blocking(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
-        let enough = members.are_enough(|id| !self.has(me, id));
+        let enough = members.is_quorum(|id| !self.has(me, id));
         if enough { Vec::new() } else { self.of(me, members) }
     }
 

@@ -139,7 +139,7 @@ impl LoadState {
 pub(crate) enum LoadFailure {
     /// A value is still unreadable after several attempts. Retries continue for as long as a
     /// [`ValueLoad`] is held.
-    Lost,
+    Unreadable,
     /// A value was deleted because its replica was removed from this node.
     Moved,
     /// The values exceed the memory budget for reads.
@@ -153,7 +153,7 @@ pub(crate) enum LoadFailure {
 impl From<LoadFailure> for RequestError {
     fn from(failure: LoadFailure) -> Self {
         match failure {
-            LoadFailure::Lost => Unavailable::ValueUnreadable.into(),
+            LoadFailure::Unreadable => Unavailable::ValueUnreadable.into(),
             LoadFailure::Moved => Unavailable::Moved.into(),
             LoadFailure::TooLarge => BadRequest::TooLarge.into(),
             LoadFailure::Busy => Unavailable::TooManyRequests.into(),
@@ -179,7 +179,7 @@ struct Unreadable {
 
 /// A request to fetch an unreadable value from a peer.
 #[derive(Debug)]
-pub(crate) struct PeerQuestion {
+pub(crate) struct PeerValueRequest {
     pub(crate) group: GroupId,
     pub(crate) name: Bytes,
     /// The number of earlier attempts to fetch this value.
@@ -213,7 +213,7 @@ pub(crate) struct ValueLoader {
     responses: BTreeMap<RequestId, u64>,
     /// The number of loads on behalf of peers (I227).
     for_peers: usize,
-    pub(crate) questions: Vec<PeerQuestion>,
+    pub(crate) questions: Vec<PeerValueRequest>,
     /// The chunks for which reading a copy has failed.
     pub(crate) suspects: Vec<Arc<ValueChunk>>,
     pub(crate) damaged: DamagedChunks,
@@ -342,7 +342,7 @@ impl ValueLoader {
     /// Returns true if there is enough memory to load the values for a write's response. An entry
     /// cannot wait for memory, and its client might never read the response. Large responses must
     /// therefore not use the memory that is set aside for small loads.
-    pub(crate) fn has_room_for_response(&self, needs: &ValueNeeds) -> bool {
+    pub(crate) fn has_space_for_response(&self, needs: &ValueNeeds) -> bool {
         let bytes = needs.missing_bytes();
         let taken = if bytes > SMALL_BYTES_MAX { self.bytes_beside_cache() } else { 0 };
         taken + bytes <= self.loaded_bytes_max
@@ -376,7 +376,7 @@ impl ValueLoader {
     /// Returns true if there is enough memory to start a load. A client can hold on to memory by
     /// not reading a large response, so gets, scans and backups have a higher limit that lets them
     /// continue.
-    fn has_room(&self, load: &LoadState) -> bool {
+    fn has_space(&self, load: &LoadState) -> bool {
         let bytes_max =
             if load.is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
         self.loaded_bytes.get() + load.bytes.min(self.loaded_bytes_max / 2)
@@ -440,7 +440,7 @@ impl ValueLoader {
                 continue;
             };
             if state.bytes > 0
-                && !self.has_room(state)
+                && !self.has_space(state)
                 && !matches!(state.work, Suspended::Entry(_))
             {
                 return None;
@@ -478,10 +478,10 @@ impl ValueLoader {
                         continue;
                     }
                     if wanted.failures >= FAILURES_MAX {
-                        self.on_failure(wanted.load, LoadFailure::Lost);
+                        self.on_failure(wanted.load, LoadFailure::Unreadable);
                     }
                     let name = Bytes::copy_from_slice(wanted.value.name());
-                    self.questions.push(PeerQuestion {
+                    self.questions.push(PeerValueRequest {
                         group: chunk.group,
                         name: name.clone(),
                         attempt: wanted.failures,
@@ -548,7 +548,7 @@ impl ValueLoader {
             let state = self.loads.get(load).filter(|it| it.failure.is_none())?;
             let Suspended::Response(queued, deadline) = &state.work else { return None };
             let has_begun = state.bytes == 0;
-            if !has_begun && !self.has_room(state) && deadline.since(now) < timeout / 2 {
+            if !has_begun && !self.has_space(state) && deadline.since(now) < timeout / 2 {
                 return Some((*load, LoadFailure::Busy));
             }
             // Let a poll exceed its deadline while its values are being read, because a retry would

@@ -96,14 +96,14 @@ pub enum Event {
     /// Frames sent over a connection may have been lost, because the connection was replaced or its
     /// queue overflowed. Subsequent frames arrive exactly once and in order, until the next such
     /// event.
-    Lost {
+    FramesLost {
         /// The peer.
         peer: NodeId,
         /// The affected connection.
         class: Class,
     },
-    /// A spare connection requested with [`Connections::DialBeside`] has completed its handshake.
-    Greeted {
+    /// A spare connection requested with [`Connections::DialSpare`] has completed its handshake.
+    SpareConnected {
         /// The peer.
         peer: NodeId,
     },
@@ -312,8 +312,8 @@ impl Joining {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Connections {
     /// The connections may be dead. Dial spare connections, and report each completed handshake
-    /// with [`Event::Greeted`].
-    DialBeside,
+    /// with [`Event::SpareConnected`].
+    DialSpare,
     /// The connections are dead. Replace each one with its spare as soon as the spare has completed
     /// its handshake.
     Replace,
@@ -371,7 +371,7 @@ pub enum FailoverCause {
     /// The connections to the leader closed.
     Disconnected,
     /// The leader's heartbeats stopped arriving.
-    Silent,
+    Unresponsive,
     /// The leader transferred its leadership.
     Transfer,
     /// The leader stepped down, but remained reachable.
@@ -462,7 +462,7 @@ pub enum Note {
         obstacle: MoveObstacle,
     },
     /// This node, as the metadata leader, has taken an automatic step to keep the cluster healthy.
-    Repair(RepairStep),
+    Repair(AutomaticStep),
     /// Another member was removed. The note includes the name because the metadata no longer has
     /// it.
     MemberRemoved {
@@ -490,7 +490,7 @@ pub enum Note {
     VersionRaised(Version),
     /// A dead member is being removed without being drained. Its shards are re-replicated from the
     /// remaining replicas.
-    GivenUp {
+    RemovedWithoutDrain {
         /// The dead member.
         node: NodeId,
     },
@@ -508,7 +508,7 @@ pub enum Note {
         /// The peer.
         peer: NodeId,
         /// The time since the last frame from the peer.
-        silent_for: Duration,
+        unresponsive_for: Duration,
     },
     /// A suspected peer responded again within the election timeout. Its failure timeout is
     /// temporarily raised to the election timeout.
@@ -516,7 +516,7 @@ pub enum Note {
         /// The peer.
         peer: NodeId,
         /// The time for which the peer was unresponsive.
-        silent_for: Duration,
+        unresponsive_for: Duration,
     },
     /// This node, as the metadata leader, has changed a shard's placement or preferred leader.
     Assigned {
@@ -618,7 +618,7 @@ pub enum Note {
         stage: RebuildStage,
     },
     /// The repair of this node's log has finished, and the node votes again.
-    Healed,
+    RepairFinished,
     /// The leadership transfers started by [`Event::Leave`] have finished or timed out. The driver
     /// may now stop the node.
     Left,
@@ -629,7 +629,7 @@ pub enum Note {
         why: DiskError,
     },
     /// There is not enough space to fetch a copy of a shard, so the local replica cannot catch up.
-    CopyRefused {
+    CopyRejected {
         /// The shard's group.
         group: GroupId,
         /// The space that is needed and the space that is available.
@@ -639,7 +639,7 @@ pub enum Note {
         is_reserved: bool,
     },
     /// The node deleted a lagging replica, because there was not enough space to keep it while
-    /// fetching an up-to-date copy. The replica does not vote until [`Note::Healed`].
+    /// fetching an up-to-date copy. The replica does not vote until [`Note::RepairFinished`].
     ReplicaDiscarded {
         /// The shard's group.
         group: GroupId,
@@ -666,10 +666,10 @@ pub enum Note {
     /// this node while a WAL operation is stalled.
     DiskStalled {
         /// The time for which the disk has been unresponsive.
-        silent_for: Duration,
+        unresponsive_for: Duration,
     },
     /// A stalled disk is responding again.
-    DiskAnswers {
+    DiskStallEnded {
         /// The duration of the stall.
         lasted: Duration,
     },
@@ -748,13 +748,13 @@ pub enum Reason {
 /// A step that the cluster takes automatically in response to member failures. This is unrelated to
 /// the repair of a damaged log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RepairStep {
+pub enum AutomaticStep {
     /// A member was declared dead.
     Dead {
         /// The member.
         node: NodeId,
         /// The time for which the member has been unresponsive.
-        silent_for: Duration,
+        unresponsive_for: Duration,
     },
     /// A member that was declared dead is responding again.
     Returned(NodeId),
@@ -779,13 +779,13 @@ pub enum RepairStep {
         /// The member.
         node: NodeId,
         /// The time for which the member has been unresponsive since it was declared dead.
-        silent_for: Duration,
+        unresponsive_for: Duration,
     },
     /// At least half of the members are unresponsive. The cluster takes no automatic steps until
     /// more of them respond.
     Paused {
         /// The number of unresponsive members.
-        silent: usize,
+        unresponsive: usize,
         /// The number of members that have started at least once.
         members: usize,
     },
@@ -816,7 +816,7 @@ pub enum Halt {
         index: Index,
     },
     /// This shard's checkpoints are missing, and its state cannot be rebuilt from the log.
-    LostReplica(GroupId),
+    MissingCheckpoints(GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     Version(Unsupported),
     /// This node's settings would block unauthenticated access, but clients are using the etcd API

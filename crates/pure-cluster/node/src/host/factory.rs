@@ -42,7 +42,7 @@ pub(crate) struct NewReplica {
     /// True if the node may have forgotten votes or acknowledgements because its disk is new.
     pub(crate) non_voting: bool,
     /// True if the replica starts under repair, which also makes it non-voting.
-    pub(crate) healing: bool,
+    pub(crate) repairing: bool,
     /// The vote retained from this and earlier replicas of the group on this node.
     pub(crate) retained: RetainedVote,
 }
@@ -55,13 +55,13 @@ impl Factory {
         now: Time,
     ) -> Result<Replica, OpenError> {
         let Self { owner, protocol, timing, retention, limits, .. } = *self;
-        let NewReplica { group, state, stable, first, non_voting, healing, retained } = new;
+        let NewReplica { group, state, stable, first, non_voting, repairing, retained } = new;
         let incarnation = retained.state.in_messages(owner.incarnation);
         let protocol = state.protocol.unwrap_or(protocol);
         let members = state.members.clone().unwrap_or_else(|| first.clone());
         let me = owner.node;
         let seed = prng.next();
-        let non_voting = non_voting || healing;
+        let non_voting = non_voting || repairing;
         let setup = Setup { me, members: members.clone(), timing, seed, retention, non_voting };
         let behind: alloc::vec::Vec<usize> =
             stable.entries.iter().map(|entry| entry.body.len()).collect();
@@ -69,11 +69,11 @@ impl Factory {
         protocol.set_incarnation(incarnation.0);
         let sender = Sender { incarnation, ..self.sender(group) };
         let process = prng.next();
-        let healing = healing.then(|| LogRepair::new(process, me, members));
+        let repairing = repairing.then(|| LogRepair::new(process, me, members));
         let disk = owner.incarnation;
         let log =
             ReplicatedLog::new(protocol, &setup, sender, retained, disk, limits.pending_bytes, now);
-        let mut replica = Replica::new(log, state, &setup, first, process, limits, healing);
+        let mut replica = Replica::new(log, state, &setup, first, process, limits, repairing);
         behind.into_iter().for_each(|bytes| replica.checkpoints.stored.on_entry(bytes));
         Ok(replica)
     }

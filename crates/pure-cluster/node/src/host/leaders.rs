@@ -191,7 +191,7 @@ impl<'a> Leaders<'a> {
 
     /// Returns the nodes to query about a group. If the leader has responded recently, only the
     /// leader is queried.
-    pub(super) fn informants(&self, now: Time, group: GroupId) -> Vec<NodeId> {
+    pub(super) fn query_targets(&self, now: Time, group: GroupId) -> Vec<NodeId> {
         let is_recent = |at| now.since(at) < self.remote.election_timeout / 2;
         match self.remote_lead(now, group) {
             RemoteLead::Led { source, at, report }

@@ -208,10 +208,10 @@ impl ReplicaHost {
     pub(crate) fn schedule_postponed_work(&mut self, now: Time) {
         let Self { budget, groups, .. } = self;
         budget.end_turn(now, groups.metadata());
-        let is_costly = |it: &Replica| budget.is_costly(it.log.sender.group);
-        budget.is_yielding = budget.has_costly_keyspace()
-            && groups.awake().any(|it| !is_costly(it) && it.has_requests_in_flight())
-            && !groups.awake().any(|it| is_costly(it) && it.has_long_backlog(now));
+        let is_expensive = |it: &Replica| budget.is_expensive(it.log.sender.group);
+        budget.is_yielding = budget.has_expensive_keyspace()
+            && groups.awake().any(|it| !is_expensive(it) && it.has_requests_in_flight())
+            && !groups.awake().any(|it| is_expensive(it) && it.has_long_backlog(now));
     }
 
     /// Quiesces the replicas that were scheduled to quiesce in this turn.
@@ -304,7 +304,7 @@ impl ReplicaHost {
             return Ok(());
         };
         let unapplied = || pending_changes_and_gaps(&replica.log, metadata.applied());
-        metadata.check_version(&self.own, replica.healing.is_none().then(unapplied))
+        metadata.check_version(&self.own, replica.repairing.is_none().then(unapplied))
     }
 
     /// Updates the cluster version and the rebuild reservation from the metadata. Halts the lane if
@@ -332,7 +332,7 @@ impl ReplicaHost {
 
     /// Returns true if a member has a working disk and enough space for another replica, as far as
     /// this node knows.
-    pub(crate) fn has_room(&self, node: NodeId) -> bool {
+    pub(crate) fn has_space(&self, node: NodeId) -> bool {
         let is_memory_full = if node == self.own.me {
             self.quotas.memory().is_full
         } else {
@@ -342,8 +342,8 @@ impl ReplicaHost {
     }
 
     /// Returns true unless this member is known to vote in every group in which it should. See
-    /// [`crate::event::KeyspaceStatus::lacks_vote`].
-    pub(crate) fn lacks_vote(&self) -> bool {
+    /// [`crate::event::KeyspaceStatus::is_missing_vote`].
+    pub(crate) fn is_missing_vote(&self) -> bool {
         base::mutant!(ReadyWithoutVote, self.ready_as.is_none(), false)
     }
 

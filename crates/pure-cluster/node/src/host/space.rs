@@ -60,8 +60,8 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
 /// Offers checkpoints to followers that are dropping entries for lack of space. Otherwise the
 /// leader would keep resending those entries for as long as they are in its log.
 fn offer_states_to_full_followers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let refusals = host.disk.space.refusals_of_peers();
-    for (peer, group) in Vec::from_iter(refusals.filter(|(_, group)| host.groups.leads(*group))) {
+    let rejections = host.disk.space.rejections_of_peers();
+    for (peer, group) in Vec::from_iter(rejections.filter(|(_, group)| host.groups.leads(*group))) {
         host.with_replica(now, out, group, |it, turn| it.offer_state_to_full(turn, peer));
     }
 }
@@ -118,7 +118,7 @@ pub(crate) fn missing_bytes(host: &ReplicaHost, now: Time) -> u64 {
 /// they vote.
 pub(super) fn members_without_space(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
     let mut members = Vec::new();
-    for (peer, group) in host.disk.space.refusals_of_peers() {
+    for (peer, group) in host.disk.space.rejections_of_peers() {
         if host.groups.holds(group)
             && host.groups.get(group).is_some_and(|it| it.log.members().votes(peer))
         {
@@ -143,7 +143,7 @@ pub(crate) fn pending_writes(groups: &Groups, disk: &Storage) -> PendingWrites {
             DataSize { small: stored.key_bytes(), large: stored.value_bytes() }.file_bytes(copies);
         pending.checkpoints += unsaved_file_bytes(replica);
         pending.largest_checkpoint = pending.largest_checkpoint.max(stored.last_bytes());
-        if stored.lacks_fallback() {
+        if stored.is_missing_fallback() {
             pending.fallbacks += stored.last_bytes();
         }
         pending.reserved += replica.checkpoints.reserved(replica.machine());

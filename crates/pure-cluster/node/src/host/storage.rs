@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Lsn, NodeId, Time};
 use core::time::Duration;
 use journal::wal::Wal;
-use placement::sizing::{CopySize, Headroom, LogRoom};
+use placement::sizing::{CopySize, Headroom, LogSpace};
 
 /// The disk state of a lane. It is independent of any particular replica.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Storage {
         // Records that are waiting for free space do not indicate a stalled disk.
         let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_full();
         if let Some(lasted) = self.stall.end_turn(now, waits) {
-            out.push(Action::Note(Note::DiskAnswers { lasted }));
+            out.push(Action::Note(Note::DiskStallEnded { lasted }));
         }
     }
 
@@ -99,8 +99,8 @@ impl Storage {
         let disk = if self.space.is_full() { 0 } else { account.spare().disk };
         Some(Headroom {
             spare: CopySize { disk, ..account.spare() },
-            log: LogRoom::of(self.wal.free_bytes(), self.wal.segment_bytes()),
-            refused: account.refused_groups(),
+            log: LogSpace::of(self.wal.free_bytes(), self.wal.segment_bytes()),
+            rejected: account.rejected_groups(),
         })
     }
 
@@ -112,11 +112,11 @@ impl Storage {
     }
 
     /// Returns true if a member has rejected a shard for lack of space.
-    pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
+    pub(crate) fn has_rejected_copy(&self, node: NodeId, group: GroupId) -> bool {
         if node == self.me {
-            return self.space.account.has_refused(group);
+            return self.space.account.has_rejected(group);
         }
-        self.space.headroom_of(node).is_some_and(|it| it.has_refused(group))
+        self.space.headroom_of(node).is_some_and(|it| it.has_rejected(group))
     }
 
     /// Returns true if a member's disk is known to be full.

@@ -35,7 +35,7 @@ pub(crate) use measure::Measurement;
 pub(crate) use outcome::{
     BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint, Unplanned,
 };
-pub(crate) use plan::{FillCost, MemberRoom, PlanScope, Planning};
+pub(crate) use plan::{FillCost, MemberSpace, PlanScope, Planning};
 pub(crate) use query::SnapshotQuery;
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 pub use values::read_values;
@@ -54,7 +54,7 @@ use journal::disk::{DiskDone, DiskError, DiskOp};
 use journal::keyring::DataKey;
 use journal::record::Owner;
 use journal::survey::Survey;
-use journal::{identity, lost};
+use journal::{identity, quarantine};
 
 /// A background job. See the [module documentation](crate::job) for how to run one.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ pub(crate) enum JobKind {
     /// Writes a marker file.
     Mark(Option<DiskOp>),
     /// Finishes a repair by deleting the quarantined log and the repair marker.
-    Healed(Option<VecDeque<DiskOp>>),
+    RepairFinished(Option<VecDeque<DiskOp>>),
     /// Frees the memory of an obsolete state.
     Drop(Option<Box<GroupMachine>>),
     /// Removes the checkpoints of removed groups.
@@ -139,7 +139,7 @@ impl Job {
 
     /// Returns true if this job saves or installs a checkpoint fetched from a peer.
     #[must_use]
-    pub const fn is_of_copy(&self) -> bool {
+    pub const fn is_checkpoint_fetch(&self) -> bool {
         matches!(self.kind, JobKind::Save(_) | JobKind::Install(_))
     }
 
@@ -165,10 +165,10 @@ impl Job {
             | JobKind::StoreKeys(op) => op.take(),
             JobKind::Survey(job) => job.next_op(),
             JobKind::Measure(job) => job.next(),
-            JobKind::Healed(None) => Some(DiskOp::LIST),
+            JobKind::RepairFinished(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
             JobKind::Discard(group, None) | JobKind::Erase(group, None) => Some(kept::list(*group)),
-            JobKind::Healed(Some(ops))
+            JobKind::RepairFinished(Some(ops))
             | JobKind::Clear(_, Some(ops))
             | JobKind::Erase(_, Some(ops))
             | JobKind::Discard(_, Some(ops)) => ops.pop_front(),
@@ -194,8 +194,8 @@ impl Job {
             (DiskDone::Listed(files), JobKind::ChunkSearch(job)) => job.on_listed(&files),
             (DiskDone::Listed(files), JobKind::Survey(job)) => job.on_listed(files),
             (DiskDone::Read(file), JobKind::Survey(job)) => job.on_read(&file),
-            (DiskDone::Listed(files), JobKind::Healed(ops)) => {
-                *ops = Some(lost::forget(&files).into())
+            (DiskDone::Listed(files), JobKind::RepairFinished(ops)) => {
+                *ops = Some(quarantine::forget(&files).into())
             }
             (DiskDone::Listed(files), JobKind::Clear(groups, ops)) => {
                 *ops = Some(kept::forget(&files, groups).into());
@@ -239,7 +239,7 @@ impl Job {
             JobKind::Install(job) => job.finish(),
             JobKind::RegainVote(_) => Outcome::VoteRegained,
             JobKind::Mark(_) => Outcome::Marked,
-            JobKind::Healed(_) => Outcome::Healed,
+            JobKind::RepairFinished(_) => Outcome::RepairFinished,
             JobKind::StoreKeys(_) => Outcome::KeysStored,
             JobKind::Survey(job) => Outcome::Surveyed(job.finish()),
             JobKind::Drop(_) => Outcome::Nothing,

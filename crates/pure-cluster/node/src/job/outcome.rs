@@ -43,7 +43,7 @@ pub(crate) enum Outcome {
     /// `None` for a value chunk.
     Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Option<Slot>, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.
-    MissingChunks { group: GroupId, lacking: Vec<Chunk> },
+    MissingChunks { group: GroupId, missing: Vec<Chunk> },
     /// A fetched chunk was processed. If `good` is false, it did not match its ID and was not
     /// written.
     Saved { group: GroupId, chunk: Chunk, good: bool },
@@ -60,7 +60,7 @@ pub(crate) enum Outcome {
     /// A marker file is durable.
     Marked,
     /// The quarantined log and the repair marker were deleted, which completes the repair.
-    Healed,
+    RepairFinished,
     /// The checkpoints of these removed groups were deleted.
     Cleared(BTreeSet<GroupId>),
     /// This group's fetched chunks were deleted.
@@ -153,7 +153,7 @@ pub(crate) enum InstallError {
 
 impl InstallError {
     /// Converts this error into a disk error, for a checkpoint that had just been verified.
-    pub(crate) fn of_disk(&self, group: GroupId) -> DiskError {
+    pub(crate) fn to_disk_error(&self, group: GroupId) -> DiskError {
         let why = match self {
             Self::Damaged(chunks) => {
                 format!("{} chunks became unreadable after they were verified", chunks.len())

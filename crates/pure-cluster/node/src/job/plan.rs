@@ -29,7 +29,7 @@ pub(crate) enum PlanScope {
         /// The existing shards.
         there: Vec<Placed>,
         replicas: usize,
-        room: MemberRoom,
+        capacity: MemberSpace,
     },
     /// The existing shards, grouped by replication factor.
     Existing(Vec<(usize, Vec<(GroupId, Placed)>)>),
@@ -38,7 +38,7 @@ pub(crate) enum PlanScope {
 /// The space that members have available for new shards, and the parameters for estimating how much
 /// those shards need.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberRoom {
+pub(crate) struct MemberSpace {
     /// The headroom of each member. Members that do not report their headroom are not checked.
     pub(crate) headrooms: BTreeMap<NodeId, Headroom>,
     pub(crate) cost: FillCost,
@@ -81,7 +81,7 @@ impl FillCost {
     }
 }
 
-impl MemberRoom {
+impl MemberSpace {
     /// Returns the members that may not have enough space for their share of these shards.
     fn shortfalls(&self, placed: &[Placed], check: SpaceCheck) -> Vec<Shortfall> {
         let mut shortfalls = Vec::new();
@@ -98,8 +98,8 @@ impl Planning {
     pub(super) fn finish(self) -> Outcome {
         let nodes = self.nodes;
         match self.wanted {
-            PlanScope::New { id, new, there, replicas, room } => {
-                let placed = place_within(nodes, &there, replicas, &new, &room);
+            PlanScope::New { id, new, there, replicas, capacity } => {
+                let placed = place_within(nodes, &there, replicas, &new, &capacity);
                 Outcome::Planned { id, new, placed }
             }
             PlanScope::Existing(all) => {
@@ -120,13 +120,13 @@ fn place_within(
     there: &[Placed],
     replicas: usize,
     new: &Unplanned,
-    room: &MemberRoom,
+    capacity: &MemberSpace,
 ) -> Result<Vec<Placed>, KeyspaceError> {
     let mut first_shortfall = None;
     loop {
         let placed =
             place(&nodes, there, replicas, new.keyspace.shards).map_err(KeyspaceError::Plan)?;
-        let shortfalls = room.shortfalls(&placed, new.check);
+        let shortfalls = capacity.shortfalls(&placed, new.check);
         let Some(worst) = shortfalls.into_iter().min_by_key(|it| it.spare) else {
             return Ok(placed);
         };
@@ -137,7 +137,7 @@ fn place_within(
             node.stays &= node.id != worst.node;
         }
         if nodes.iter().filter(|it| it.stays).count() < replicas {
-            return Err(KeyspaceError::NoRoom(reported));
+            return Err(KeyspaceError::NoSpace(reported));
         }
     }
 }

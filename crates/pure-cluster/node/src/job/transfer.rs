@@ -74,7 +74,7 @@ impl ChunkSearch {
     pub(super) fn finish(self) -> Outcome {
         Outcome::MissingChunks {
             group: self.files.group,
-            lacking: [self.wanted_values, self.wanted].concat(),
+            missing: [self.wanted_values, self.wanted].concat(),
         }
     }
 }

@@ -17,7 +17,7 @@ use model::Unavailable;
 
 /// The error returned to clients. It indicates that the request had no effect, so clients retry on
 /// another member.
-pub(super) const REFUSAL: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
+pub(super) const REJECTION: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
 impl Lane {
     /// Returns true if this node has diverged, or is fenced until the cluster accepts its new
@@ -36,13 +36,13 @@ impl Lane {
             let waiting = self.host.requests.of(group).into_iter().collect();
             self.expire(now, group, &waiting, out);
         }
-        self.watches.fail(|_| true, NO_TERM, REFUSAL, out);
+        self.watches.fail(|_| true, NO_TERM, REJECTION, out);
         self.clients.stop(out);
     }
 }
 
 /// Rejects the event if it opens a watch or a client connection.
-pub(super) fn refuse_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) {
+pub(super) fn reject_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) {
     if let Event::Watch { key, .. } = event {
         out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(why) });
     }
@@ -54,7 +54,7 @@ pub(super) fn refuse_opening(event: &Event, why: RequestError, out: &mut Vec<Act
 /// Returns true if an isolated node must ignore this event. New watches and connections are
 /// rejected with an error.
 pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
-    refuse_opening(event, REFUSAL, out);
+    reject_opening(event, REJECTION, out);
     matches!(
         event,
         Event::Client { .. } | Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. }

@@ -74,8 +74,8 @@ impl Lane {
                 control.replacements.on_heartbeat(now, from, incarnation);
                 let registered = host.metadata().and_then(|it| it.members().incarnation(from));
                 match registered.is_some_and(|it| it != incarnation) {
-                    true => host.net.links.emptied.insert(from),
-                    false => host.net.links.emptied.remove(&from),
+                    true => host.net.links.wiped.insert(from),
+                    false => host.net.links.wiped.remove(&from),
                 };
                 let is_new = !host.net.links.hears(now, from);
                 detector.on_heartbeat(host, now, from, node, groups, out);
@@ -86,7 +86,7 @@ impl Lane {
                 }
             }
             PeerMessage::Progress(progress) => {
-                if !host.net.links.emptied.contains(&from) {
+                if !host.net.links.wiped.contains(&from) {
                     host.net.links.progress.insert(from, progress);
                 }
             }
@@ -153,14 +153,16 @@ impl Lane {
             PeerMessage::LivenessResponse { nodes } => {
                 host.net.links.on_heard_by_other(now, &nodes)
             }
-            PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
-            PeerMessage::IncarnationResponse { asked, known } => {
-                control.repair.on_you_are(host, now, from, asked, known, out)
+            PeerMessage::IncarnationQuery => {
+                control.repair.on_incarnation_query(host, from, incarnation)
+            }
+            PeerMessage::IncarnationResponse { requested, known } => {
+                control.repair.on_incarnation_response(host, now, from, requested, known, out)
             }
             PeerMessage::ReplacementRequest => {
                 control.replacements.on_request(host, now, from, incarnation, out)
             }
-            PeerMessage::ReplacementRefused(obstacle) => control.repair.on_refused(obstacle, out),
+            PeerMessage::ReplacementRejected(obstacle) => control.repair.on_rejected(obstacle, out),
             PeerMessage::Successor { node, members } => {
                 control.repair.on_successor(host, node, members)
             }

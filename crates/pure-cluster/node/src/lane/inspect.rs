@@ -132,7 +132,7 @@ impl Lane {
     }
 
     /// Returns the shards that have a replica on this node, excluding `default`.
-    pub fn shards_here(&self) -> impl Iterator<Item = GroupId> {
+    pub fn local_shards(&self) -> impl Iterator<Item = GroupId> {
         self.host.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
 
@@ -166,7 +166,7 @@ impl Lane {
     pub fn link(&self, now: Time, peer: NodeId) -> LinkStatus {
         let links = &self.host.net.links;
         let is_heard = links.reaches(now, peer);
-        let is_open = links.is_up(peer) == Some(true) && !links.is_silent(now, peer);
+        let is_open = links.is_up(peer) == Some(true) && !links.is_unresponsive(now, peer);
         LinkStatus {
             is_heard,
             is_linked: is_heard || is_open,
@@ -199,7 +199,7 @@ impl Lane {
                 || metadata.members().is_departing(node)
                 || metadata.keyspaces().has_holder(node)
         };
-        metadata.members().all_gone().filter(|node| !is_needed(*node)).collect()
+        metadata.members().all_removed().filter(|node| !is_needed(*node)).collect()
     }
 
     /// Returns the number of peers to which this node sends heartbeats.
@@ -281,7 +281,7 @@ impl Lane {
     /// Returns true if this node is under repair. See [Repairing a damaged
     /// log](crate#repairing-a-damaged-log).
     #[must_use]
-    pub fn is_healing(&self) -> bool {
+    pub fn is_under_repair(&self) -> bool {
         self.control.repair.damage().is_some()
     }
 

@@ -52,7 +52,7 @@ use crate::host::status::StatusTracker;
 use crate::job::{JobDone, Outcome};
 use crate::pipeline::authorizer::{Authorizer, confirm_rights, users_are_trusted};
 use crate::pipeline::connection::{Clients, Context};
-use crate::pipeline::costly_reads::CostlyReads;
+use crate::pipeline::expensive_reads::ExpensiveReads;
 use crate::pipeline::protection::start::AccessCheck;
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
@@ -105,7 +105,7 @@ pub struct Lane {
     router: Router,
     revocations: Revocations,
     subrequests: Subrequests,
-    costly_reads: CostlyReads,
+    expensive_reads: ExpensiveReads,
     watches: WatchTable,
     statuses: StatusTracker,
     defragmentation: Defragmentation,
@@ -146,7 +146,7 @@ impl Lane {
             router: Router::new(host.net.round_trips.own_process()),
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
-            costly_reads: CostlyReads::default(),
+            expensive_reads: ExpensiveReads::default(),
             watches: WatchTable::default(),
             statuses: StatusTracker::default(),
             defragmentation: Defragmentation::default(),
@@ -231,13 +231,13 @@ impl Lane {
                     router.remote.on_link_down(host, now, peer);
                 }
             }
-            Event::Lost { peer, class } => {
+            Event::FramesLost { peer, class } => {
                 self.detector.on_lost(host, now, peer, class, out);
                 if class == Class::Bulk {
                     router.remote.resend(&mut host.net, peer);
                 }
             }
-            Event::Greeted { peer } => self.detector.redial.on_greeted(now, peer),
+            Event::SpareConnected { peer } => self.detector.redial.on_greeted(now, peer),
             Event::Capacity { peer, class, free } => on_capacity(host, now, peer, class, free, out),
             Event::Watch { key, open } => self.on_watch(now, key, open, out),
             Event::Progress { all } => watches.progress(host, now, all),
@@ -271,8 +271,8 @@ impl Lane {
         let Self { host, control, .. } = self;
         match done.0 {
             Ok(Outcome::Queried(read)) => {
-                self.costly_reads.on_done(&mut host.requests, *read, out);
-                self.start_costly_reads(out);
+                self.expensive_reads.on_done(&mut host.requests, *read, out);
+                self.start_expensive_reads(out);
             }
             Ok(outcome) => self.scheduler.on_done(host, control, now, outcome, out),
             Err(error) => host.halt = Some(Halt::Disk(error)),
@@ -396,7 +396,7 @@ impl Lane {
         }
         self.clients.begin_turn_end();
         values::resume(&mut self.host, &mut self.router.remote, now, out);
-        values::ask_peers(&mut self.host, now, out);
+        values::query_peers(&mut self.host, now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
@@ -429,7 +429,8 @@ impl Lane {
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }
-        let is_intact = self.may_vote() && !self.is_healing() && !self.host.start_status.is_fenced;
+        let is_intact =
+            self.may_vote() && !self.is_under_repair() && !self.host.start_status.is_fenced;
         self.readiness.update(&mut self.host, now, is_intact);
         if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
@@ -446,7 +447,7 @@ impl Lane {
             true => replica.log.leader().is_some(),
             false => is_standby && self.default_leader.is_some(),
         };
-        !host.lacks_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
+        !host.is_missing_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {
@@ -475,5 +476,5 @@ fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
     if let Event::Request { id, .. } | Event::LoadValues { id, .. } = *event {
         out.push(Action::Respond { id, served: None, response: Response::Error(STOPPED) });
     }
-    diverged::refuse_opening(event, STOPPED, out);
+    diverged::reject_opening(event, STOPPED, out);
 }

@@ -38,7 +38,7 @@ impl Lane {
         out: &mut Vec<Action>,
     ) {
         if self.is_isolated() && !diverged::serves(&request) {
-            return self.host.requests.reject(id, diverged::REFUSAL);
+            return self.host.requests.reject(id, diverged::REJECTION);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
         if let Body::Write(command) = &mut request.body {
@@ -125,12 +125,12 @@ impl Lane {
             Body::ChangeUsers(change) => {
                 host.requests.admit(now, id, request, group, size_of::<Response>())?;
                 let fence_before = host.groups.users().map_or(0, |it| it.fence());
-                let asked = ChangeOfUsers {
+                let requested = ChangeOfUsers {
                     client: id,
                     is_revocation: change.is_revocation(),
                     fence_before,
                 };
-                let write = subrequests.register(Continuation::UsersChanged(asked));
+                let write = subrequests.register(Continuation::UsersChanged(requested));
                 if let Err(why) =
                     execute::write_metadata(host, now, write, request, &Change::Users(change), out)
                 {
@@ -151,10 +151,10 @@ impl Lane {
         self.watches.count(&mut status.queues);
         status.queues.watches += self.clients.watches();
         let stored = groups.iter().map(|(_, it)| it.machine().large_values().bytes);
-        let stuck = groups.iter().filter(|(_, it)| it.lacks_value(&disk.values));
+        let stuck = groups.iter().filter(|(_, it)| it.is_missing_value(&disk.values));
         status.queues.values = disk.values.counts(stored.sum(), stuck.count());
         status.queues.backlog_bytes = groups.backlog_bytes();
-        status.queues.costly_reads = self.costly_reads.count();
+        status.queues.expensive_reads = self.expensive_reads.count();
         status.queues.part_bytes = self.router.remote.part_bytes();
         Ok(Some(Response::Status(Box::new(status))))
     }
@@ -176,8 +176,8 @@ impl Lane {
         let write = subrequests.register(Continuation::MembersChanged(id));
         match control.change_members(host, now, write, request, change, out) {
             Ok(None) => {}
-            Ok(Some(refusal)) => {
-                host.requests.respond(write, host.groups.served_locally(group), refusal)
+            Ok(Some(rejection)) => {
+                host.requests.respond(write, host.groups.served_locally(group), rejection)
             }
             Err(why) => host.requests.reject(write, why),
         }
@@ -236,9 +236,9 @@ impl Lane {
         while let Some(queued) = self.host.requests.next_response() {
             let Some(queued) = values::complete(&mut self.host, now, queued) else { continue };
             let Some(QueuedResponse { id, served, response }) =
-                self.costly_reads.admit(&mut self.host, now, queued)
+                self.expensive_reads.admit(&mut self.host, now, queued)
             else {
-                self.start_costly_reads(out);
+                self.start_expensive_reads(out);
                 continue;
             };
             if !Subrequests::is_subrequest(id) {
@@ -251,12 +251,12 @@ impl Lane {
     }
 
     /// Starts jobs for queued expensive reads, as far as capacity allows.
-    pub(super) fn start_costly_reads(&mut self, out: &mut Vec<Action>) {
-        while let Some(read) = self.costly_reads.start(&mut self.host) {
+    pub(super) fn start_expensive_reads(&mut self, out: &mut Vec<Action>) {
+        while let Some(read) = self.expensive_reads.start(&mut self.host) {
             let mut job = SnapshotQuery { read: Box::new(read), encoded_bytes_max: None };
             match self.subrequests.continuation(job.read.id) {
                 Some(Continuation::Peer { .. }) => {
-                    job.encoded_bytes_max = Some(self.router.remote.room_for_read());
+                    job.encoded_bytes_max = Some(self.router.remote.space_for_read());
                 }
                 Some(Continuation::Client(id)) => self.clients.pause_events(*id),
                 _ => {}

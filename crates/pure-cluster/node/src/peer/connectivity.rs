@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `hears` | a heartbeat arrived within the last `heartbeat_ttl` |
 //! | `reaches` | `hears` is true and the connections have not closed |
-//! | `is_silent` | the peer has been monitored for `heartbeat_ttl` without a heartbeat |
+//! | `is_unresponsive` | the peer has been monitored for `heartbeat_ttl` without a heartbeat |
 //!
 //! All three are false for a peer that exchanges no heartbeats with this node, so `!reaches` alone
 //! does not mean that a peer is down.
@@ -54,7 +54,7 @@ pub(crate) struct Connectivity {
     pub(crate) lagging: BTreeSet<NodeId>,
     /// Members whose last heartbeat came from a different disk than the one registered in the
     /// metadata. They cannot vote until they are replaced.
-    pub(crate) emptied: BTreeSet<NodeId>,
+    pub(crate) wiped: BTreeSet<NodeId>,
     /// The progress that each peer last reported from its registered disk.
     pub(crate) progress: BTreeMap<NodeId, Progress>,
 }
@@ -193,7 +193,7 @@ impl Connectivity {
 
     /// Returns true if the peer's heartbeats are overdue. A newly monitored peer gets a full
     /// heartbeat TTL to respond.
-    pub(crate) fn is_silent(&self, now: Time, peer: NodeId) -> bool {
+    pub(crate) fn is_unresponsive(&self, now: Time, peer: NodeId) -> bool {
         self.silence(now, peer) >= self.heartbeat_ttl
     }
 

@@ -17,7 +17,7 @@ use base::{Ballot, NodeId};
 const WINDOW_MAX: usize = 8192;
 /// The maximum number of cached responses. A sender needs its response again if the connection was
 /// replaced before the original arrived.
-const ANSWERS_MAX: usize = 4096;
+const RESPONSES_MAX: usize = 4096;
 /// The maximum number of sender processes tracked.
 const SENDERS_MAX: usize = 256;
 
@@ -28,7 +28,7 @@ pub(crate) struct Duplicates {
     /// real ballot.
     ballot: Ballot,
     taken: ReceivedCalls,
-    answers: VecDeque<(NodeId, CallId, PeerMessage)>,
+    responses: VecDeque<(NodeId, CallId, PeerMessage)>,
 }
 
 /// The call numbers received from each sender process.
@@ -39,11 +39,11 @@ pub(crate) struct ReceivedCalls(BTreeMap<(NodeId, u64), CallWindow>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
     /// This is the first delivery. Later deliveries will be rejected.
-    Never,
+    First,
     /// The command is a duplicate, or it is too old to tell.
-    Before,
+    Duplicate,
     /// The command targets a ballot that the filter does not cover.
-    Perhaps,
+    Unknown,
 }
 
 /// A sliding window over one sender's call numbers. Every number up to `floor`, and every number in
@@ -66,32 +66,32 @@ impl Duplicates {
         if self.ballot != ballot {
             self.ballot = ballot;
             self.taken = ReceivedCalls::default();
-            self.answers = VecDeque::new();
+            self.responses = VecDeque::new();
         }
     }
 
     /// Caches the response to a first delivery.
-    pub(crate) fn note(&mut self, from: NodeId, call_id: CallId, answer: &PeerMessage) {
-        if self.answers.len() >= ANSWERS_MAX {
-            self.answers.pop_front();
+    pub(crate) fn note(&mut self, from: NodeId, call_id: CallId, response: &PeerMessage) {
+        if self.responses.len() >= RESPONSES_MAX {
+            self.responses.pop_front();
         }
-        self.answers.push_back((from, call_id, answer.clone()));
+        self.responses.push_back((from, call_id, response.clone()));
     }
 
-    /// Returns the cached response for a duplicate, or `PerhapsProposed` if the response was
+    /// Returns the cached response for a duplicate, or `MaybeProposed` if the response was
     /// evicted.
-    pub(crate) fn answer(&self, from: NodeId, call_id: CallId) -> PeerMessage {
-        let mut answers = self.answers.iter().rev();
-        let found = answers.find(|(node, name, _)| (*node, *name) == (from, call_id));
-        found.map_or(PeerMessage::PerhapsProposed { call_id }, |(.., answer)| answer.clone())
+    pub(crate) fn respond(&self, from: NodeId, call_id: CallId) -> PeerMessage {
+        let mut responses = self.responses.iter().rev();
+        let found = responses.find(|(node, name, _)| (*node, *name) == (from, call_id));
+        found.map_or(PeerMessage::MaybeProposed { call_id }, |(.., response)| response.clone())
     }
 
-    /// Records a delivery. Returns [`Delivery::Never`] at most once per command.
+    /// Records a delivery. Returns [`Delivery::First`] at most once per command.
     pub(crate) fn take(&mut self, ballot: Ballot, from: NodeId, call_id: CallId) -> Delivery {
         if self.ballot != ballot {
-            return Delivery::Perhaps;
+            return Delivery::Unknown;
         }
-        if self.taken.take(from, call_id) { Delivery::Never } else { Delivery::Before }
+        if self.taken.take(from, call_id) { Delivery::First } else { Delivery::Duplicate }
     }
 }
 
@@ -141,13 +141,13 @@ mod tests {
         let ballot = Ballot::new(1, NodeId(1));
         duplicates.lead(ballot);
         for number in [2, 1, 5, 3, 4] {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Never);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::First);
         }
         for number in 1..=5 {
-            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Before);
+            assert_eq!(duplicates.take(ballot, FROM, call_id(number)), Delivery::Duplicate);
         }
         let other_process = CallId { process: 10, number: 1 };
-        assert_eq!(duplicates.take(ballot, FROM, other_process), Delivery::Never);
+        assert_eq!(duplicates.take(ballot, FROM, other_process), Delivery::First);
     }
 
     #[test]
@@ -156,20 +156,20 @@ mod tests {
         let old = Ballot::new(1, NodeId(1));
         assert_eq!(
             duplicates.take(old, FROM, call_id(1)),
-            Delivery::Perhaps,
+            Delivery::Unknown,
             "the ballot belongs to an earlier process"
         );
         duplicates.lead(old);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::First);
         let new = Ballot::new(3, NodeId(1));
         duplicates.lead(new);
         assert_eq!(
             duplicates.take(old, FROM, call_id(1)),
-            Delivery::Perhaps,
+            Delivery::Unknown,
             "the old ballot is no longer tracked"
         );
-        assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Perhaps);
-        assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::Never);
+        assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Unknown);
+        assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::First);
     }
 
     #[test]
@@ -179,9 +179,9 @@ mod tests {
         duplicates.lead(ballot);
         for number in 0..=WINDOW_MAX as u64 {
             let even = duplicates.take(ballot, FROM, call_id(2 * number + 2));
-            assert_eq!(even, Delivery::Never);
+            assert_eq!(even, Delivery::First);
         }
         let below = duplicates.take(ballot, FROM, call_id(1));
-        assert_eq!(below, Delivery::Before, "a call below the window may have been accepted");
+        assert_eq!(below, Delivery::Duplicate, "a call below the window may have been accepted");
     }
 }

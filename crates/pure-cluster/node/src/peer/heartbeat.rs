@@ -85,8 +85,8 @@ impl Codec for NodeHeartbeat {
         let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
         let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
         let history = flag(memory.history_max.is_some(), LIMITS_HISTORY);
-        let room = flag(memory.is_full, OUT_OF_MEMORY) | history;
-        out.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | room | lead);
+        let capacity = flag(memory.is_full, OUT_OF_MEMORY) | history;
+        out.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | capacity | lead);
         if let Some(lead) = leads_default {
             out.put_varint(lead.term);
         }

@@ -55,7 +55,7 @@ impl From<Incarnation> for IncarnationTag {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HelloError {
     /// The bytes are not a Trimaran handshake.
-    NotOurs,
+    BadMagic,
     /// The two sides have no protocol version in common.
     Version {
         /// The oldest version that the peer supports.
@@ -78,7 +78,7 @@ pub enum HelloError {
 impl fmt::Display for HelloError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotOurs => write!(f, "the peer does not speak the Trimaran peer protocol"),
+            Self::BadMagic => write!(f, "the peer does not speak the Trimaran peer protocol"),
             Self::Version { oldest, newest } => {
                 write!(
                     f,
@@ -125,15 +125,15 @@ impl Hello {
 
     /// Decodes a handshake, which must be exactly [`Hello::BYTES`] long.
     pub fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        let (body, crc) = bytes.split_last_chunk::<4>().ok_or(HelloError::NotOurs)?;
+        let (body, crc) = bytes.split_last_chunk::<4>().ok_or(HelloError::BadMagic)?;
         if bytes.len() != Self::BYTES || !body.starts_with(&MAGIC) {
-            return Err(HelloError::NotOurs);
+            return Err(HelloError::BadMagic);
         }
         if base::checksum::crc32c(body) != u32::from_le_bytes(*crc) {
             return Err(HelloError::Damaged);
         }
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
-        Self::fields(&mut reader).map_err(|_| HelloError::NotOurs)?
+        Self::fields(&mut reader).map_err(|_| HelloError::BadMagic)?
     }
 
     fn fields(reader: &mut Reader) -> Result<Result<Self, HelloError>, CodecError> {

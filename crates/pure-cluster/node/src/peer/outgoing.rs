@@ -82,7 +82,7 @@ impl Outgoing {
         let class = match &message {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
             PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
-            PeerMessage::PerhapsProposed { .. } => Class::Urgent,
+            PeerMessage::MaybeProposed { .. } => Class::Urgent,
             PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => Class::Urgent,
             PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {
                 Class::Urgent
@@ -101,7 +101,7 @@ impl Outgoing {
             | PeerMessage::Headroom(_)
             | PeerMessage::Progress(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
-            | PeerMessage::PositionAnswer(_)
+            | PeerMessage::PositionResponse(_)
             | PeerMessage::Acknowledged(_)
             | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
@@ -109,7 +109,7 @@ impl Outgoing {
             PeerMessage::MemberAddress { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::ReplacementRequest
-            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::ReplacementRejected(_)
             | PeerMessage::Successor { .. }
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,
             PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,

@@ -25,18 +25,18 @@ use core::time::Duration;
 /// The number of heartbeat intervals to wait after the standby handshake. This gives working
 /// connections time to deliver a heartbeat, and gives the peer time to replace its own connections
 /// if only those were dead.
-const TICKS_AFTER_GREETING: u32 = 4;
+const TICKS_AFTER_HANDSHAKE: u32 = 4;
 
 /// How long new connections have to deliver their first response, in multiples of `heartbeat_ttl`.
-const PATIENCE_MIN: u32 = 2;
+const TIMEOUT_MIN: u32 = 2;
 /// The maximum backoff, in multiples of `heartbeat_ttl`. The backoff doubles after each replacement
 /// that does not restore heartbeats.
-const PATIENCE_MAX: u32 = 32;
+const TIMEOUT_MAX: u32 = 32;
 
 /// The burst size of the redial rate limit. After a burst, one more peer is dialled every second
 /// tick. When a large cluster is overloaded, all heartbeats are late, and redialling every peer
 /// would only add to the load.
-const DIALS_AT_ONCE: u32 = 8;
+const DIAL_BURST: u32 = 8;
 const TICKS_PER_DIAL: u32 = 2;
 
 /// The redial state of all peers.
@@ -57,7 +57,7 @@ struct RedialState {
     /// When the connections were last opened or replaced.
     since: Time,
     /// The current backoff, in multiples of `heartbeat_ttl`.
-    patience: u32,
+    timeout: u32,
     stage: RedialStage,
 }
 
@@ -67,12 +67,12 @@ enum RedialStage {
     Open,
     Dialling,
     /// A standby connection completed its handshake at this time.
-    Greeted(Time),
+    SpareConnected(Time),
 }
 
 impl RedialState {
     const fn new(now: Time) -> Self {
-        Self { hears: true, since: now, patience: PATIENCE_MIN, stage: RedialStage::Open }
+        Self { hears: true, since: now, timeout: TIMEOUT_MIN, stage: RedialStage::Open }
     }
 
     /// Advances the state machine and returns the resulting connection command, if any.
@@ -84,19 +84,21 @@ impl RedialState {
         heartbeat_ttl: Duration,
     ) -> Option<Connections> {
         if heard && self.hears {
-            self.patience = PATIENCE_MIN;
+            self.timeout = TIMEOUT_MIN;
             let before = core::mem::replace(&mut self.stage, RedialStage::Open);
             return (before != RedialStage::Open).then_some(Connections::Keep);
         }
         match self.stage {
-            RedialStage::Open if now.since(self.since) >= heartbeat_ttl * self.patience => {
+            RedialStage::Open if now.since(self.since) >= heartbeat_ttl * self.timeout => {
                 self.stage = RedialStage::Dialling;
-                Some(Connections::DialBeside)
+                Some(Connections::DialSpare)
             }
-            RedialStage::Greeted(at) if now.since(at) >= heartbeat * TICKS_AFTER_GREETING => {
+            RedialStage::SpareConnected(at)
+                if now.since(at) >= heartbeat * TICKS_AFTER_HANDSHAKE =>
+            {
                 self.stage = RedialStage::Open;
                 self.since = now;
-                self.patience = PATIENCE_MAX.min(self.patience * 2);
+                self.timeout = TIMEOUT_MAX.min(self.timeout * 2);
                 Some(Connections::Replace)
             }
             _ => None,
@@ -110,7 +112,7 @@ impl Redial {
             heartbeat,
             heartbeat_ttl,
             peers: BTreeMap::new(),
-            credit: DIALS_AT_ONCE * TICKS_PER_DIAL,
+            credit: DIAL_BURST * TICKS_PER_DIAL,
         }
     }
 
@@ -132,7 +134,7 @@ impl Redial {
         if let Some(peer) = self.peers.get_mut(&peer)
             && peer.stage == RedialStage::Dialling
         {
-            peer.stage = RedialStage::Greeted(now);
+            peer.stage = RedialStage::SpareConnected(now);
         }
     }
 
@@ -144,7 +146,7 @@ impl Redial {
         peers: impl Iterator<Item = (NodeId, bool)>,
     ) -> Vec<(NodeId, Connections)> {
         let Self { heartbeat, heartbeat_ttl, peers: known, credit } = self;
-        *credit = (*credit + 1).min(DIALS_AT_ONCE * TICKS_PER_DIAL);
+        *credit = (*credit + 1).min(DIAL_BURST * TICKS_PER_DIAL);
         let mut wanted = Vec::new();
         let mut there = Vec::with_capacity(known.len());
         for (id, heard) in peers {
@@ -154,7 +156,7 @@ impl Redial {
                 continue;
             }
             let connections = peer.tick(now, heard, *heartbeat, *heartbeat_ttl);
-            if connections == Some(Connections::DialBeside) {
+            if connections == Some(Connections::DialSpare) {
                 *credit -= TICKS_PER_DIAL;
             }
             wanted.extend(connections.map(|connections| (id, connections)));
@@ -176,7 +178,7 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
     const HEARTBEAT: Duration = Duration::from_millis(100);
-    const LATELY: Duration = Duration::from_millis(500);
+    const HEARTBEAT_TTL: Duration = Duration::from_millis(500);
 
     /// Drives a `Redial` with a simulated clock.
     struct Ticks {
@@ -187,9 +189,9 @@ mod tests {
     impl Ticks {
         /// Starts with connections that have been open for a long time.
         fn new() -> Self {
-            let mut redial = Redial::new(HEARTBEAT, LATELY);
+            let mut redial = Redial::new(HEARTBEAT, HEARTBEAT_TTL);
             redial.on_opened(Time::ZERO, PEER);
-            Self { redial, now: Time::ZERO + LATELY * PATIENCE_MAX }
+            Self { redial, now: Time::ZERO + HEARTBEAT_TTL * TIMEOUT_MAX }
         }
 
         fn tick(&mut self, heard: bool) -> Option<Connections> {
@@ -209,17 +211,19 @@ mod tests {
     fn a_silent_peer_is_redialled_and_its_connection_replaced_after_the_handshake() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(true), None);
-        assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
+        assert_eq!(ticks.tick(false), Some(Connections::DialSpare));
         assert_eq!(ticks.next(), None, "a replacement requires a completed handshake");
         ticks.redial.on_greeted(ticks.now, PEER);
-        assert_eq!(ticks.next(), Some((TICKS_AFTER_GREETING, Connections::Replace)));
+        assert_eq!(ticks.next(), Some((TICKS_AFTER_HANDSHAKE, Connections::Replace)));
     }
 
     #[test]
     fn many_silent_peers_are_dialled_a_few_at_a_time() {
-        let mut redial = Redial::new(HEARTBEAT, LATELY);
+        let mut redial = Redial::new(HEARTBEAT, HEARTBEAT_TTL);
         let mut tick = |count| {
-            redial.tick(Time::ZERO + LATELY * count, (1..=40).map(|id| (NodeId(id), false))).len()
+            redial
+                .tick(Time::ZERO + HEARTBEAT_TTL * count, (1..=40).map(|id| (NodeId(id), false)))
+                .len()
         };
         assert_eq!([0, 2, 3, 4].map(&mut tick), [0, 8, 0, 1]);
         assert_eq!((5..100).map(tick).sum::<usize>(), 31);
@@ -228,7 +232,7 @@ mod tests {
     #[test]
     fn the_old_connection_is_kept_if_heartbeats_resume_during_a_redial() {
         let mut ticks = Ticks::new();
-        assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
+        assert_eq!(ticks.tick(false), Some(Connections::DialSpare));
         ticks.redial.on_greeted(ticks.now, PEER);
         assert_eq!(ticks.tick(false), None);
         assert_eq!(ticks.tick(true), Some(Connections::Keep));
@@ -239,7 +243,7 @@ mod tests {
     fn a_peer_that_reports_receiving_nothing_is_redialled() {
         let mut ticks = Ticks::new();
         ticks.redial.on_heartbeat(ticks.now, PEER, false);
-        assert_eq!(ticks.tick(true), Some(Connections::DialBeside));
+        assert_eq!(ticks.tick(true), Some(Connections::DialSpare));
         ticks.redial.on_heartbeat(ticks.now, PEER, true);
         assert_eq!(ticks.tick(true), Some(Connections::Keep));
     }
@@ -250,7 +254,7 @@ mod tests {
         let mut pauses = Vec::new();
         for _ in 0..8 {
             let (pause, wanted) = ticks.next().unwrap();
-            assert_eq!(wanted, Connections::DialBeside);
+            assert_eq!(wanted, Connections::DialSpare);
             pauses.push(pause);
             ticks.redial.on_greeted(ticks.now, PEER);
             assert_eq!(ticks.next().map(|(_, wanted)| wanted), Some(Connections::Replace));
@@ -261,7 +265,7 @@ mod tests {
         ticks.redial.on_opened(ticks.now, PEER);
         assert_eq!(
             ticks.next(),
-            Some((10, Connections::DialBeside)),
+            Some((10, Connections::DialSpare)),
             "a heartbeat resets the backoff"
         );
     }
@@ -269,7 +273,7 @@ mod tests {
     #[test]
     fn a_redial_is_cancelled_when_the_regular_connection_reopens() {
         let mut ticks = Ticks::new();
-        assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
+        assert_eq!(ticks.tick(false), Some(Connections::DialSpare));
         assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::Keep));
         assert_eq!(ticks.redial.on_opened(ticks.now, PEER), None);
     }

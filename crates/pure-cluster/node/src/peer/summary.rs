@@ -57,7 +57,7 @@ pub enum What {
     /// A node heartbeat.
     Heartbeat,
     /// A log position query from a node that is repairing its log, or the response to that query.
-    Healing,
+    Repairing,
     /// A membership message, such as an address announcement or a removal notice.
     Membership,
     /// A forwarded client request or its response.
@@ -114,7 +114,7 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::ProtocolMessage(message) => What::ProtocolMessage(message),
         PeerMessage::Forward { body, .. } => What::Forward { bytes: body.len() },
         PeerMessage::Forwarded { place: (index, _), .. } => What::Forwarded(Some(index)),
-        PeerMessage::PerhapsProposed { .. } => What::Forwarded(None),
+        PeerMessage::MaybeProposed { .. } => What::Forwarded(None),
         PeerMessage::NotProposed { .. } => What::NotProposed,
         PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => What::Lease,
         PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {
@@ -141,11 +141,11 @@ fn what(message: PeerMessage) -> What {
         | PeerMessage::RolledBack { .. }
         | PeerMessage::Timeline(_)
         | PeerMessage::Lost { .. } => What::Heartbeat,
-        PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,
+        PeerMessage::PositionQuery { .. } | PeerMessage::PositionResponse(_) => What::Repairing,
         PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }
         | PeerMessage::ReplacementRequest
-        | PeerMessage::ReplacementRefused(_)
+        | PeerMessage::ReplacementRejected(_)
         | PeerMessage::Successor { .. }
         | PeerMessage::RemovalNotice { .. } => What::Membership,
         PeerMessage::ResponsePartRequest { .. } => What::RemoteRequest { bytes: 0 },

@@ -399,7 +399,7 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
                 _ => {}
             }
         }
-        replica.healing.is_none() && registered == Some(host.own.owner.incarnation)
+        replica.repairing.is_none() && registered == Some(host.own.owner.incarnation)
     };
     let knows = replica.reads.pending.confirmed().is_some() || is_intact();
     mutant!(NoUsersAssumed, mutant!(UnconfirmedPermissionsUsed, knows, true), true)

@@ -40,11 +40,11 @@ use metadata::state::Metadata;
 use metadata::state::change::Change;
 use metadata::users::Caller;
 use model::contract::Command as _;
-use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
+use model::machine::entry::{encode_fence, encode_rebuild, encode_rejection};
 use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 
 /// The result of starting a request: `Ok(Some(_))` if it completed immediately, or `Ok(None)` if it
 /// was admitted and will complete later.
@@ -100,7 +100,7 @@ impl Execution<'_> {
                 let held_bytes = body.len() + command.copied_bytes();
                 let written_bytes = body.len() as u64;
                 let started = host.with_replica(now, self.out, group, |replica, turn| {
-                    if !replica.log.has_space_for(turn, &body, command.needed_room()) {
+                    if !replica.log.has_space_for(turn, &body, command.needed_space()) {
                         return Err(Unavailable::NoSpace.into());
                     }
                     turn.requests.admit(now, id, request, group, held_bytes)?;
@@ -123,11 +123,11 @@ impl Execution<'_> {
             }
             Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
             // No log entry is needed unless an alarm changes or a sequence number must be consumed.
-            Admission::Refused(refusal) if refusal.effect == AlarmEffect::Keep && !numbered => {
+            Admission::Rejected(reason) if reason.effect == AlarmEffect::Keep && !numbered => {
                 Ok(state.map(|it| Response::Service(it.no_space())))
             }
-            Admission::Refused(refusal) => {
-                self.propose(encode_refusal(&request.envelope(), refusal), 0)
+            Admission::Rejected(reason) => {
+                self.propose(encode_rejection(&request.envelope(), reason), 0)
             }
         }
     }
@@ -172,8 +172,8 @@ impl Execution<'_> {
 
         let started = host.with_replica(now, out, group, |replica, turn| {
             let needed = match growth {
-                0 => replica.machine().needed_room(&body).unwrap_or(LogRoom::Deletions),
-                _ => LogRoom::Writes,
+                0 => replica.machine().needed_space(&body).unwrap_or(LogSpace::Deletions),
+                _ => LogSpace::Writes,
             };
             if !replica.log.has_space_for(turn, &body, needed) {
                 return Err(Unavailable::NoSpace.into());
@@ -206,8 +206,8 @@ impl Execution<'_> {
             // this node's own view.
             if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
                 for it in members {
-                    it.is_silent = host.net.links.is_silent(now, it.id)
-                        || it.is_silent && !host.net.reaches(now, it.id);
+                    it.is_unresponsive = host.net.links.is_unresponsive(now, it.id)
+                        || it.is_unresponsive && !host.net.reaches(now, it.id);
                 }
             }
             return Ok(Some(response));
@@ -422,11 +422,11 @@ pub(crate) fn status(
         } else {
             host.disk.stall.blocking(host.own.me, replica.log.members())
         },
-        healing: damage.map(Box::from),
+        repairing: damage.map(Box::from),
         diverged: divergence.map(Box::from),
         queues: Queues { requests, request_bytes, log_bytes, messages, ..replica.queues() },
         delays: host.delays,
-        lacks_vote: host.lacks_vote(),
+        is_missing_vote: host.is_missing_vote(),
     };
     if !host.groups.holds(group) {
         // A dormant replica may be empty or years out of date, so do not report its state.
@@ -485,11 +485,11 @@ fn shard_status(
         reached.extend(host.net.peers.ids().filter(|id| !members.votes(*id)));
     }
     reached.retain(|id| host.net.reaches(now, *id));
-    let reaches_quorum = replica.log.members().are_enough(|id| reached.contains(&id));
+    let reaches_quorum = replica.log.members().is_quorum(|id| reached.contains(&id));
     let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
     let scanned = replica.machine().service().filter(|_| scans_sessions);
     let mut stalled = host.disk.stall.of(host.own.me, members);
-    if replica.lacks_value(&host.disk.values) && !host.disk.stall.is_stalled() {
+    if replica.is_missing_value(&host.disk.values) && !host.disk.stall.is_stalled() {
         stalled.push(host.own.me);
     }
     let (last, survivor) = survivor_status(host, replica);

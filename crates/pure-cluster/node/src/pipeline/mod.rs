@@ -36,7 +36,7 @@
 //!
 //! All responses go into one queue, which the lane drains. On the way out, a response may have to
 //! wait for large values to be loaded from disk ([`values`]) or for a background job
-//! ([`costly_reads`]). When a stage needs the result of another request, it queues a *subrequest*
+//! ([`expensive_reads`]). When a stage needs the result of another request, it queues a *subrequest*
 //! along with a continuation that receives the response ([`subrequests`]).
 //!
 //! Watches are managed by the [`watch_table`], and ZooKeeper's ordered connections by
@@ -46,8 +46,8 @@
 
 pub(crate) mod authorizer;
 pub(crate) mod connection;
-pub(crate) mod costly_reads;
 pub(crate) mod execute;
+pub(crate) mod expensive_reads;
 pub(crate) mod protection;
 mod relays;
 pub(crate) mod revocations;

@@ -89,13 +89,13 @@ impl Relays {
     /// Retries failed polls, and drops relays that have no watches left. Returns the watches that
     /// failed to open.
     pub(super) fn tick(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         self.all.retain(|group, relay| {
-            refused.extend(relay.expire(now, out));
+            rejected.extend(relay.expire(now, out));
             self.touched.extend(core::mem::take(&mut relay.is_paused).then_some(*group));
             relay.len() > 0
         });
-        refused
+        rejected
     }
 
     /// Delivers events to watches and queues the next polls. `served` returns the highest index of

@@ -122,11 +122,11 @@ impl Revocations {
     /// Fences the shards led by this node that missed an earlier revocation.
     fn fence_own_shards(&mut self, groups: &Groups, subrequests: &mut Subrequests) {
         let fence = groups.users().map_or(0, Users::fence);
-        let lacking = groups.iter().map(|(_, it)| it).filter(|it| {
+        let missing = groups.iter().map(|(_, it)| it).filter(|it| {
             it.log.leads() && it.state.service().is_some() && it.state.fence() < fence
         });
         let before =
-            core::mem::replace(&mut self.unfenced, lacking.map(|it| it.log.sender.group).collect());
+            core::mem::replace(&mut self.unfenced, missing.map(|it| it.log.sender.group).collect());
         for group in self.unfenced.intersection(&before) {
             let request = Request::of_node(*group, Body::Fence(fence));
             subrequests.submit_to(*group, request, Continuation::Ignore);

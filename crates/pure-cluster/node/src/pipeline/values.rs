@@ -6,7 +6,7 @@
 //! state, and runs on it again once the values are in memory. A response is never sent with a value
 //! missing: it either waits or fails.
 
-use crate::disk::values::{LoadFailure, PeerQuestion, Resumed, Suspended};
+use crate::disk::values::{LoadFailure, PeerValueRequest, Resumed, Suspended};
 use crate::event::{Action, Class, Note, Response, Served};
 use crate::host::ReplicaHost;
 use crate::host::network::Network;
@@ -94,7 +94,7 @@ pub(crate) fn resume(
 /// Fails a response whose values could not be loaded. A poll reports the gap instead of an error,
 /// so that only the watches that need the lost changes are terminated.
 fn fail(requests: &mut Requests, mut queued: QueuedResponse, failure: LoadFailure) {
-    if let (Response::Changes(poll), LoadFailure::Lost) = (&mut queued.response, failure) {
+    if let (Response::Changes(poll), LoadFailure::Unreadable) = (&mut queued.response, failure) {
         poll.changes = Err(HistoryGap::Unreadable { next: poll.next() });
         requests.respond(queued.id, queued.served, queued.response);
     } else {
@@ -126,7 +126,7 @@ fn fill(
     let mut needs = ValueNeeds::default();
     match response {
         Response::Deferred(read) if !read.needs.is_met() => Some(core::mem::take(&mut read.needs)),
-        Response::Deferred(read) if !read.is_costly => {
+        Response::Deferred(read) if !read.is_expensive => {
             let work = read_again(response, Some(host.budget.read_work_inline));
             served.iter().for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
             // The read may have finished, turned out to be expensive, or found more missing values.
@@ -167,9 +167,11 @@ fn send_value(net: &mut Network, to: NodeId, group: GroupId, value: &ValueHandle
 
 /// Requests each unreadable value from a peer. Successive attempts cycle through the reachable
 /// replicas.
-pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+pub(crate) fn query_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let mut reported = 0;
-    for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.disk.values.questions) {
+    for PeerValueRequest { group, name, attempt } in
+        core::mem::take(&mut host.disk.values.questions)
+    {
         let Some(replica) = host.groups.get(group) else { continue };
         let is_reported = attempt == REPORTED_ATTEMPT && reported < REPORTED_PER_TURN_MAX;
         if is_reported && let Some(state) = replica.state.service() {

@@ -20,7 +20,7 @@ use crate::pipeline::router::shard_of_watch;
 use crate::pipeline::subrequests::Subrequests;
 use crate::replica::Replica;
 use crate::replica::watch::Watches;
-use crate::replica::watch::polls::{Answer, PollConditions, read_history};
+use crate::replica::watch::polls::{PollConditions, PollResult, read_history};
 use crate::replica::watch::relay::Relay;
 use crate::request::admission::Requests;
 use crate::request::poll::{Poll, PollMode};
@@ -281,8 +281,8 @@ impl WatchTable {
         host.requests.admit(now, id, request, group, bytes)?;
         self.watched.insert(group);
         let replaced = replica.watches.add_poll(now, id, poll, state);
-        let answers = replica.watches.polls.answer(now, Some(state), conditions);
-        respond(&mut host.requests, replica, replaced.into_iter().chain(answers));
+        let responses = replica.watches.polls.respond(now, Some(state), conditions);
+        respond(&mut host.requests, replica, replaced.into_iter().chain(responses));
         Ok(None)
     }
 
@@ -320,11 +320,11 @@ impl WatchTable {
             let is_held = host.groups.holds(group);
             let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
-            if !is_held || replica.is_left_behind() || host.disk.space.account.has_refused(group) {
+            if !is_held || replica.is_left_behind() || host.disk.space.account.has_rejected(group) {
                 self.relay(group, &mut replica.watches);
             }
-            let answers = replica.watches.polls.answer(now, replica.state.service(), conditions);
-            respond(&mut host.requests, replica, answers);
+            let responses = replica.watches.polls.respond(now, replica.state.service(), conditions);
+            respond(&mut host.requests, replica, responses);
             replica.watches.polls.expire(now, host.requests.timeout());
             if !(replica.watches.is_empty() && replica.watches.polls.is_empty()) {
                 self.watched.insert(group);
@@ -401,7 +401,8 @@ impl WatchTable {
             let term = self.close(host, now, key).unwrap_or(NO_TERM);
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
-        let conditions = PollConditions { is_fed: true, wait_max: host.requests.timeout() };
+        let conditions =
+            PollConditions { expects_entries: true, wait_max: host.requests.timeout() };
         host.for_replicas(Selection::Touched, now, out, |replica, turn| {
             let Replica { watches, state, log, .. } = replica;
             let Some(service) = state.service() else { return };
@@ -409,8 +410,8 @@ impl WatchTable {
                 self.all.remove(&closed);
             }
             if !watches.polls.is_empty() {
-                let answers = watches.polls.answer(now, Some(service), conditions);
-                respond(turn.requests, replica, answers);
+                let responses = watches.polls.respond(now, Some(service), conditions);
+                respond(turn.requests, replica, responses);
             }
         });
         let served = |group| host.groups.shown(group).unwrap_or_default();
@@ -421,7 +422,7 @@ impl WatchTable {
 
     /// Returns the watches that must be terminated because the protection level has been raised, or
     /// now applies because authentication was disabled.
-    fn find_shut_out(&mut self, level: Protection) -> Vec<(WatchKey, RequestError)> {
+    fn find_forbidden(&mut self, level: Protection) -> Vec<(WatchKey, RequestError)> {
         let mut shut_out = Vec::new();
         if core::mem::replace(&mut self.checked_level, level) < level {
             for (key, watch) in &self.all {
@@ -447,7 +448,7 @@ impl WatchTable {
         let Some(users) = host.groups.users().filter(|users| users.enabled()) else {
             let level =
                 authorizer.enforcer.level_for(&host.groups, RequestPurpose::DataWithoutAcls);
-            return self.find_shut_out(level);
+            return self.find_forbidden(level);
         };
         self.checked_level = Protection::Open;
         let confirmed = users_are_fresh(host, now);
@@ -497,16 +498,20 @@ fn relayed_service(groups: &Groups, group: GroupId, open: &WatchOpen) -> Option<
 fn poll_conditions(host: &ReplicaHost, group: GroupId) -> PollConditions {
     let is_led = host.groups.get(group).is_some_and(|it| it.log.leader().is_some());
     PollConditions {
-        is_fed: is_led && host.can_serve(group),
+        expects_entries: is_led && host.can_serve(group),
         wait_max: host.requests.timeout() / 2,
     }
 }
 
-fn respond(requests: &mut Requests, replica: &Replica, answers: impl IntoIterator<Item = Answer>) {
-    for (id, answer) in answers {
+fn respond(
+    requests: &mut Requests,
+    replica: &Replica,
+    responses: impl IntoIterator<Item = PollResult>,
+) {
+    for (id, reply) in responses {
         let served = replica.log.served(replica.machine().applied(), Freshness::UNKNOWN);
         let declined = Response::Error(Unavailable::Elsewhere.into());
-        let response = answer.map_or(declined, |it| Response::Changes(Box::new(it)));
+        let response = reply.map_or(declined, |it| Response::Changes(Box::new(it)));
         requests.complete(id, Some(served), response);
     }
 }

@@ -467,7 +467,7 @@ impl Checkpointer {
     }
 
     /// Handles a peer's request for a chunk, or for a checkpoint's table of contents.
-    pub(super) fn on_want(
+    pub(super) fn on_chunk_request(
         &self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
@@ -546,9 +546,9 @@ impl Checkpointer {
         });
         // The copy will probably be rejected again, and the running checkpoint may free the space
         // that it needs.
-        let makes_room =
-            self.stored.is_writing() && turn.space.account.has_refused_copy(log.sender.group);
-        if !useful || !free || self.is_discarding || makes_room {
+        let makes_space =
+            self.stored.is_writing() && turn.space.account.has_rejected_copy(log.sender.group);
+        if !useful || !free || self.is_discarding || makes_space {
             return;
         }
         base::sometimes!(CheckpointOffered);
@@ -580,11 +580,11 @@ impl Checkpointer {
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         machine: &GroupMachine,
-        lacking: Vec<Chunk>,
+        missing: Vec<Chunk>,
         is_needed: bool,
     ) {
         let Some(fetch) = &mut self.fetch else { return };
-        fetch.on_lacking(lacking);
+        fetch.on_missing(missing);
         let group = log.sender.group;
         // A replica that already has data may be a voter without knowing it, if it missed its own
         // promotion.
@@ -605,11 +605,11 @@ impl Checkpointer {
             return;
         }
         self.fetch = None;
-        if account.on_refused(turn.now, group, copy)
+        if account.on_rejected(turn.now, group, copy)
             && let Some(shortfall) = copy.size.shortfall(turn.own.me, account.spare_for(copy))
         {
             let is_reserved = !precedes_rebuild && account.rebuild().size.disk > 0;
-            turn.out.push(Action::Note(Note::CopyRefused { group, shortfall, is_reserved }));
+            turn.out.push(Action::Note(Note::CopyRejected { group, shortfall, is_reserved }));
             let applied = machine.applied();
             // Chunks from earlier attempts may be using the space that is needed. A checkpoint
             // deletes them.

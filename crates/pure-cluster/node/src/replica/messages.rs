@@ -66,7 +66,9 @@ impl Replica {
                 turn.out.push(Action::Note(Note::Dropped { from, why }));
             }
             PeerMessage::ProtocolMessage(message) => {
-                if let Some(message) = if another { message.of_another() } else { Some(message) } {
+                if let Some(message) =
+                    if another { message.for_other_incarnation() } else { Some(message) }
+                {
                     log.step(turn, Input::ProtocolMessage { from, message });
                 }
             }
@@ -77,7 +79,7 @@ impl Replica {
             PeerMessage::Forwarded { call_id, place } => {
                 writes.on_forwarded(log, applied, from, call_id, Some(place));
             }
-            PeerMessage::PerhapsProposed { call_id } => {
+            PeerMessage::MaybeProposed { call_id } => {
                 writes.on_forwarded(log, applied, from, call_id, None);
             }
             PeerMessage::NotProposed { call_id, why } => {
@@ -94,7 +96,7 @@ impl Replica {
                 let coordinator = &self.leadership.coordinator;
                 checkpoints.on_offer(turn, log, coordinator, state, from, offer);
             }
-            PeerMessage::ChunkRequest { id } => checkpoints.on_want(turn, log, from, id),
+            PeerMessage::ChunkRequest { id } => checkpoints.on_chunk_request(turn, log, from, id),
             PeerMessage::Part { id, plain } => {
                 checkpoints.on_part(turn, log, applied, from, id, plain)
             }
@@ -102,11 +104,11 @@ impl Replica {
             PeerMessage::PositionQuery { ctx } => {
                 let mut position = LogReport::new(ctx, &log.protocol().status());
                 position.non_voting |= self.voter_poll.is_some();
-                log.send(turn, from, PeerMessage::PositionAnswer(position));
+                log.send(turn, from, PeerMessage::PositionResponse(position));
             }
-            PeerMessage::PositionAnswer(progress) => {
-                if let Some(healing) = self.healing.as_mut().filter(|_| !another) {
-                    healing.on_report(from, progress);
+            PeerMessage::PositionResponse(progress) => {
+                if let Some(repairing) = self.repairing.as_mut().filter(|_| !another) {
+                    repairing.on_report(from, progress);
                 }
                 if let Some(poll) = &mut self.voter_poll {
                     poll.on_report(from, progress);
@@ -138,7 +140,7 @@ impl Replica {
             | PeerMessage::ValueResponse { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::ReplacementRequest
-            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::ReplacementRejected(_)
             | PeerMessage::Successor { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }

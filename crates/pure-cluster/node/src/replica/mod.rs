@@ -139,7 +139,7 @@ pub(crate) struct Replica {
     pub(crate) non_voting: bool,
     /// The progress of the log repair, or `None` if this replica is not under repair. A replica
     /// under repair is always `non_voting` (I244).
-    pub(crate) healing: Option<LogRepair>,
+    pub(crate) repairing: Option<LogRepair>,
     /// Set while the node is polling the other voters to check that it can safely discard this
     /// replica.
     pub(crate) voter_poll: Option<rollback::VoterPoll>,
@@ -169,7 +169,7 @@ impl Replica {
         initial_members: Members,
         process: u64,
         limits: Limits,
-        healing: Option<LogRepair>,
+        repairing: Option<LogRepair>,
     ) -> Self {
         Self {
             state: AppliedState::new(state.machine, state.place, state.log_time, limits.service),
@@ -187,7 +187,7 @@ impl Replica {
             is_dormant: false,
             unlisted_peers: Vec::new(),
             non_voting: setup.non_voting,
-            healing,
+            repairing,
             voter_poll: None,
             contradicted: BTreeMap::new(),
             replaying: false,
@@ -233,11 +233,11 @@ impl Replica {
             if let Some(lead) = self.log.outbox.lead.take() {
                 self.on_leader_change(turn, lead);
             }
-            for answer in self.log.outbox.responses.drain(..) {
-                match answer {
+            for response in self.log.outbox.responses.drain(..) {
+                match response {
                     InputResponse::ReadAt { id, index } => self.reads.pending.on_read_at(id, index),
                     InputResponse::Error { id, .. } => {
-                        let had_reads = self.reads.pending.on_refused(id);
+                        let had_reads = self.reads.pending.on_rejected(id);
                         turn.delays.failed_read_indexes += u64::from(had_reads);
                     }
                     InputResponse::Accepted { .. } => {}
@@ -356,7 +356,7 @@ impl Replica {
             let needs = needs_if(true);
             // If the response would not fit in memory, apply the entry without building it. The
             // client then gets an unknown outcome.
-            let may_respond = turn.values.has_room_for_response(&needs);
+            let may_respond = turn.values.has_space_for_response(&needs);
             let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
                 base::sometimes!(EntryAwaitedValues);
@@ -434,7 +434,7 @@ impl Replica {
         if !self.log.dirty {
             return;
         }
-        base::invariant!(I244, self.healing.is_none() || self.non_voting);
+        base::invariant!(I244, self.repairing.is_none() || self.non_voting);
         self.propose_first_entry(turn);
         if !self.non_voting {
             self.writes.housekeeping(turn, &mut self.log, &mut self.state);
@@ -557,14 +557,14 @@ impl Replica {
     /// contradict an earlier vote or acknowledgement.
     pub(crate) fn regain_vote(&mut self, turn: &mut TurnContext<'_>) {
         self.non_voting = false;
-        self.healing = None;
+        self.repairing = None;
         self.step(turn, Input::RegainVote);
     }
 
     /// Fails requests whose deadline has passed. Only a write that was never proposed is known to
     /// have had no effect. All other requests get an unknown outcome.
     pub(crate) fn expire(&mut self, turn: &mut TurnContext<'_>, expired: &BTreeSet<RequestId>) {
-        self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.lacks_state());
+        self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.is_missing_state());
         self.reads.forget(expired);
         self.state
             .sessions
@@ -619,11 +619,11 @@ impl Replica {
     pub(crate) fn on_missing_chunks(
         &mut self,
         turn: &mut TurnContext<'_>,
-        lacking: Vec<Chunk>,
+        missing: Vec<Chunk>,
         is_needed: bool,
     ) {
         let machine = &self.state.machine;
-        self.checkpoints.reserve_fetch(turn, &self.log, machine, lacking, is_needed);
+        self.checkpoints.reserve_fetch(turn, &self.log, machine, missing, is_needed);
         self.checkpoints.continue_fetch(turn, &self.log, machine.applied());
     }
 
@@ -672,7 +672,7 @@ impl Replica {
             }
             // The old state has been freed. Only a restart can rebuild it, from the other
             // checkpoint and the log.
-            Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
+            Err(why) => return *turn.halt = Some(Halt::Disk(why.to_disk_error(log.sender.group))),
         };
         checkpoints.fetch = None;
         checkpoints.had_one_copy = true;
@@ -730,18 +730,18 @@ impl Replica {
 
     /// Returns true if this replica is blocked on a large value that is unreadable, as opposed to
     /// merely slow to load.
-    pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
+    pub(crate) fn is_missing_value(&self, values: &ValueLoader) -> bool {
         self.state.is_stuck
             && self
                 .state
                 .awaited
                 .as_ref()
-                .is_some_and(|(load, _)| values.outcome(load) == Some(Err(LoadFailure::Lost)))
+                .is_some_and(|(load, _)| values.outcome(load) == Some(Err(LoadFailure::Unreadable)))
     }
 
     /// Returns the index of the entry that is blocked on an unreadable large value, if any.
     pub(crate) fn stuck_at(&self, values: &ValueLoader) -> Option<Index> {
-        self.lacks_value(values).then(|| self.machine().applied().next())
+        self.is_missing_value(values).then(|| self.machine().applied().next())
     }
 
     /// Offers a checkpoint to a peer that cannot apply the entry at `index`, because the value that
@@ -788,7 +788,7 @@ impl Replica {
     /// the other voters has repaired it.
     pub(crate) fn awaits_repair(&self) -> bool {
         let status = self.log.protocol().status();
-        self.healing.clone().is_some_and(|mut repair| !repair.is_complete(&status))
+        self.repairing.clone().is_some_and(|mut repair| !repair.is_complete(&status))
     }
 
     /// Returns the consecutive entries after the applied index. In Multi-Paxos, these include
@@ -810,19 +810,19 @@ impl Replica {
     /// This is the case if the state is unloaded, is being filled by a rebuild, may still be
     /// replaying its log, is under repair, or is empty on a new disk. In the last case, only the
     /// node's peers know whether the cluster is really empty.
-    fn lacks_state(&self) -> bool {
+    fn is_missing_state(&self) -> bool {
         let machine = &self.state.machine;
         !machine.is_loaded()
             || machine.rebuild_state().phase.is_new()
             || self.state.awaited.is_some() && !self.reads.serves_weak_reads()
-            || self.healing.is_some()
+            || self.repairing.is_some()
             || (self.non_voting && machine.applied() == Index::ZERO)
     }
 
     /// Returns a snapshot of the local state, marked as partial, if the group has had no leader for
     /// `timeout`.
     pub(crate) fn snapshot_without_leader(&self, now: Time, timeout: Duration) -> Option<Snapshot> {
-        (self.log.is_leaderless_for(now, timeout) && !self.lacks_state())
+        (self.log.is_leaderless_for(now, timeout) && !self.is_missing_state())
             .then(|| self.state.snapshot(self.log.protocol().kind(), true))
     }
 

@@ -63,18 +63,18 @@ impl Quiescence {
     }
 
     /// Records the idle position, or `None` if the replica is busy. Returns true if it has been
-    /// idle at that position for at least `patience`.
+    /// idle at that position for at least `timeout`.
     pub(crate) fn note(
         &mut self,
         group_time: Time,
         position: Option<IdlePosition>,
-        patience: Duration,
+        timeout: Duration,
     ) -> bool {
         self.idle_at = match (self.idle_at, position) {
             (Some((at, since)), Some(position)) if at == position => Some((position, since)),
             (_, position) => position.map(|position| (position, group_time)),
         };
-        self.idle_at.is_some_and(|(_, since)| since + patience <= group_time)
+        self.idle_at.is_some_and(|(_, since)| since + timeout <= group_time)
     }
 
     /// Records the activity that a peer reported in its heartbeat.
@@ -139,8 +139,8 @@ impl Quiescence {
     /// advances only by the time since then.
     pub(crate) fn wake(&mut self, now: Time, heard: Option<Time>) {
         let Some(since) = self.since.take() else { return };
-        let silent = heard.map_or(Duration::ZERO, |heard| now.since(heard.max(since)));
-        self.paused += now.since(since).saturating_sub(silent);
+        let unresponsive = heard.map_or(Duration::ZERO, |heard| now.since(heard.max(since)));
+        self.paused += now.since(since).saturating_sub(unresponsive);
         self.idle_at = None;
         self.idle = false;
         self.others.clear();

@@ -72,7 +72,7 @@ impl Replica {
     /// entries are missing.
     pub(super) fn remind_follower(&self, turn: &mut TurnContext<'_>, peer: NodeId, last: Place) {
         let log = &self.log;
-        if let Some(place) = log.protocol().acknowledged(peer).filter(|it| lacks(last, *it)) {
+        if let Some(place) = log.protocol().acknowledged(peer).filter(|it| is_missing(last, *it)) {
             let ballot = log.lead.ballot;
             let incarnation = log.members().incarnation(peer);
             let acknowledged =
@@ -94,7 +94,7 @@ impl Replica {
         let Acknowledged { ballot, place, incarnation, is_repairable } = it;
         let last = log.protocol().last();
         let is_about_me = incarnation == 0 || incarnation == log.sender.incarnation.0;
-        let is_lost = log.protocol().status().ballot <= ballot && lacks(last, place);
+        let is_lost = log.protocol().status().ballot <= ballot && is_missing(last, place);
         let is_news = is_about_me && is_lost && !self.non_voting;
         let is_news = mutant!(RollbackIgnored, is_news, false);
         if is_news && !is_repairable {
@@ -118,7 +118,7 @@ impl Replica {
     pub(super) fn on_rolled_back(&mut self, turn: &mut TurnContext<'_>, ballot: Ballot) {
         let log = &self.log;
         let leads = log.leader() == Some(log.me) && log.lead.ballot == ballot;
-        if leads && !log.members().are_enough(|id| id != log.me) {
+        if leads && !log.members().is_quorum(|id| id != log.me) {
             self.end_campaign(turn);
         }
     }
@@ -135,7 +135,7 @@ impl Replica {
     /// repair that node.
     fn can_repair(&self, node: NodeId) -> bool {
         let members = self.log.members();
-        members.voters().is_empty() || members.are_enough(|id| id != node)
+        members.voters().is_empty() || members.is_quorum(|id| id != node)
     }
 
     /// Stops voting and starts a repair from peers. The log is kept, because it is a valid earlier
@@ -145,9 +145,9 @@ impl Replica {
     /// repair is possible. That overrides the local configuration, which may be out of date.
     pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64, reminded: GroupId) {
         let is_repairable = self.log.sender.group == reminded || self.can_repair(self.log.me);
-        if self.healing.is_none() && is_repairable {
+        if self.repairing.is_none() && is_repairable {
             self.non_voting = true;
-            self.healing = Some(LogRepair::new(ctx, self.log.me, self.log.members().clone()));
+            self.repairing = Some(LogRepair::new(ctx, self.log.me, self.log.members().clone()));
             self.step(turn, Input::LoseVote);
         }
     }
@@ -171,7 +171,7 @@ impl Replica {
     /// Returns true if this replica is the only voter. Always returns false during a repair, when
     /// the configuration may be out of date.
     pub(crate) fn is_sole_voter(&self) -> bool {
-        self.healing.is_none() && self.log.members().voters() == [self.log.me]
+        self.repairing.is_none() && self.log.members().voters() == [self.log.me]
     }
 
     /// Returns true if this replica has applied an entry from the current leader, and therefore
@@ -212,7 +212,7 @@ impl Replica {
         }
         let members = self.log.members();
         let is_outvoted = !members.voters().is_empty()
-            && members.are_enough(|id| self.contradicted.contains_key(&id));
+            && members.is_quorum(|id| self.contradicted.contains_key(&id));
         (is_outvoted || self.is_sole_voter()).then(|| {
             let from = self.contradicted.values().copied().min().unwrap_or(Index::ZERO);
             let peers: Vec<String> = self.contradicted.keys().map(ToString::to_string).collect();
@@ -229,6 +229,6 @@ impl Replica {
 }
 
 /// Returns true if a log that ends at `last` cannot contain `place`.
-fn lacks(last: Place, place: Place) -> bool {
+fn is_missing(last: Place, place: Place) -> bool {
     last.index < place.index || last.ballot < place.ballot
 }

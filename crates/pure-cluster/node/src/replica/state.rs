@@ -44,7 +44,7 @@ pub(crate) struct AppliedState {
     /// instead.
     pub(super) is_stuck: bool,
     /// The time at which this replica last started a leadership transfer because it was stuck.
-    pub(super) handed_over: Option<Time>,
+    pub(super) last_transfer_at: Option<Time>,
 }
 
 impl AppliedState {
@@ -70,7 +70,7 @@ impl AppliedState {
             space: None,
             awaited: None,
             is_stuck: false,
-            handed_over: None,
+            last_transfer_at: None,
         }
     }
 

@@ -53,8 +53,8 @@ impl Replica {
         if self.leadership.should_campaign(turn.group_time, &self.log) {
             self.step(turn, Input::Claim);
         }
-        let lacks_state = self.lacks_state();
-        self.reads.on_timeout(turn, &mut self.log, &self.state, lacks_state);
+        let is_missing_state = self.is_missing_state();
+        self.reads.on_timeout(turn, &mut self.log, &self.state, is_missing_state);
         self.writes.on_timeout(turn, &self.log);
         self.advance(turn);
         self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());
@@ -103,8 +103,10 @@ impl Replica {
         if !(self.state.is_stuck && self.log.leads()) {
             return false;
         }
-        self.state.handed_over.take_if(|it| turn.now.since(*it) > timeout * STUCK_LEADER_TIMEOUTS);
-        *self.state.handed_over.get_or_insert(turn.now) >= self.log.lead_since
+        self.state
+            .last_transfer_at
+            .take_if(|it| turn.now.since(*it) > timeout * STUCK_LEADER_TIMEOUTS);
+        *self.state.last_transfer_at.get_or_insert(turn.now) >= self.log.lead_since
     }
 
     /// Returns true if a local request or an unapplied entry needs another turn to complete.
@@ -134,7 +136,7 @@ impl Replica {
             && !self.log.waits_for_disk()
             && self.checkpoints.is_idle()
             && !self.checkpoints.stored.is_requested()
-            && self.healing.is_none()
+            && self.repairing.is_none()
             && self.reads.is_idle()
             && self.writes.is_idle();
         is_idle.then(|| {
@@ -192,7 +194,7 @@ impl Replica {
         let led = log.leader().is_some() && transfer.is_none() && (serves || !log.leads());
         let no_requests =
             self.reads.is_idle() && self.writes.is_idle() && self.leadership.transfers.is_empty();
-        let no_jobs = self.healing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower
+        let no_jobs = self.repairing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower
             // The job scheduler only visits replicas that are awake.
             && !checkpoints.stored.is_requested();
         let idle = settled

@@ -19,7 +19,7 @@ pub struct DeferredRead {
     pub(crate) state: Option<State>,
     pub(crate) needs: ValueNeeds,
     /// Whether the read was interrupted for being too expensive, and must run in a background job.
-    pub(crate) is_costly: bool,
+    pub(crate) is_expensive: bool,
 }
 
 /// The fields of a [`Request`] that a deferred read still needs.

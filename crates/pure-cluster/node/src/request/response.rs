@@ -105,7 +105,7 @@ pub enum Response {
     /// The cluster version, and the versions that the members support.
     Versions(VersionReport),
     /// The Consul ACL state that is recorded in the metadata.
-    Acls(model::acl_memory::AclMemory),
+    Acls(model::acl_memory::AclRecord),
     /// The result of a query or change involving users and roles.
     Users(Result<UsersResponse, UsersError>),
     /// The status of this node.
@@ -279,15 +279,15 @@ pub struct Status {
     pub stalled_disks: Vec<NodeId>,
     /// A description of any log damage that has not been repaired yet. The node does not count
     /// toward any quorum until the repair completes.
-    pub healing: Option<Box<str>>,
+    pub repairing: Option<Box<str>>,
     /// The reason that the node stopped serving, if its committed entries conflict with those of a
     /// quorum.
     pub diverged: Option<Box<str>>,
     /// Whether the node is excluded from quorums because its data directory is new and it may have
     /// voted with a previous one.
     pub non_voting: bool,
-    /// See [`KeyspaceStatus::lacks_vote`].
-    pub lacks_vote: bool,
+    /// See [`KeyspaceStatus::is_missing_vote`].
+    pub is_missing_vote: bool,
     /// The cluster version and the progress of any upgrade.
     pub version: VersionStatus,
     /// The lane's queue lengths.
@@ -481,10 +481,10 @@ pub struct KeyspaceStatus {
     /// True unless this member is known to vote in all the groups it should, across all keyspaces.
     /// All readiness checks fail while this is set, because a rolling restart treats readiness as
     /// permission to stop the next member.
-    pub lacks_vote: bool,
+    pub is_missing_vote: bool,
     /// Whether this member has too little disk space to keep up with one of its groups, in any
     /// keyspace. This also makes the member unready.
-    pub lacks_space: bool,
+    pub is_missing_space: bool,
     /// The members that are known to be missing a vote or short of space, which may include this
     /// one.
     pub unready: Vec<NodeId>,
@@ -609,7 +609,7 @@ pub struct Queues {
     /// [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
     pub watch_backlog_bytes: u64,
     /// The number of expensive reads that are queued or running in a background job.
-    pub costly_reads: usize,
+    pub expensive_reads: usize,
     /// Statistics for large values.
     pub values: ValueCounts,
 }

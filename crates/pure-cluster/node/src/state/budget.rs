@@ -77,13 +77,13 @@ struct Account {
     resumed: Option<GroupId>,
     /// True if no new work may start until the account is resumed.
     is_reserved: bool,
-    costly: Option<CostlyEntry>,
+    expensive: Option<ExpensiveEntry>,
 }
 
 /// An entry that exceeded the entire budget for a turn. Its keyspace then counts as expensive for
 /// as long as the entry took to apply.
 #[derive(Clone, Copy, Debug)]
-enum CostlyEntry {
+enum ExpensiveEntry {
     /// The entry was applied in the current turn.
     Applied {
         work: u64,
@@ -95,33 +95,35 @@ enum CostlyEntry {
         since: Time,
     },
     Measured {
-        costly_until: Time,
+        expensive_until: Time,
     },
 }
 
 impl Account {
     /// Returns the time at which this account needs another turn.
     fn deadline(&self, is_yielding: bool) -> Option<Time> {
-        match self.costly {
-            Some(CostlyEntry::Unmeasured { .. }) => Some(Time::ZERO),
+        match self.expensive {
+            Some(ExpensiveEntry::Unmeasured { .. }) => Some(Time::ZERO),
             _ if self.waiting.is_empty() => None,
-            Some(CostlyEntry::Measured { costly_until }) if is_yielding => Some(costly_until),
+            Some(ExpensiveEntry::Measured { expensive_until }) if is_yielding => {
+                Some(expensive_until)
+            }
             _ => Some(Time::ZERO),
         }
     }
 
     fn end_turn(&mut self, now: Time, turn: TurnKind) {
         self.is_reserved = true;
-        self.costly = match self.costly {
-            Some(CostlyEntry::Applied { work }) => {
-                Some(CostlyEntry::Unmeasured { work, since: now })
+        self.expensive = match self.expensive {
+            Some(ExpensiveEntry::Applied { work }) => {
+                Some(ExpensiveEntry::Unmeasured { work, since: now })
             }
-            Some(CostlyEntry::Unmeasured { work, since }) if turn != TurnKind::Resumed => {
+            Some(ExpensiveEntry::Unmeasured { work, since }) if turn != TurnKind::Resumed => {
                 let estimate = Duration::from_nanos(work);
                 let took = now.since(since).max(estimate);
-                Some(CostlyEntry::Measured { costly_until: now + took.min(YIELD_TIME_MAX) })
+                Some(ExpensiveEntry::Measured { expensive_until: now + took.min(YIELD_TIME_MAX) })
             }
-            Some(CostlyEntry::Measured { costly_until }) if costly_until <= now => None,
+            Some(ExpensiveEntry::Measured { expensive_until }) if expensive_until <= now => None,
             unchanged => unchanged,
         };
     }
@@ -182,7 +184,7 @@ impl TurnBudget {
             let account = self.accounts.entry(self.key(group, kind)).or_default();
             account.used = account.used.saturating_add(work);
             if kind == WorkKind::Entries && work > self.work_max {
-                account.costly = Some(CostlyEntry::Applied { work });
+                account.expensive = Some(ExpensiveEntry::Applied { work });
             }
         }
     }
@@ -234,7 +236,7 @@ impl TurnBudget {
     pub(crate) fn resume(&mut self, now: Time) {
         self.turn = TurnKind::Resumed;
         let is_due = |it: &Account| {
-            !matches!(it.costly, Some(CostlyEntry::Unmeasured { .. }))
+            !matches!(it.expensive, Some(ExpensiveEntry::Unmeasured { .. }))
                 && it.deadline(self.is_yielding).is_some_and(|due| due <= now)
         };
         let least = self.accounts.values().filter(|it| is_due(it)).map(|it| it.used).min();
@@ -260,13 +262,13 @@ impl TurnBudget {
 
     /// Returns true if the group's keyspace recently applied an expensive entry. Its next entries
     /// are postponed regardless of their size.
-    pub(crate) fn is_costly(&self, group: GroupId) -> bool {
+    pub(crate) fn is_expensive(&self, group: GroupId) -> bool {
         let account = self.accounts.get(&self.key(group, WorkKind::Entries));
-        account.is_some_and(|it| it.costly.is_some())
+        account.is_some_and(|it| it.expensive.is_some())
     }
 
-    pub(crate) fn has_costly_keyspace(&self) -> bool {
-        self.accounts.values().any(|it| it.costly.is_some())
+    pub(crate) fn has_expensive_keyspace(&self) -> bool {
+        self.accounts.values().any(|it| it.expensive.is_some())
     }
 
     /// Drops the accounts that have neither postponed work nor a recent expensive entry. The
@@ -275,7 +277,7 @@ impl TurnBudget {
         let turn = core::mem::take(&mut self.turn);
         self.accounts.retain(|_, account| {
             account.end_turn(now, turn);
-            !account.waiting.is_empty() || account.costly.is_some()
+            !account.waiting.is_empty() || account.expensive.is_some()
         });
         let Some(metadata) = metadata.filter(|it| it.applied() != self.reconciled_index) else {
             return;

@@ -21,7 +21,7 @@ use model::machine::rebuild::RebuildState;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use placement::sizing::DataSize;
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
@@ -222,10 +222,10 @@ impl GroupMachine {
 
     /// Returns the amount of free log space that a command requires, or `None` if
     /// [`GroupMachine::apply`] could not decode it.
-    pub(crate) fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
+    pub(crate) fn needed_space(&self, body: &Bytes) -> Option<LogSpace> {
         match self {
-            Self::Metadata(_) => Change::decode(body).ok().map(|_| LogRoom::Compactions),
-            _ => self.service_interface()?.needed_room(body),
+            Self::Metadata(_) => Change::decode(body).ok().map(|_| LogSpace::Compactions),
+            _ => self.service_interface()?.needed_space(body),
         }
     }
 
@@ -272,13 +272,14 @@ impl GroupMachine {
     /// Returns the next command that this node should propose to bring the metadata up to date, if
     /// any.
     pub(crate) fn housekeeping(&self, own: &LocalNode, leads: bool) -> Option<Bytes> {
-        self.metadata()?.lacks(own, leads).map(|it| it.encode())
+        self.metadata()?.is_missing(own, leads).map(|it| it.encode())
     }
 
     /// Returns true if the metadata has all information about this node. Always returns true for a
     /// shard.
     pub(crate) fn knows(&self, own: &LocalNode) -> bool {
-        self.metadata().is_none_or(|it| it.members().has(own.me) && it.lacks(own, true).is_none())
+        self.metadata()
+            .is_none_or(|it| it.members().has(own.me) && it.is_missing(own, true).is_none())
     }
 
     /// Returns the shard's state, or `None` for the metadata group or an unloaded shard.

@@ -15,7 +15,7 @@ fn try_read(
     query: &StateQuery,
     work_max: Option<u64>,
 ) -> Metered<Result<Response, Unfinished>> {
-    let refuse = |why| Metered { value: Ok(Response::Error(why)), work: 0 };
+    let reject = |why| Metered { value: Ok(Response::Error(why)), work: 0 };
     match query {
         StateQuery::Export(query) => match query.run(state) {
             Ok(Metered { value, work }) => {
@@ -23,12 +23,12 @@ fn try_read(
             }
             Err(needs) => Metered { value: Err(Unfinished::Values(needs)), work: 0 },
         },
-        _ if !state.rebuild_state().phase.serves_reads() => refuse(Unavailable::Rebuilding.into()),
+        _ if !state.rebuild_state().phase.serves_reads() => reject(Unavailable::Rebuilding.into()),
         StateQuery::Service(query) => match state.query(query, work_max) {
             Some(Metered { value, work }) => Metered { value: value.map(Response::Service), work },
-            None => refuse(BadRequest::NoSuchKeyspace.into()),
+            None => reject(BadRequest::NoSuchKeyspace.into()),
         },
-        _ => refuse(BadRequest::NoSuchKeyspace.into()),
+        _ => reject(BadRequest::NoSuchKeyspace.into()),
     }
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn read(state: &State, query: &StateQuery, work_max: Option<u64>) -> 
             requester: Requester::default(),
             state: matches!(why, Unfinished::Values(_)).then(|| state.clone_for_reads()),
             needs: ValueNeeds::NONE,
-            is_costly: false,
+            is_expensive: false,
         };
         defer(&mut read, why);
         Response::Deferred(Box::new(read))
@@ -66,6 +66,6 @@ pub(crate) fn read_again(response: &mut Response, work_max: Option<u64>) -> u64 
 fn defer(read: &mut DeferredRead, why: Unfinished) {
     match why {
         Unfinished::Values(needs) => read.needs = needs,
-        Unfinished::Interrupted => read.is_costly = true,
+        Unfinished::Interrupted => read.is_expensive = true,
     }
 }

@@ -8,7 +8,7 @@ use base::{GroupId, Index, KeyspaceId};
 use bytes::Bytes;
 use core::fmt;
 use metadata::state::Metadata;
-use model::chunk::{SnapshotError, refuse_if};
+use model::chunk::{SnapshotError, reject_if};
 use model::value::ValueChunk;
 
 /// A state that is being rebuilt from chunks.
@@ -92,7 +92,7 @@ impl StateRestore {
         match self {
             Self::Service(restore) => restore.add_stored(chunk, content),
             Self::Metadata(_) | Self::Unknown(_) => {
-                refuse_if(true, "unexpected large values in this group")
+                reject_if(true, "unexpected large values in this group")
             }
         }
         .map_err(StateRestoreError::Service)

@@ -44,7 +44,7 @@ struct Client {
     script: Vec<Command>,
     told: Vec<RemoteResponse>,
     /// The pending request and the node that it was sent to.
-    asked: Option<(RequestId, usize)>,
+    requested: Option<(RequestId, usize)>,
 }
 
 #[test]
@@ -106,12 +106,13 @@ impl Run {
 
     fn go(&mut self) -> End {
         while self.clients.iter().any(|client| client.told.len() < client.script.len()) {
-            self.ask();
+            self.submit();
             let until = self.cluster.now + Duration::from_millis(self.prng.below(400));
-            let asked: Vec<RequestId> =
-                self.clients.iter().filter_map(|it| Some(it.asked?.0)).collect();
-            self.cluster
-                .run(|it| it.now >= until || asked.iter().any(|id| it.responses.contains_key(id)));
+            let requested: Vec<RequestId> =
+                self.clients.iter().filter_map(|it| Some(it.requested?.0)).collect();
+            self.cluster.run(|it| {
+                it.now >= until || requested.iter().any(|id| it.responses.contains_key(id))
+            });
             self.hear();
             match self.prng.below(24) {
                 0 => self.crash(),
@@ -124,28 +125,29 @@ impl Run {
         End { told, pairs: self.pairs() }
     }
 
-    fn ask(&mut self) {
+    fn submit(&mut self) {
         let up: Vec<usize> = (0..3).filter(|at| self.off != Some(*at)).collect();
-        for client in self.clients.iter_mut().filter(|client| client.asked.is_none()) {
+        for client in self.clients.iter_mut().filter(|client| client.requested.is_none()) {
             if let Some(command) = client.script.get(client.told.len()) {
                 let at = *self.prng.pick(&up).unwrap();
                 let number = client.told.len() as u64 + 1;
                 let sequence = Some((client.number, number));
                 let write = about(KEYSPACE, Body::Write(command.clone().into()));
-                let ask = Request { sequence, ..write };
-                client.asked = Some((self.cluster.ask(at, ask), at));
+                let request = Request { sequence, ..write };
+                client.requested = Some((self.cluster.submit(at, request), at));
             }
         }
     }
 
     fn hear(&mut self) {
         for client in &mut self.clients {
-            let Some(answer) = client.asked.and_then(|(id, _)| self.cluster.responses.get(&id))
+            let Some(response) =
+                client.requested.and_then(|(id, _)| self.cluster.responses.get(&id))
             else {
                 continue;
             };
-            client.asked = None;
-            match answer {
+            client.requested = None;
+            match response {
                 Response::Service(ServiceResponse::Etcd(reply)) => {
                     client.told.push(told(reply.result.as_ref().unwrap()))
                 }
@@ -165,8 +167,8 @@ impl Run {
         self.off = Some(at);
         self.crashes += 1;
         for client in &mut self.clients {
-            if client.asked.is_some_and(|(_, to)| to == at) {
-                client.asked = None;
+            if client.requested.is_some_and(|(_, to)| to == at) {
+                client.requested = None;
                 self.again += 1;
             }
         }
@@ -182,7 +184,7 @@ impl Run {
         let all = RangeQuery::of(KeyRange::From(Bytes::from_static(b"\0")));
         let query = Query::Range(all);
         let read = about(KEYSPACE, Body::Read(query.into())).with(Consistency::LINEARIZABLE);
-        let Response::Service(ServiceResponse::Etcd(reply)) = self.cluster.answer(0, read) else {
+        let Response::Service(ServiceResponse::Etcd(reply)) = self.cluster.execute(0, read) else {
             panic!("no answer")
         };
         let Ok(OpResult::Range(range)) = reply.result else { panic!("{:?}", reply.result) };
@@ -202,7 +204,7 @@ impl Client {
                 _ => Command::Put(put(key, value)),
             }
         });
-        Self { number, script: script.collect(), told: Vec::new(), asked: None }
+        Self { number, script: script.collect(), told: Vec::new(), requested: None }
     }
 }
 

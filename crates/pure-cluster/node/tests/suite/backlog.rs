@@ -5,7 +5,7 @@ use crate::harness::{Cluster, options, put, revision};
 use crate::scaling::{create, lane, wait};
 use base::{GroupId, KeyspaceId};
 use node::event::{Note, Request, Response};
-use node::lane::boot::{BootOptions, RepairPolicy};
+use node::lane::boot::{BootOptions, ReplacementPolicy};
 use std::time::Duration;
 
 /// The harness's checkpoint threshold, which is also the backlog budget.
@@ -15,19 +15,23 @@ const VALUE_BYTES: usize = 4_000;
 /// Returns options with which logs retain few entries beyond the backlog, as they do with
 /// production limits.
 fn with_short_tails(name: &str, seed: u64) -> BootOptions {
-    BootOptions { held_bytes: BUDGET / 2, repair: RepairPolicy::default(), ..options(name, seed) }
+    BootOptions {
+        held_bytes: BUDGET / 2,
+        repair: ReplacementPolicy::default(),
+        ..options(name, seed)
+    }
 }
 
 fn write(cluster: &mut Cluster, at: usize, keyspace: KeyspaceId, bytes: usize) {
     for number in 0..bytes / VALUE_BYTES {
         let put = put(&format!("k{number}"), &"v".repeat(VALUE_BYTES));
-        revision(&cluster.answer(at, Request { keyspace, ..put }));
+        revision(&cluster.execute(at, Request { keyspace, ..put }));
         wait(cluster, Duration::from_millis(60));
     }
 }
 
 fn filled(nodes: usize) -> Cluster {
-    let mut cluster = Cluster::founded(nodes, with_short_tails);
+    let mut cluster = Cluster::bootstrapped(nodes, with_short_tails);
     cluster.run(Cluster::led);
     write(&mut cluster, 0, KeyspaceId::DEFAULT, 3 * BUDGET);
     cluster

@@ -44,9 +44,9 @@ fn write(command: Command) -> Request {
 
 /// Returns a backup taken from the node at `at`.
 fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
-    let asked =
-        cluster.answer(at, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
-    let Response::Snapshot(snapshot) = asked else { panic!("no snapshot: {asked:?}") };
+    let requested =
+        cluster.execute(at, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
+    let Response::Snapshot(snapshot) = requested else { panic!("no snapshot: {requested:?}") };
     let made_in = cluster.nodes[at].as_ref().unwrap().cluster;
     let mut writing = Writing::new(made_in, KEYSPACE, snapshot);
     let mut file = Vec::new();
@@ -66,17 +66,17 @@ fn restore(
 ) -> Result<Imported, ImportError> {
     let mut reading = Reading::new();
     let mut rest = Bytes::copy_from_slice(file);
-    let mut founding = Importer::begin(disk, options)?;
+    let mut bootstrapping = Importer::begin(disk, options)?;
     loop {
         match reading.take(&rest.split_to(reading.wants())).unwrap() {
-            Some(Found::Head(head)) => founding.open(head)?,
-            Some(Found::Chunk(chunk)) => founding.add(disk, &chunk)?,
+            Some(Found::Head(head)) => bootstrapping.open(head)?,
+            Some(Found::Chunk(chunk)) => bootstrapping.add(disk, &chunk)?,
             Some(Found::End(_)) => break,
             None => {}
         }
     }
-    founding.close(disk)?;
-    founding.finish(disk)
+    bootstrapping.close(disk)?;
+    bootstrapping.finish(disk)
 }
 
 fn restored(file: &[u8]) -> Vec<MemoryDisk> {
@@ -95,14 +95,14 @@ fn old_cluster() -> (Cluster, Vec<u8>) {
         cluster.put(0, "k", value);
     }
     let grant = LeaseGrant { id: 77, ttl_s: 30 };
-    cluster.answer(0, write(Command::LeaseGrant(grant)));
+    cluster.execute(0, write(Command::LeaseGrant(grant)));
     let put = Put {
         key: Bytes::from_static(b"hangs"),
         value: Some(Bytes::from_static(b"x")),
         lease: Some(77),
         want_previous: false,
     };
-    let newest = revision(&cluster.answer(0, write(Command::Put(put))));
+    let newest = revision(&cluster.execute(0, write(Command::Put(put))));
     assert_eq!(newest, Revision(5));
     // Use up part of the lease's TTL.
     let end = cluster.now + std::time::Duration::from_secs(20);
@@ -118,13 +118,13 @@ fn a_node_without_a_quorum_backs_up_its_committed_state_marked_as_partial() {
     let (mut cluster, _) = old_cluster();
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start(2);
-    let read = cluster.answer(2, crate::harness::get("k", Consistency::EVENTUAL));
+    let read = cluster.execute(2, crate::harness::get("k", Consistency::EVENTUAL));
     assert_eq!(revision(&read), Revision(5));
     let mut save = |partial| {
         let before = cluster.now;
-        let answer =
-            cluster.answer(2, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial })));
-        (answer, cluster.now - before)
+        let response =
+            cluster.execute(2, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial })));
+        (response, cluster.now - before)
     };
     assert_eq!(save(false).0, Response::Error(RequestError::Unavailable(Unavailable::NoLeader)));
     let (Response::Snapshot(snapshot), _) = save(true) else { panic!("no snapshot") };
@@ -141,7 +141,7 @@ fn a_restarted_follower_serves_a_complete_and_current_backup() {
     let newest = revision(&cluster.put((follower + 1) % 3, "k", "4"));
     cluster.start(follower);
     let saved = cluster
-        .answer(follower, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })));
+        .execute(follower, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
     assert_eq!((snapshot.revision(), snapshot.is_partial), (newest, false));
 }
@@ -212,8 +212,8 @@ struct LeaseLeft {
 }
 
 fn lease(cluster: &mut Cluster, at: usize) -> LeaseLeft {
-    let ask = LeaseQuery { id: 77, renew: false };
-    match cluster.answer(at, about(KEYSPACE, Body::Read(Query::Lease(ask).into()))) {
+    let request = LeaseQuery { id: 77, renew: false };
+    match cluster.execute(at, about(KEYSPACE, Body::Read(Query::Lease(request).into()))) {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::Lease { status, keys }),
             ..
@@ -266,18 +266,18 @@ fn a_restore_rejects_the_same_cluster_an_unlisted_member_and_a_used_disk() {
 #[test]
 fn a_restore_with_missing_chunks_fails() {
     let (mut cluster, _) = old_cluster();
-    let asked =
-        cluster.answer(0, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
-    let Response::Snapshot(mut snapshot) = asked else { panic!("no snapshot: {asked:?}") };
+    let requested =
+        cluster.execute(0, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
+    let Response::Snapshot(mut snapshot) = requested else { panic!("no snapshot: {requested:?}") };
     let file = backup(&mut cluster, 0);
     let mut reading = Reading::new();
     let head = reading.take(&Bytes::copy_from_slice(&file[..reading.wants()]));
     let Ok(Some(Found::Head(head))) = head else { panic!("{head:?}") };
     let mut disk = MemoryDisk::new();
-    let mut founding = Importer::begin(&mut disk, &found_options("a", "restored")).unwrap();
-    founding.open(head).unwrap();
-    founding.add(&mut disk, &snapshot.next_chunk().unwrap()).unwrap();
-    let ended = founding.close(&mut disk);
+    let mut bootstrapping = Importer::begin(&mut disk, &found_options("a", "restored")).unwrap();
+    bootstrapping.open(head).unwrap();
+    bootstrapping.add(&mut disk, &snapshot.next_chunk().unwrap()).unwrap();
+    let ended = bootstrapping.close(&mut disk);
     assert!(matches!(ended, Err(ImportError::State(_))), "{ended:?}");
     assert_eq!(reading.take(&Bytes::new()), Err(BackupError::Short));
 }
@@ -293,8 +293,8 @@ fn a_restored_member_that_lost_its_checkpoints_never_starts_empty() {
     let mut halted = Cluster::with(disks, options);
     let end = halted.now + std::time::Duration::from_secs(20);
     halted.run(|cluster| cluster.now > end);
-    let nobody = |at| match halted.answer(at, plain(Body::Status)) {
-        Response::Status(status) => status.leader.is_none() && status.healing.is_some(),
+    let nobody = |at| match halted.execute(at, plain(Body::Status)) {
+        Response::Status(status) => status.leader.is_none() && status.repairing.is_some(),
         other => panic!("no status: {other:?}"),
     };
     assert!((0..3).all(nobody), "nobody has it, and somebody leads");
@@ -304,11 +304,11 @@ fn a_restored_member_that_lost_its_checkpoints_never_starts_empty() {
     new.kill(0);
     new.disks[0].sync(lost()).unwrap();
     let booted = boot(&mut new.disks[0].clone(), &options("a", 99), new.now).unwrap();
-    assert!(!booted.lane.is_healing(), "it has written a second checkpoint");
+    assert!(!booted.lane.is_under_repair(), "it has written a second checkpoint");
     new.disks[0].sync(DiskOp::remove("state-1-b.manifest")).unwrap();
     new.start(0);
-    assert!(new.nodes[0].as_ref().unwrap().lane.is_healing());
-    new.run(|cluster| !cluster.nodes[0].as_ref().unwrap().lane.is_healing());
+    assert!(new.nodes[0].as_ref().unwrap().lane.is_under_repair());
+    new.run(|cluster| !cluster.nodes[0].as_ref().unwrap().lane.is_under_repair());
     assert_eq!(new.get(0, "k").as_deref(), Some(b"3".as_slice()));
 
     let alone = |name: &str| {
@@ -317,8 +317,9 @@ fn a_restored_member_that_lost_its_checkpoints_never_starts_empty() {
         options
     };
     let mut disk = MemoryDisk::new();
-    let founded = ImportOptions { members: alone("a").members, ..found_options("a", "restored") };
-    restore(&file, &mut disk, &founded).unwrap();
+    let bootstrapped =
+        ImportOptions { members: alone("a").members, ..found_options("a", "restored") };
+    restore(&file, &mut disk, &bootstrapped).unwrap();
     disk.sync(lost()).unwrap();
     let booted = boot(&mut disk, &alone("a"), base::Time::ZERO);
     assert!(matches!(booted, Err(BootError::Log { .. })), "{:?}", booted.map(|it| it.report));

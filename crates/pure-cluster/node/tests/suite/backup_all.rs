@@ -16,8 +16,9 @@ use recovery::import::{ImportError, ImportOptions, Importer};
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
 fn write(cluster: &mut Cluster, command: Command) -> OpResult {
-    let answer = cluster.answer(0, about(KeyspaceId::named("orders"), Body::Write(command.into())));
-    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
+    let response =
+        cluster.execute(0, about(KeyspaceId::named("orders"), Body::Write(command.into())));
+    let Response::Service(ServiceResponse::Etcd(reply)) = response else { panic!("{response:?}") };
     reply.result.unwrap()
 }
 
@@ -32,7 +33,7 @@ fn unwritten() -> Cluster {
         partition: Partition::default(),
         protocol: None,
     };
-    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
     cluster
 }
@@ -75,7 +76,7 @@ pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
     let at = (0..cluster.nodes.len()).find(has).unwrap();
     let keyspace = KeyspaceId(group.0);
     let save = Body::Read(StateQuery::Snapshot { partial: false });
-    let saved = cluster.answer(at, Request::new(Caller::Administrator, keyspace, save));
+    let saved = cluster.execute(at, Request::new(Caller::Administrator, keyspace, save));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
     let made_in = cluster.nodes[at].as_ref().unwrap().cluster;
     let mut writing = Writing::new(made_in, keyspace, snapshot);
@@ -112,18 +113,18 @@ fn restore(
         master_keys,
     };
     let mut disk = MemoryDisk::new();
-    let mut founding = Importer::begin(&mut disk, &options)?;
+    let mut bootstrapping = Importer::begin(&mut disk, &options)?;
     for backup in backups {
         for found in backup {
             match found {
-                Found::Head(head) => founding.open(*head)?,
-                Found::Chunk(chunk) => founding.add(&mut disk, chunk)?,
+                Found::Head(head) => bootstrapping.open(*head)?,
+                Found::Chunk(chunk) => bootstrapping.add(&mut disk, chunk)?,
                 Found::End(_) => {}
             }
         }
-        founding.close(&mut disk)?;
+        bootstrapping.close(&mut disk)?;
     }
-    founding.finish(&mut disk)?;
+    bootstrapping.finish(&mut disk)?;
     Ok(disk)
 }
 
@@ -147,8 +148,8 @@ fn get(
     let query = Query::Range(RangeQuery { revision, ..RangeQuery::of(range) });
     let keyspace = KeyspaceId::named("orders");
     let level = Consistency::LINEARIZABLE;
-    let answer = cluster.answer(at, about(keyspace, Body::Read(query.into())).with(level));
-    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
+    let response = cluster.execute(at, about(keyspace, Body::Read(query.into())).with(level));
+    let Response::Service(ServiceResponse::Etcd(reply)) = response else { panic!("{response:?}") };
     let Ok(OpResult::Range(range)) = reply.result else { panic!("{reply:?}") };
     range.kvs.into_iter().map(|kv| (kv.value, kv.modified.0)).collect()
 }
@@ -167,9 +168,11 @@ fn a_restore_keeps_the_shards_history_and_leases_of_every_keyspace() {
         let before = Some(Revision(modified - 1));
         assert_eq!(get(&mut new, 0, key, before), get(&mut old, 0, key, before), "{key}");
     }
-    let ask = LeaseQuery { id: lease, renew: false };
-    let lease = new
-        .answer(1, about(KeyspaceId::named("orders"), Body::Read(etcd::Query::Lease(ask).into())));
+    let request = LeaseQuery { id: lease, renew: false };
+    let lease = new.execute(
+        1,
+        about(KeyspaceId::named("orders"), Body::Read(etcd::Query::Lease(request).into())),
+    );
     let Response::Service(ServiceResponse::Etcd(etcd::Response {
         result: Ok(OpResult::Lease { status, keys }),
         ..
@@ -204,13 +207,13 @@ fn a_node_without_a_majority_saves_a_shard_that_has_applied_nothing() {
     let mut cluster = unwritten();
     let untouched = |cluster: &Cluster| {
         let lane = &cluster.nodes[0].as_ref().unwrap().lane;
-        lane.shards_here().find(|group| lane.applied(*group) == Some(Index::ZERO))
+        lane.local_shards().find(|group| lane.applied(*group) == Some(Index::ZERO))
     };
     cluster.run(|cluster| untouched(cluster).is_some());
     (1..3).for_each(|at| cluster.kill(at));
     let keyspace = KeyspaceId(untouched(&cluster).unwrap().0);
     let partial = Body::Read(StateQuery::Snapshot { partial: true });
-    let saved = cluster.answer(0, about(keyspace, partial));
+    let saved = cluster.execute(0, about(keyspace, partial));
     let Response::Snapshot(snapshot) = saved else { panic!("no snapshot: {saved:?}") };
     assert_eq!(snapshot.place.index, Index::ZERO);
 }

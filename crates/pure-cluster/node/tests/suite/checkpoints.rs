@@ -10,7 +10,7 @@ use journal::disk::DiskOp;
 use journal::memory::MemoryDisk;
 use model::{BadRequest, Unavailable};
 use node::event::{Body, Consistency, Response};
-use node::lane::boot::{BootOptions, RepairPolicy, boot};
+use node::lane::boot::{BootOptions, ReplacementPolicy, boot};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -101,7 +101,7 @@ fn the_log_stays_short_under_many_small_writes() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     for _ in 0..3000 {
-        cluster.answer(0, harness::delete("nothing"));
+        cluster.execute(0, harness::delete("nothing"));
     }
     cluster.run(in_step);
     for disk in &mut cluster.disks {
@@ -170,18 +170,18 @@ fn hold_loaded_state(cluster: &mut Cluster, at: usize) -> (usize, node::event::E
 fn requests_wait_while_a_large_state_is_replaced_and_never_see_an_empty_store() {
     let (mut cluster, lost) = returning_with_old_data();
     let loaded = hold_loaded_state(&mut cluster, lost);
-    let asked = [
+    let requested = [
         get("large", Consistency::EVENTUAL),
         get("large", Consistency::LINEARIZABLE),
         harness::put("new", "1"),
     ];
-    let asked = asked.map(|request| cluster.ask(lost, request));
+    let requested = requested.map(|request| cluster.submit(lost, request));
     assert!(cluster.status(lost).state.bytes > 20_000, "the status is that of the old state");
     let later = cluster.now + std::time::Duration::from_millis(100);
     cluster.run(|cluster| cluster.now >= later);
     cluster.outgoing.push_back(loaded);
-    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
-    for read in &asked[..2] {
+    cluster.run(|cluster| requested.iter().all(|id| cluster.responses.contains_key(id)));
+    for read in &requested[..2] {
         assert!(
             format!("{:?}", cluster.responses[read]).contains("xxxx"),
             "{:?}",
@@ -271,7 +271,7 @@ fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
         assert!(disk.rot(&names[0], 70, 0x40));
     }
     let booted = boot(&mut disk, &options, cluster.now).unwrap();
-    assert!(booted.lane.is_healing());
+    assert!(booted.lane.is_under_repair());
     assert!(slots.iter().all(|names| booted.report.contains(&names[0])), "{}", booted.report);
 }
 
@@ -297,7 +297,7 @@ fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
         let mut disk = cluster.disks[behind].clone();
         assert!(disk.rot(&name, 30, 0x40));
         let booted = boot(&mut disk, &options, cluster.now).unwrap();
-        assert!(!booted.lane.is_healing(), "{}", booted.report);
+        assert!(!booted.lane.is_under_repair(), "{}", booted.report);
     }
 }
 
@@ -312,14 +312,14 @@ fn leadership_transfers_to_a_valid_target_and_away_from_a_leaving_node() {
     let to = cluster.nodes[next].as_ref().unwrap().me;
     let nobody = plain(Body::MoveLeader(base::NodeId(77)));
     assert_eq!(
-        cluster.answer(next, plain(Body::MoveLeader(to))),
+        cluster.execute(next, plain(Body::MoveLeader(to))),
         Response::Error(RequestError::Unavailable(Unavailable::NotLeader))
     );
     assert_eq!(
-        cluster.answer(leader, nobody),
+        cluster.execute(leader, nobody),
         Response::Error(RequestError::Bad(BadRequest::BadTransferee))
     );
-    assert_eq!(cluster.answer(leader, plain(Body::MoveLeader(to))), Response::Done);
+    assert_eq!(cluster.execute(leader, plain(Body::MoveLeader(to))), Response::Done);
     assert_eq!(cluster.leader(), next);
     cluster.step(next, Event::Leave);
     cluster.run(|cluster| {
@@ -332,7 +332,7 @@ fn leadership_transfers_to_a_valid_target_and_away_from_a_leaving_node() {
 
 pub(crate) fn three_voters(name: &str, seed: u64) -> BootOptions {
     let options = crate::harness::options(name, seed);
-    BootOptions { repair: RepairPolicy { voters: Some(3), ..options.repair }, ..options }
+    BootOptions { repair: ReplacementPolicy { voters: Some(3), ..options.repair }, ..options }
 }
 
 /// Regression test: the last entry of a voter that became a standby is never committed or
@@ -346,7 +346,7 @@ fn an_entry_that_is_never_committed_does_not_pin_the_log_of_other_groups() {
     cluster.put(0, "k", "committed");
     let old = cluster.leader();
     cluster.cut = Some(old);
-    cluster.ask(old, crate::harness::put("k", "never committed"));
+    cluster.submit(old, crate::harness::put("k", "never committed"));
     wait(&mut cluster, Duration::from_millis(50));
     cluster.kill(old);
     cluster.cut = None;
@@ -358,7 +358,7 @@ fn an_entry_that_is_never_committed_does_not_pin_the_log_of_other_groups() {
 
     for _ in 0..600 {
         let put = Body::Write(Command::Put(pair("k", &"v".repeat(1000))).into());
-        crate::harness::revision(&cluster.answer(old, about(KeyspaceId::named("orders"), put)));
+        crate::harness::revision(&cluster.execute(old, about(KeyspaceId::named("orders"), put)));
     }
     let disk = &cluster.disks[old];
     let segments = disk.contents().filter(|(name, _)| name.ends_with(".seg")).count();
@@ -366,7 +366,7 @@ fn an_entry_that_is_never_committed_does_not_pin_the_log_of_other_groups() {
     assert!(file_with(disk, b"never committed").is_some());
     cluster.kill(old);
     cluster.start(old);
-    assert!(!lane(&cluster, old).is_healing());
+    assert!(!lane(&cluster, old).is_under_repair());
 }
 
 /// Regression test: every checkpoint round of the small group read all of `default`, even if
@@ -378,7 +378,7 @@ fn a_small_busy_group_only_forces_checkpoints_of_a_large_group_to_release_the_lo
     create(&mut cluster, 0, 1, 3);
     let value = "v".repeat(10_000);
     for number in 0..200 {
-        harness::revision(&cluster.answer(0, harness::put(&number.to_string(), &value)));
+        harness::revision(&cluster.execute(0, harness::put(&number.to_string(), &value)));
     }
     let manifests = Rc::new(Cell::new(0));
     let counted = Rc::clone(&manifests);
@@ -393,10 +393,10 @@ fn a_small_busy_group_only_forces_checkpoints_of_a_large_group_to_release_the_lo
     for _ in 0..300 {
         let put = Body::Write(Command::Put(pair("k", &value)).into());
         let revision =
-            harness::revision(&cluster.answer(0, about(KeyspaceId::named("orders"), put)));
+            harness::revision(&cluster.execute(0, about(KeyspaceId::named("orders"), put)));
         let compact =
             Body::Write(Command::Compact(etcd::Compact { revision, physical: true }).into());
-        cluster.answer(0, about(KeyspaceId::named("orders"), compact));
+        cluster.execute(0, about(KeyspaceId::named("orders"), compact));
         cluster.put(0, "small", "change");
         most_segments = most_segments.max(files(&mut cluster.disks[0], ".seg").len());
     }
@@ -420,20 +420,20 @@ fn a_group_with_large_values_releases_the_log_when_the_disk_is_full() {
 }
 
 fn fill_the_disk_after(change: Command, options: fn(&str, u64) -> node::lane::boot::BootOptions) {
-    let mut cluster = Cluster::founded(1, options);
+    let mut cluster = Cluster::bootstrapped(1, options);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, 1, 1);
     let value = "v".repeat(10_000);
     for number in 0..200 {
-        harness::revision(&cluster.answer(0, harness::put(&number.to_string(), &value)));
+        harness::revision(&cluster.execute(0, harness::put(&number.to_string(), &value)));
     }
     let write = |cluster: &mut Cluster, command: Command| {
         let request = about(KeyspaceId::named("orders"), Body::Write(command.into()));
-        let answers = (0..30).map(|_| {
+        let responses = (0..30).map(|_| {
             wait(cluster, Duration::from_millis(100));
-            cluster.answer(0, request.clone())
+            cluster.execute(0, request.clone())
         });
-        let mut done = answers.filter(|it| matches!(it, Response::Service(_)));
+        let mut done = responses.filter(|it| matches!(it, Response::Service(_)));
         harness::revision(&done.next().expect("the log is released"))
     };
     let churn = |cluster: &mut Cluster| {
@@ -443,7 +443,7 @@ fn fill_the_disk_after(change: Command, options: fn(&str, u64) -> node::lane::bo
         }
     };
     churn(&mut cluster);
-    cluster.answer(0, harness::plain(Body::Write(change.into())));
+    cluster.execute(0, harness::plain(Body::Write(change.into())));
     let used = cluster.disks[0].used();
     cluster.disks[0].limit(Some(used + 500_000));
     churn(&mut cluster);

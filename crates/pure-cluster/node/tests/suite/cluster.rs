@@ -20,8 +20,8 @@ use node::lane::boot::{BootOptions, boot};
 fn every_node_accepts_writes_and_reads_the_writes_of_other_nodes() {
     let mut cluster = Cluster::new();
     for (at, key) in [(0, "x"), (1, "y"), (2, "z")] {
-        let answer = cluster.put(at, key, key);
-        assert_eq!(revision(&answer), Revision(at as u64 + 2));
+        let response = cluster.put(at, key, key);
+        assert_eq!(revision(&response), Revision(at as u64 + 2));
     }
     for at in 0..3 {
         for key in ["x", "y", "z"] {
@@ -56,14 +56,14 @@ fn a_late_message_from_a_dead_leader_does_not_delay_the_election() {
     cluster.put(0, "k", "v");
     let old = cluster.leader();
     let peer = cluster.nodes[old].as_ref().unwrap().me;
-    cluster.ask(old, put("k", "sent, and nobody knows"));
+    cluster.submit(old, put("k", "sent, and nobody knows"));
     cluster.kill_and_deliver(old);
     let killed = cluster.now;
     let on_its_way = cluster.outgoing.len();
     assert!(on_its_way > 0, "its last letters");
     cluster.run(|cluster| cluster.outgoing.is_empty());
     let others = [(old + 1) % 3, (old + 2) % 3];
-    let knows = |cluster: &mut Cluster, at: usize| match cluster.answer(at, plain(Body::Status)) {
+    let knows = |cluster: &mut Cluster, at: usize| match cluster.execute(at, plain(Body::Status)) {
         Response::Status(status) => status.leader == Some(peer),
         other => panic!("{other:?}"),
     };
@@ -85,17 +85,17 @@ fn without_a_quorum_writes_and_linearizable_reads_fail_but_stale_reads_work() {
     let leader = cluster.leader();
     cluster.kill((leader + 1) % 3);
     cluster.kill((leader + 2) % 3);
-    let answer = cluster.put(leader, "k", "lost");
+    let response = cluster.put(leader, "k", "lost");
     let told = [
         RequestError::Unknown(UnknownOutcome::TimedOut),
         RequestError::Unavailable(Unavailable::NoLeader),
         RequestError::Unknown(UnknownOutcome::LeaderChanged),
     ];
-    assert!(told.iter().any(|why| answer == Response::Error(*why)), "{answer:?}");
-    let read = cluster.answer(leader, get("k", Consistency::LINEARIZABLE));
+    assert!(told.iter().any(|why| response == Response::Error(*why)), "{response:?}");
+    let read = cluster.execute(leader, get("k", Consistency::LINEARIZABLE));
     assert_eq!(read, Response::Error(RequestError::Unknown(UnknownOutcome::TimedOut)));
     let Response::Service(ServiceResponse::Etcd(stale)) =
-        cluster.answer(leader, get("k", Consistency::EVENTUAL))
+        cluster.execute(leader, get("k", Consistency::EVENTUAL))
     else {
         panic!("a serializable read asks nobody")
     };
@@ -145,12 +145,12 @@ fn a_watch_delivers_history_then_new_events_within_its_credit() {
 #[test]
 fn every_member_publishes_its_client_urls_in_the_metadata() {
     let mut cluster = Cluster::new();
-    let urls = |answer: &Response| match answer {
+    let urls = |response: &Response| match response {
         Response::Members(members) => members.iter().flat_map(|it| it.client_urls.clone()).count(),
         _ => 0,
     };
     let members = || plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE);
-    assert!((0..10_000).any(|_| urls(&cluster.answer(1, members())) == 3));
+    assert!((0..10_000).any(|_| urls(&cluster.execute(1, members())) == 3));
 }
 
 #[test]
@@ -158,12 +158,12 @@ fn a_lane_stops_acknowledging_writes_after_a_disk_failure() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
     cluster.disks_work = false;
-    let asks: Vec<RequestId> = (0..3).map(|at| cluster.ask(at, put("k", "w"))).collect();
-    cluster.run(|cluster| asks.iter().all(|id| cluster.responses.contains_key(id)));
-    for id in asks {
+    let requests: Vec<RequestId> = (0..3).map(|at| cluster.submit(at, put("k", "w"))).collect();
+    cluster.run(|cluster| requests.iter().all(|id| cluster.responses.contains_key(id)));
+    for id in requests {
         assert!(matches!(cluster.responses[&id], Response::Error(_)));
     }
-    let late = cluster.answer(0, get("k", Consistency::EVENTUAL));
+    let late = cluster.execute(0, get("k", Consistency::EVENTUAL));
     assert_eq!(late, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 }
 
@@ -190,7 +190,7 @@ fn a_node_with_data_ignores_changed_bootstrap_options() {
 fn a_node_that_has_applied_nothing_lists_its_bootstrap_members() {
     let mut cluster = Cluster::new();
     let Response::Members(members) =
-        cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL))
+        cluster.execute(0, plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL))
     else {
         panic!("no members")
     };

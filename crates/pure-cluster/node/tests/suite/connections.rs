@@ -66,7 +66,7 @@ impl Scene {
             partition: Partition::default(),
             protocol: None,
         };
-        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         let Response::Keyspaces(all) = made else { panic!("{made:?}") };
         let mut scene = Self { cluster, group: all[0].shards[0].group, last: 0 };
         scene.pass(Duration::from_secs(2));
@@ -472,7 +472,7 @@ fn a_batch_that_exceeds_the_quota_is_applied_one_by_one_and_keeps_its_connection
     scene.write(client, create("/old", Mode::Persistent, false));
     scene.reply(client);
     let change = KeyspaceChange::SetQuota { keyspace: keyspace(), quota: Some(100) };
-    scene.cluster.answer(client.at, plain(Body::ChangeKeyspaces(change)));
+    scene.cluster.execute(client.at, plain(Body::ChangeKeyspaces(change)));
     // The first write is in flight while the others are queued.
     scene.write(client, set("/old"));
     scene.write(client, create("/new", Mode::Persistent, false));
@@ -572,7 +572,7 @@ fn watchers_are_closed_when_their_events_are_far_behind() {
 
 impl Scene {
     fn change_keyspaces(&mut self, change: KeyspaceChange) {
-        let changed = self.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+        let changed = self.cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
         assert!(matches!(changed, Response::Keyspaces(_)), "{changed:?}");
     }
 
@@ -636,9 +636,9 @@ fn a_session_moves_during_a_copy_and_its_old_connection_never_writes_again() {
         // Simulate a write that was delayed in the network and arrives before the client has
         // resumed its session.
         let delayed = Command::Close { session: old.session };
-        let refused = scene.cluster.answer(0, about(keyspace(), Body::Write(delayed.into())));
-        let Response::Service(ServiceResponse::ZooKeeper(refused)) = refused else { panic!() };
-        assert_eq!(refused.replies[0].outcomes, [Outcome::Failed { code: Code::SessionMoved }]);
+        let rejected = scene.cluster.execute(0, about(keyspace(), Body::Write(delayed.into())));
+        let Response::Service(ServiceResponse::ZooKeeper(rejected)) = rejected else { panic!() };
+        assert_eq!(rejected.replies[0].outcomes, [Outcome::Failed { code: Code::SessionMoved }]);
         let last = scene.connect(0, old.session.id);
         scene.write(last, create("/late", Mode::Persistent, false));
         assert!(matches!(scene.outcome(last), Outcome::Created { .. }));

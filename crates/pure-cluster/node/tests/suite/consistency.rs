@@ -27,7 +27,7 @@ fn read(
     let began = cluster.now;
     let session = Some(Arc::new(seen.clone()));
     let deadline = began + ms(1_000);
-    let id = cluster.ask(at, Request { session, deadline, ..get("k", levels) });
+    let id = cluster.submit(at, Request { session, deadline, ..get("k", levels) });
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     let level = match cluster.responses[&id] {
         Response::Error(why) => Err(why),
@@ -38,7 +38,7 @@ fn read(
 
 /// Performs a write, and returns the log positions that the writer's session has seen.
 fn write(cluster: &mut Cluster, at: usize) -> Positions {
-    let id = cluster.ask(at, put("k", "v"));
+    let id = cluster.submit(at, put("k", "v"));
     let mut seen = Positions::default();
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     cluster.served[&id].advance(&mut seen);
@@ -81,7 +81,7 @@ fn a_lagging_node_serves_only_the_consistency_levels_it_can_prove() {
 fn a_session_read_waits_until_the_node_has_caught_up() {
     let (mut cluster, behind, [_, new]) = with_follower_behind();
     let session = Some(Arc::new(new.clone()));
-    let id = cluster.ask(behind, Request { session, ..get("k", Consistency::SESSION) });
+    let id = cluster.submit(behind, Request { session, ..get("k", Consistency::SESSION) });
     wait(&mut cluster, ms(200));
     assert!(!cluster.responses.contains_key(&id));
     cluster.cut = None;
@@ -122,8 +122,8 @@ fn a_session_token_ahead_of_the_log_is_rejected() {
     let mut seen = write(&mut cluster, 0);
     seen.advance(GroupId::DEFAULT, Index(1_000));
     for at in 0..3 {
-        let refused = read(&mut cluster, at, "session<1s,eventual", &seen);
-        assert_eq!(refused, (Err(BadRequest::SessionFromFuture.into()), 0));
+        let rejected = read(&mut cluster, at, "session<1s,eventual", &seen);
+        assert_eq!(rejected, (Err(BadRequest::SessionFromFuture.into()), 0));
     }
 }
 
@@ -138,7 +138,7 @@ fn only_bounded_staleness_reads_trigger_freshness_refreshes() {
             read(&mut cluster, follower, levels, &seen).0.unwrap();
             wait(&mut cluster, ms(100));
         }
-        let id = cluster.ask(follower, get("k", Consistency::EVENTUAL));
+        let id = cluster.submit(follower, get("k", Consistency::EVENTUAL));
         cluster.served[&id].freshness.age_ms.unwrap()
     };
     assert!(age_after_steady("session") > 3_000);

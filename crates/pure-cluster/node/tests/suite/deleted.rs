@@ -24,8 +24,8 @@ fn make_and_delete(cluster: &mut Cluster, shards: usize) {
     };
     for change in [KeyspaceChange::Create(new), KeyspaceChange::Remove(KeyspaceId::named(NAME))] {
         let gone = matches!(change, KeyspaceChange::Remove(_));
-        let answer = cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
-        assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
+        let response = cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+        assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
         let wanted = if gone { 0 } else { shards };
         cluster.run(|cluster| {
             let all = |disk: &journal::memory::MemoryDisk| disk.clone().list().unwrap();
@@ -43,8 +43,8 @@ fn make_and_delete(cluster: &mut Cluster, shards: usize) {
 fn turn_the_log_over(cluster: &mut Cluster) {
     for _ in 0..40 {
         let put = Put { value: Some(vec![7; 5000].into()), ..pair("key", "") };
-        let answer = cluster.answer(0, plain(Body::Write(Command::Put(put).into())));
-        crate::harness::revision(&answer);
+        let response = cluster.execute(0, plain(Body::Write(Command::Put(put).into())));
+        crate::harness::revision(&response);
     }
 }
 
@@ -92,18 +92,18 @@ fn a_deleted_keyspace_name_is_reserved_while_a_node_may_still_serve_it() {
         };
         plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))
     };
-    assert!(matches!(cluster.answer(other, create()), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(other, create()), Response::Keyspaces(_)));
     cluster.run(|cluster| {
         let held = cluster.disks.iter().map(|disk| disk.groups_with_checkpoints().len());
         held.sum::<usize>() >= 6
     });
     cluster.cut = Some(away);
     let remove = KeyspaceChange::Remove(KeyspaceId::named(NAME));
-    let answer = cluster.answer(other, plain(Body::ChangeKeyspaces(remove)));
-    assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
+    let response = cluster.execute(other, plain(Body::ChangeKeyspaces(remove)));
+    assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
     let holder = cluster.nodes[away].as_ref().unwrap().me;
-    let refused = Response::KeyspaceUnchanged(KeyspaceError::Deleted(holder));
-    assert_eq!(cluster.answer(other, create()), refused);
+    let rejected = Response::KeyspaceUnchanged(KeyspaceError::Deleted(holder));
+    assert_eq!(cluster.execute(other, create()), rejected);
     cluster.cut = None;
-    assert!(matches!(cluster.answer(other, create()), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(other, create()), Response::Keyspaces(_)));
 }

@@ -29,15 +29,15 @@ fn a_write_during_a_leadership_transfer_is_applied_once_by_the_new_leader() {
     let other = (old + 2) % 3;
     let seen = Mark::WriteRetried.count();
     let to = id(&cluster, next);
-    let moved = cluster.ask(old, plain(Body::MoveLeader(to)));
-    let asks: Vec<_> = [next, other].map(|at| cluster.ask(at, put("k", "after"))).into();
+    let moved = cluster.submit(old, plain(Body::MoveLeader(to)));
+    let requests: Vec<_> = [next, other].map(|at| cluster.submit(at, put("k", "after"))).into();
     cluster.run(|cluster| {
         cluster.responses.contains_key(&moved)
-            && asks.iter().all(|id| cluster.responses.contains_key(id))
+            && requests.iter().all(|id| cluster.responses.contains_key(id))
     });
     assert_eq!(cluster.responses[&moved], Response::Done);
     let mut revisions: Vec<Revision> =
-        asks.iter().map(|id| revision(&cluster.responses[id])).collect();
+        requests.iter().map(|id| revision(&cluster.responses[id])).collect();
     revisions.sort();
     assert_eq!(revisions, [Revision(before.0 + 1), Revision(before.0 + 2)], "each was done once");
     assert!(Mark::WriteRetried.count() > seen, "the old leader was asked in vain");
@@ -55,18 +55,18 @@ fn every_node_rejects_puts_with_no_space_when_a_majority_of_disks_is_full() {
         let used = cluster.disks[at].used();
         cluster.disks[at].limit(Some(used));
     }
-    let refused = Response::Error(RequestError::Unavailable(Unavailable::NoSpace));
+    let rejected = Response::Error(RequestError::Unavailable(Unavailable::NoSpace));
     let long = "a value that makes the log of all nodes longer";
-    let taken = (0..5000).take_while(|_| cluster.put(old, "k", long) != refused).count();
+    let taken = (0..5000).take_while(|_| cluster.put(old, "k", long) != rejected).count();
     assert!(taken > 0 && taken < 5000, "{taken}");
     for at in 0..3 {
-        assert_eq!(cluster.put(at, "k", "more"), refused, "at {at}");
-        let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
+        assert_eq!(cluster.put(at, "k", "more"), rejected, "at {at}");
+        let Response::Status(status) = cluster.execute(at, plain(Body::Status)) else {
             panic!("no status")
         };
         assert_eq!(status.full_disks.len(), 2, "at {at}");
     }
-    revision(&cluster.answer(full[0], delete("k")));
+    revision(&cluster.execute(full[0], delete("k")));
 }
 
 /// A node without a vote forwards its clients' requests to other nodes.
@@ -78,7 +78,7 @@ fn a_duplicated_remote_request_is_applied_once() {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
-    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    let Response::Joined { node, members } = cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };

@@ -62,7 +62,7 @@ fn filled(options: fn(&str, u64) -> BootOptions) -> Cluster {
     cluster.run(Cluster::led);
     for number in 0..150 {
         let put = crate::harness::put(&format!("{}", number % 20), &SECRET.repeat(50));
-        crate::harness::revision(&cluster.answer(0, put));
+        crate::harness::revision(&cluster.execute(0, put));
     }
     cluster.put(0, "last", SECRET);
     wait(&mut cluster, Duration::from_secs(1));
@@ -87,7 +87,7 @@ fn a_wrong_or_missing_key_prevents_startup_and_modifies_nothing() {
         assert!(disk.contents().eq(before.contents()));
     }
     cluster.start(0);
-    assert!(!lane(&cluster, 0).is_healing());
+    assert!(!lane(&cluster, 0).is_under_repair());
 }
 
 /// Fails the disk at each operation of a conversion or rotation in turn, and then simulates a power
@@ -130,7 +130,7 @@ fn a_crash_at_any_step_of_a_rotation_loses_nothing() {
             cluster.start(0);
             let node = cluster.nodes[0].as_ref().unwrap();
             assert!(
-                !node.lane.is_healing() && node.damaged.is_empty(),
+                !node.lane.is_under_repair() && node.damaged.is_empty(),
                 "step {step}: {}",
                 node.report
             );
@@ -169,7 +169,7 @@ fn a_conversion_keeps_uncommitted_entries_and_needs_no_quorum() {
     let leader = cluster.leader();
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     others.into_iter().for_each(|at| _ = cluster.kill_unheard(at));
-    cluster.ask(leader, crate::harness::put("uncommitted", SECRET));
+    cluster.submit(leader, crate::harness::put("uncommitted", SECRET));
     wait(&mut cluster, Duration::from_millis(50));
     restart(&mut cluster, leader, with_first_key);
     cluster.run(is_encrypted);

@@ -15,7 +15,7 @@ use metadata::version::{Supported, Version};
 use model::contract::DataModel;
 use model::machine::entry::{self, Payload};
 use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
-use model::quota::{AlarmEffect, Refusal, Shortage};
+use model::quota::{AlarmEffect, Rejection, Shortage};
 use model::servers::{Leaving, Reconfiguration, Server};
 use model::{Alarm, AlarmKind, Envelope, KeyRange};
 
@@ -37,9 +37,9 @@ fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M
     let mut bodies: Vec<Bytes> = commands.into_iter().map(encode).collect();
     bodies.push(entry::encode_fence(&envelope, 6));
     for shortage in [Shortage::Quota { node: NodeId(9), needed: 7 }, Shortage::Memory(NodeId(9))] {
-        bodies.push(entry::encode_refusal(
+        bodies.push(entry::encode_rejection(
             &envelope,
-            Refusal { shortage, effect: AlarmEffect::Latch },
+            Rejection { shortage, effect: AlarmEffect::Latch },
         ));
     }
     assert_unchanged(name, &bodies);
@@ -257,7 +257,7 @@ fn golden_metadata_entries_are_unchanged() {
         Change::RaiseVersion(Version(2)),
         Change::Identify(ClusterIdentity(7)),
         Change::RememberAcls(model::acl_memory::SeenAcls { group, index: Index(3), denies: true }),
-        Change::Silent { node, on: true },
+        Change::Unresponsive { node, on: true },
         Change::Leave(node),
         Change::Protect { node, level: Protection::Closed },
         Change::InheritProtection(Protection::ClosedExceptEtcd),

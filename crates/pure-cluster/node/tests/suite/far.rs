@@ -53,9 +53,9 @@ impl Far {
     }
 
     /// Sends a request to a node, and returns the response and its latency.
-    fn time(&mut self, at: usize, ask: Request) -> (Response, Duration) {
+    fn time(&mut self, at: usize, request: Request) -> (Response, Duration) {
         let began = self.cluster.now;
-        let id = self.cluster.ask(at, ask);
+        let id = self.cluster.submit(at, request);
         while !self.cluster.responses.contains_key(&id) {
             self.next();
         }
@@ -71,10 +71,10 @@ fn a_linearizable_read_succeeds_at_any_latency() {
         let leader = far.cluster.leader();
         for at in 0..3 {
             for _ in 0..5 {
-                let (answer, took) = far.time(at, get("a", Consistency::LINEARIZABLE));
+                let (response, took) = far.time(at, get("a", Consistency::LINEARIZABLE));
                 assert!(
-                    matches!(answer, Response::Service(ServiceResponse::Etcd(_))),
-                    "{at}, {trip:?}: {answer:?}"
+                    matches!(response, Response::Service(ServiceResponse::Etcd(_))),
+                    "{at}, {trip:?}: {response:?}"
                 );
                 assert!(took <= trip * 11 / 10, "{at} (leader {leader}), {trip:?}: {took:?}");
             }

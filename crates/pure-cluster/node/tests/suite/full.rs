@@ -12,8 +12,8 @@ use std::time::Duration;
 const VALUE: &str =
     "a value of some length, so that the log grows as it would elsewhere, and is full";
 
-fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
+fn is_done(response: &Response) -> bool {
+    matches!(response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 /// Returns a cluster in which every group has a leader.
@@ -30,12 +30,12 @@ fn fill(cluster: &mut Cluster, at: usize) {
 
 /// Writes to one node until a put is rejected for lack of space. Returns the number of successful
 /// puts.
-fn put_until_refused(cluster: &mut Cluster, at: usize) -> usize {
+fn put_until_rejected(cluster: &mut Cluster, at: usize) -> usize {
     let mut done = 0;
     for _ in 0..5000 {
         match cluster.put(at, "fill", VALUE) {
             Response::Error(RequestError::Unavailable(Unavailable::NoSpace)) => return done,
-            answer => done += usize::from(is_done(&answer)),
+            response => done += usize::from(is_done(&response)),
         }
     }
     panic!("never refused, {done} were done");
@@ -49,7 +49,7 @@ fn wait(cluster: &mut Cluster, span: Duration) {
 /// Writes to one node until its disk is full.
 fn put_until_full(cluster: &mut Cluster, at: usize) {
     for _ in 0..5000 {
-        if cluster.has_no_room(at) {
+        if cluster.has_no_space(at) {
             return;
         }
         assert!(is_done(&cluster.put(at, "fill", VALUE)));
@@ -72,22 +72,22 @@ fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
     for _ in 0..3000 {
         assert!(is_done(&cluster.put(full, "fill", VALUE)));
     }
-    assert!(cluster.has_no_room(full));
+    assert!(cluster.has_no_space(full));
     assert_eq!(cluster.get(full, "before").unwrap(), "kept");
     assert_eq!(cluster.get(full, "fill").unwrap(), VALUE);
-    let alarms = cluster.answer(full, about(KEYSPACE, Body::Read(Query::Alarms.into())));
+    let alarms = cluster.execute(full, about(KEYSPACE, Body::Read(Query::Alarms.into())));
     assert_eq!(crate::harness::result(alarms), OpResult::Alarms(vec![]));
 
     cluster.kill(full);
     cluster.start(full);
     wait(&mut cluster, Duration::from_millis(50));
-    assert!(cluster.has_no_room(full), "it finds that out at once");
+    assert!(cluster.has_no_space(full), "it finds that out at once");
     assert_eq!(cluster.get(full, "before").unwrap(), "kept", "a restart needs no room");
     assert!(is_done(&cluster.put(full, "fill", VALUE)));
 
     cluster.disks[full].limit(None);
     wait(&mut cluster, Duration::from_secs(10));
-    assert!(!cluster.has_no_room(full));
+    assert!(!cluster.has_no_space(full));
     assert!(is_done(&cluster.put(full, "after", "taken")));
 }
 
@@ -103,15 +103,15 @@ fn a_follower_with_a_full_disk_catches_up_once_space_is_freed() {
     for _ in 0..3000 {
         assert!(is_done(&cluster.put(leader, "k", VALUE)));
     }
-    assert!(cluster.has_no_room(full));
+    assert!(cluster.has_no_space(full));
     assert!(matches!(
-        cluster.answer(full, get("k", Consistency::EVENTUAL)),
+        cluster.execute(full, get("k", Consistency::EVENTUAL)),
         Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()
     ));
     assert!(is_done(&cluster.put(leader, "k", "last")));
     cluster.disks[full].limit(None);
     wait(&mut cluster, Duration::from_secs(20));
-    assert!(!cluster.has_no_room(full));
+    assert!(!cluster.has_no_space(full));
     let groups = [base::GroupId::METADATA, base::GroupId::DEFAULT];
     cluster.run(|cluster| {
         let lane = |at: usize| &cluster.nodes[at].as_ref().unwrap().lane;
@@ -125,16 +125,16 @@ fn a_cluster_with_full_disks_serves_reads_restarts_and_resumes_writes() {
     assert!(is_done(&cluster.put(0, "before", "kept")));
     (0..3).for_each(|at| fill(&mut cluster, at));
     for at in 0..3 {
-        put_until_refused(&mut cluster, at);
+        put_until_rejected(&mut cluster, at);
     }
     (0..3).for_each(|at| assert_eq!(cluster.get(at, "before").unwrap(), "kept"));
     (0..3).for_each(|at| cluster.kill(at));
     (0..3).for_each(|at| cluster.start(at));
     (0..3).for_each(|at| assert_eq!(cluster.get(at, "before").unwrap(), "kept"));
-    (0..3).for_each(|at| assert_eq!(put_until_refused(&mut cluster, at), 0));
+    (0..3).for_each(|at| assert_eq!(put_until_rejected(&mut cluster, at), 0));
     (0..3).for_each(|at| cluster.disks[at].limit(None));
     wait(&mut cluster, Duration::from_secs(20));
-    (0..3).for_each(|at| assert!(is_done(&cluster.answer(at, put("after", "taken")))));
+    (0..3).for_each(|at| assert!(is_done(&cluster.execute(at, put("after", "taken")))));
 }
 
 /// A checkpoint that runs out of space leaves no files behind, and the older checkpoints are kept.

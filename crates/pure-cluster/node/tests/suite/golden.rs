@@ -50,31 +50,31 @@ fn save(folder: &Path, disk: &mut MemoryDisk) {
     }
 }
 
-fn ask(cluster: &mut Cluster, at: usize, request: Request) -> ServiceResponse {
-    match cluster.answer(at, request) {
+fn submit(cluster: &mut Cluster, at: usize, request: Request) -> ServiceResponse {
+    match cluster.execute(at, request) {
         Response::Service(response) if response.is_ok() => response,
         other => panic!("{other:?}"),
     }
 }
 
-fn ask_zookeeper(cluster: &mut Cluster, at: usize, body: Body) -> zookeeper::Reply {
-    match ask(cluster, at, about(KeyspaceId::named("zookeeper"), body)) {
+fn query_zookeeper(cluster: &mut Cluster, at: usize, body: Body) -> zookeeper::Reply {
+    match submit(cluster, at, about(KeyspaceId::named("zookeeper"), body)) {
         ServiceResponse::ZooKeeper(mut response) => response.replies.remove(0),
         other => panic!("{other:?}"),
     }
 }
 
 fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
-    ask(cluster, at, put(key, key));
+    submit(cluster, at, put(key, key));
     let pair = consul::Target::Pair { key: key.into(), value: key.into(), flags: 0, session: None };
     let ops = vec![consul::Op::new(consul::Verb::Set, pair)];
     let set = consul::Command::from(consul::Action::Txn { ops, wants_rows: false });
-    ask(cluster, at, about(KeyspaceId::named("consul"), Body::Write(set.into())));
+    submit(cluster, at, about(KeyspaceId::named("consul"), Body::Write(set.into())));
 
     let secret = "secret".into();
     let timeout_ms = 30_000;
     let connect = zookeeper::Command::Connect { id: 0, secret, timeout_ms, seen: 0, source: 0 };
-    let reply = ask_zookeeper(cluster, at, Body::Write(connect.into()));
+    let reply = query_zookeeper(cluster, at, Body::Write(connect.into()));
     let [Outcome::Connected { id, .. }] = reply.outcomes[..] else { panic!("{reply:?}") };
     let create = zookeeper::Op::Create {
         path: key.into(),
@@ -87,13 +87,14 @@ fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     let transactions = vec![vec![create]];
     let write =
         zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
-    ask_zookeeper(cluster, at, Body::Write(write.into()));
+    query_zookeeper(cluster, at, Body::Write(write.into()));
 }
 
 fn assert_in_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     assert_eq!(cluster.get(at, key), Some(key.into()));
     let get = Body::Read(consul::Query::from(consul::Read::Pair(key.into())).into());
-    let ServiceResponse::Consul(found) = ask(cluster, at, about(KeyspaceId::named("consul"), get))
+    let ServiceResponse::Consul(found) =
+        submit(cluster, at, about(KeyspaceId::named("consul"), get))
     else {
         panic!("not Consul's response")
     };
@@ -103,7 +104,7 @@ fn assert_in_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
     );
     let reads = vec![zookeeper::Read::Data { path: key.into(), watch: false }];
     let get = zookeeper::Query::Read { session: None, credentials: [].into(), reads };
-    let found = ask_zookeeper(cluster, at, Body::Read(get.into())).outcomes;
+    let found = query_zookeeper(cluster, at, Body::Read(get.into())).outcomes;
     assert!(matches!(&found[0], Outcome::Data { data: Some(it), .. } if it == key), "{found:?}");
 }
 
@@ -123,7 +124,7 @@ fn make(folder: &Path) {
         let partition = Partition::default();
         let protocol = Some(protocol);
         let new = NewKeyspace { name, service, shards: 1, replicas: Some(3), partition, protocol };
-        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
     }
     let pause = |cluster: &mut Cluster| {
@@ -204,7 +205,7 @@ pub(crate) fn at_version_1() -> Cluster {
 /// are still at version 1.
 pub(crate) fn finish_upgrade(mut cluster: Cluster) -> Cluster {
     let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
-    assert!(matches!(cluster.answer(0, as_administrator(raise)), Response::Members(_)));
+    assert!(matches!(cluster.execute(0, as_administrator(raise)), Response::Members(_)));
     wait(&mut cluster);
     open(cluster.disks)
 }
@@ -213,13 +214,13 @@ fn bootstrap_acls(cluster: &mut Cluster) {
     let token = Box::new(consul::Token { accessor: consul::Uuid(7), ..Default::default() });
     let action = consul::Action::Bootstrap { token, default_policy: consul::DefaultPolicy::Deny };
     let write = Body::Write(consul::Command::from(action).into());
-    ask(cluster, 0, about(KeyspaceId::named("consul"), write));
+    submit(cluster, 0, about(KeyspaceId::named("consul"), write));
 }
 
 fn assert_closed(cluster: &mut Cluster, is_closed: bool) {
     for at in 0..cluster.nodes.len() {
         let backup = Body::Read(StateQuery::Snapshot { partial: true });
-        let response = cluster.answer(at, about(KeyspaceId::METADATA, backup));
+        let response = cluster.execute(at, about(KeyspaceId::METADATA, backup));
         match response {
             Response::Error(why) => {
                 assert!(is_closed && why == Forbidden::Closed.into(), "{why:?}")
@@ -248,7 +249,7 @@ fn a_node_that_joins_a_cluster_at_version_1_stops() {
     let mut cluster = at_version_1();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
     let add = as_administrator(Body::ChangeMembers(add));
-    let Response::Joined { node, members } = cluster.answer(0, add) else { panic!() };
+    let Response::Joined { node, members } = cluster.execute(0, add) else { panic!() };
     cluster.releases.insert(3, Supported::BUILD);
     cluster.join(node, members);
     cluster.run(|it| !it.unsupported.is_empty());

@@ -10,9 +10,9 @@ use node::event::{
 
 /// Returns the key's revision as read from a node.
 fn seen(cluster: &mut Cluster, at: usize, level: Consistency) -> Revision {
-    let answer = cluster.answer(at, get("a", level));
-    let Response::Service(ServiceResponse::Etcd(reply)) = answer else {
-        panic!("{at} says {answer:?}")
+    let response = cluster.execute(at, get("a", level));
+    let Response::Service(ServiceResponse::Etcd(reply)) = response else {
+        panic!("{at} says {response:?}")
     };
     let Ok(OpResult::Range(range)) = reply.result else { panic!("no range from {at}") };
     range.kvs[0].modified

@@ -43,7 +43,7 @@ fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
 }
 
 fn create(cluster: &mut Cluster, at: usize, new: NewKeyspace) -> Vec<Keyspace> {
-    match cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))) {
+    match cluster.execute(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)))) {
         Response::Keyspaces(all) => all,
         other => panic!("{other:?}"),
     }
@@ -73,8 +73,8 @@ fn read(query: RangeQuery) -> Request {
     about(keyspace, Body::Read(Query::Range(query).into())).with(Consistency::LINEARIZABLE)
 }
 
-fn found(answer: Response) -> RangeResult {
-    match answer {
+fn found(response: Response) -> RangeResult {
+    match response {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::Range(found)),
             ..
@@ -83,8 +83,11 @@ fn found(answer: Response) -> RangeResult {
     }
 }
 
-fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(_), .. })))
+fn is_done(response: &Response) -> bool {
+    matches!(
+        response,
+        Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(_), .. }))
+    )
 }
 
 /// Returns a cluster with four nodes, and twelve shards with three replicas each.
@@ -92,7 +95,7 @@ fn sharded() -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::new();
     let peer_urls = vec!["http://d:2380".into()];
     let add = MemberChange::Add { peer_urls, learner: false };
-    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    let Response::Joined { node, members } = cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };
@@ -117,15 +120,15 @@ fn sharded() -> (Cluster, Vec<String>) {
 fn every_node_serves_every_key() {
     let (mut cluster, keys) = sharded();
     for (number, key) in keys.iter().enumerate() {
-        let answer = cluster.answer(number % 4, put(key));
-        assert!(is_done(&answer), "{key}: {answer:?}");
+        let response = cluster.execute(number % 4, put(key));
+        assert!(is_done(&response), "{key}: {response:?}");
     }
     for at in 0..4 {
         for key in &keys {
             let one = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
-            assert_eq!(found(cluster.answer(at, read(range(one, 0)))).count, 1, "{key} at {at}");
+            assert_eq!(found(cluster.execute(at, read(range(one, 0)))).count, 1, "{key} at {at}");
         }
-        let all = found(cluster.answer(at, read(range(KeyRange::From("customer-".into()), 0))));
+        let all = found(cluster.execute(at, read(range(KeyRange::From("customer-".into()), 0))));
         let mut sorted = keys.clone();
         sorted.sort();
         let got: Vec<_> = all.kvs.iter().map(|kv| kv.key.clone()).collect();
@@ -133,7 +136,7 @@ fn every_node_serves_every_key() {
             (got, all.count, all.more),
             (sorted.iter().map(|it| Bytes::copy_from_slice(it.as_bytes())).collect(), 40, false)
         );
-        let some = found(cluster.answer(at, read(range(KeyRange::From("customer-".into()), 7))));
+        let some = found(cluster.execute(at, read(range(KeyRange::From("customer-".into()), 7))));
         assert_eq!((some.kvs.len(), some.count, some.more), (7, 40, true));
     }
 }
@@ -173,10 +176,10 @@ fn a_watch_waits_until_its_node_learns_of_a_new_keyspace() {
     cluster.run(|cluster| cluster.now >= until);
     let nowhere = WatchEvent::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
     cluster.watched.sort_by_key(|(key, _)| *key);
-    let [(WatchKey(0), opened), (WatchKey(1), refused)] = &cluster.watched[..] else {
+    let [(WatchKey(0), opened), (WatchKey(1), rejected)] = &cluster.watched[..] else {
         panic!("{:?}", cluster.watched)
     };
-    assert!(*refused == nowhere && *opened != nowhere, "{opened:?}");
+    assert!(*rejected == nowhere && *opened != nowhere, "{opened:?}");
 }
 
 /// One cluster runs all three protocols. Each keyspace keeps its own across crashes, checkpoints
@@ -199,8 +202,9 @@ fn each_keyspace_keeps_its_own_protocol_across_restarts() {
             let key = format!("{number}/key");
             let put = Put { value: Some(vec![7; 3000].into()), ..pair(&key, "") };
             let keyspace = KeyspaceId::named(kind.name());
-            let answer = cluster.answer(at, about(keyspace, Body::Write(Command::Put(put).into())));
-            assert!(is_done(&answer), "{key} of {}: {answer:?}", kind.name());
+            let response =
+                cluster.execute(at, about(keyspace, Body::Write(Command::Put(put).into())));
+            assert!(is_done(&response), "{key} of {}: {response:?}", kind.name());
         }
     };
     let speak = |cluster: &Cluster, at: usize| {
@@ -219,7 +223,7 @@ fn each_keyspace_keeps_its_own_protocol_across_restarts() {
     for kind in ProtocolKind::ALL {
         let all = read(range(KeyRange::From("0".into()), 0));
         let all = Request { keyspace: KeyspaceId::named(kind.name()), ..all };
-        assert_eq!(found(cluster.answer(0, all)).count, 50);
+        assert_eq!(found(cluster.execute(0, all)).count, 50);
     }
 }
 
@@ -243,10 +247,10 @@ fn lease(id: i64, renew: bool) -> Request {
 fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
     for half in 0..2 * seconds {
         if let Some(id) = renewed {
-            let answer = cluster.answer(half as usize % 4, lease(id, true));
+            let response = cluster.execute(half as usize % 4, lease(id, true));
             assert!(
-                matches!(&answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 2),
-                "{answer:?}"
+                matches!(&response, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 2),
+                "{response:?}"
             );
         }
         let until = cluster.now + std::time::Duration::from_millis(500);
@@ -258,9 +262,9 @@ fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
 #[test]
 fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     let (mut cluster, keys) = sharded();
-    let taken = cluster.answer(0, grant(7, 2));
+    let taken = cluster.execute(0, grant(7, 2));
     assert_eq!(taken, Response::Error(RequestError::Bad(BadRequest::SessionIdChosen)));
-    let granted = |cluster: &mut Cluster, at| match cluster.answer(at, grant(0, 2)) {
+    let granted = |cluster: &mut Cluster, at| match cluster.execute(at, grant(0, 2)) {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::LeaseGrant { id, ttl_s: 2 }),
             ..
@@ -270,7 +274,7 @@ fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     let mut ids = [granted(&mut cluster, 1), granted(&mut cluster, 2)];
     let [renewed, revoked] = ids;
     let gone = Err(KvError::LeaseNotFound);
-    let unknown = cluster.answer(3, put_on(&keys[0], 12345));
+    let unknown = cluster.execute(3, put_on(&keys[0], 12345));
     assert!(
         matches!(&unknown, Response::Service(ServiceResponse::Etcd(reply)) if reply.result == gone),
         "{unknown:?}"
@@ -278,17 +282,20 @@ fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     let (half, rest) = keys.split_at(20);
     for (number, key) in keys.iter().enumerate() {
         let id = if number < 20 { renewed } else { revoked };
-        let answer = cluster.answer(number % 4, put_on(key, id));
-        assert!(is_done(&answer), "{key}: {answer:?}");
+        let response = cluster.execute(number % 4, put_on(key, id));
+        assert!(is_done(&response), "{key}: {response:?}");
     }
     ids.sort_unstable();
     for at in 0..4 {
         let all = about(KeyspaceId::named(ORDERS), Body::Read(etcd::Query::Leases.into()));
-        assert_eq!(crate::harness::result(cluster.answer(at, all)), OpResult::Leases(ids.to_vec()));
+        assert_eq!(
+            crate::harness::result(cluster.execute(at, all)),
+            OpResult::Leases(ids.to_vec())
+        );
         let Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::Lease { status, keys }),
             ..
-        })) = cluster.answer(at, lease(revoked, false))
+        })) = cluster.execute(at, lease(revoked, false))
         else {
             panic!("a lease")
         };
@@ -298,10 +305,10 @@ fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
         assert_eq!(keys, sorted);
     }
     let revoke = write(Command::LeaseRevoke { id: revoked });
-    assert!(is_done(&cluster.answer(0, revoke)));
+    assert!(is_done(&cluster.execute(0, revoke)));
     // Renew a lease for longer than its TTL, across a node crash.
     let whole = |cluster: &mut Cluster| {
-        found(cluster.answer(1, read(range(KeyRange::From("c".into()), 0)))).count
+        found(cluster.execute(1, read(range(KeyRange::From("c".into()), 0)))).count
     };
     pass(&mut cluster, 4, Some(renewed));
     assert_eq!(whole(&mut cluster), half.len() as u64);
@@ -311,7 +318,7 @@ fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     assert_eq!(whole(&mut cluster), half.len() as u64);
     pass(&mut cluster, 6, None);
     assert_eq!(whole(&mut cluster), 0);
-    let late = cluster.answer(2, put_on(&keys[0], renewed));
+    let late = cluster.execute(2, put_on(&keys[0], renewed));
     assert!(
         matches!(&late, Response::Service(ServiceResponse::Etcd(reply)) if reply.result == gone),
         "{late:?}"
@@ -327,18 +334,18 @@ fn cross_shard_writes_are_rejected_and_single_shard_writes_succeed() {
         end: end.into(),
     };
     for at in 0..4 {
-        assert!(is_done(&cluster.answer(at, put(&keys[0]))));
-        assert!(is_done(&cluster.answer(at, put("customer-0/city"))));
-        let answer = cluster.answer(at, write(delete(KeyRange::From("customer-".into()))));
-        assert_eq!(answer, Response::Error(SeveralShards::Range(12).into()));
+        assert!(is_done(&cluster.execute(at, put(&keys[0]))));
+        assert!(is_done(&cluster.execute(at, put("customer-0/city"))));
+        let response = cluster.execute(at, write(delete(KeyRange::From("customer-".into()))));
+        assert_eq!(response, Response::Error(SeveralShards::Range(12).into()));
         // All keys of one customer are in the same shard.
-        let answer = cluster.answer(at, write(delete(of("customer-0/", "customer-00"))));
+        let response = cluster.execute(at, write(delete(of("customer-0/", "customer-00"))));
         let Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::DeleteRange { deleted, .. }),
             ..
-        })) = answer
+        })) = response
         else {
-            panic!("{answer:?}")
+            panic!("{response:?}")
         };
         assert_eq!(deleted, 2);
         let ops = |keys: [&'static str; 2]| {
@@ -356,11 +363,11 @@ fn cross_shard_writes_are_rejected_and_single_shard_writes_succeed() {
                 failure: vec![],
             }))
         };
-        assert!(is_done(&cluster.answer(at, ops(["customer-1/a", "customer-1/b"]))));
-        let answer = cluster.answer(at, ops(["customer-1/a", "customer-2/a"]));
+        assert!(is_done(&cluster.execute(at, ops(["customer-1/a", "customer-1/b"]))));
+        let response = cluster.execute(at, ops(["customer-1/a", "customer-2/a"]));
         let [one, two] = [b"customer-1/", b"customer-2/"].map(|it| shard(it, 12) as u16);
         let shards = SeveralShards::Keys { count: 2, lowest: [one.min(two), one.max(two), 0, 0] };
-        assert_eq!(answer, Response::Error(shards.into()));
+        assert_eq!(response, Response::Error(shards.into()));
     }
 }
 
@@ -368,20 +375,20 @@ fn cross_shard_writes_are_rejected_and_single_shard_writes_succeed() {
 fn shards_survive_crashes_and_return_to_their_planned_leaders() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
-        assert!(is_done(&cluster.answer(0, put(key))));
+        assert!(is_done(&cluster.execute(0, put(key))));
     }
     for at in 0..4 {
         cluster.kill(at);
-        let all = found(cluster.answer((at + 1) % 4, read(range(KeyRange::From("c".into()), 0))));
+        let all = found(cluster.execute((at + 1) % 4, read(range(KeyRange::From("c".into()), 0))));
         assert_eq!(all.count, 40, "without {at}");
         cluster.start(at);
     }
     (0..4).for_each(|at| cluster.kill(at));
     (0..4).for_each(|at| cluster.start(at));
-    let all = found(cluster.answer(2, read(range(KeyRange::From("c".into()), 0))));
+    let all = found(cluster.execute(2, read(range(KeyRange::From("c".into()), 0))));
     assert_eq!(all.count, 40, "after all were gone");
     let Response::Keyspaces(keyspaces) =
-        cluster.answer(0, plain(Body::Read(StateQuery::Keyspaces)))
+        cluster.execute(0, plain(Body::Read(StateQuery::Keyspaces)))
     else {
         panic!("a list")
     };
@@ -396,7 +403,7 @@ fn shards_survive_crashes_and_return_to_their_planned_leaders() {
 #[test]
 fn deleting_a_keyspace_removes_its_replicas_and_files() {
     let (mut cluster, keys) = sharded();
-    assert!(is_done(&cluster.answer(3, put(&keys[0]))));
+    assert!(is_done(&cluster.execute(3, put(&keys[0]))));
     let files = |cluster: &mut Cluster| -> usize {
         let list = |disk: &mut MemoryDisk| disk.list().unwrap();
         let of_shards = |name: &str| {
@@ -408,8 +415,8 @@ fn deleting_a_keyspace_removes_its_replicas_and_files() {
     };
     assert!(files(&mut cluster) >= 36);
     let remove = KeyspaceChange::Remove(KeyspaceId::named(ORDERS));
-    let answer = cluster.answer(0, plain(Body::ChangeKeyspaces(remove.clone())));
-    assert_eq!(answer, Response::Keyspaces(Vec::new()));
+    let response = cluster.execute(0, plain(Body::ChangeKeyspaces(remove.clone())));
+    assert_eq!(response, Response::Keyspaces(Vec::new()));
     let none = |cluster: &Cluster| {
         let groups = (2..14).map(base::GroupId);
         cluster
@@ -420,7 +427,7 @@ fn deleting_a_keyspace_removes_its_replicas_and_files() {
     };
     cluster.run(none);
     assert_eq!(
-        cluster.answer(1, put(&keys[0])),
+        cluster.execute(1, put(&keys[0])),
         Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))
     );
     cluster.run(|cluster| cluster.outgoing.is_empty());
@@ -429,33 +436,36 @@ fn deleting_a_keyspace_removes_its_replicas_and_files() {
     assert_eq!(create(&mut cluster, 2, wanted(1, Some(1)))[0].shards[0].group, base::GroupId(14));
     for at in 0..4 {
         let one = KeyRange::One(Bytes::copy_from_slice(keys[0].as_bytes()));
-        assert_eq!(found(cluster.answer(at, read(range(one, 0)))).count, 0);
+        assert_eq!(found(cluster.execute(at, read(range(one, 0)))).count, 0);
     }
-    assert!((0..4).all(|at| is_done(&cluster.answer(at, put(&keys[0])))));
+    assert!((0..4).all(|at| is_done(&cluster.execute(at, put(&keys[0])))));
 }
 
 #[test]
 fn invalid_keyspace_changes_are_rejected_with_the_reason() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
-    let mut ask = |change| cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
-    let refused = |why| Response::KeyspaceUnchanged(why);
+    let mut query = |change| cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
+    let rejected = |why| Response::KeyspaceUnchanged(why);
     let named = |name: &str| NewKeyspace { name: name.into(), ..wanted(2, None) };
     for name in ["", "With Space", "UPPER", &"x".repeat(65)] {
-        assert_eq!(ask(KeyspaceChange::Create(named(name))), refused(KeyspaceError::Name));
+        assert_eq!(query(KeyspaceChange::Create(named(name))), rejected(KeyspaceError::Name));
     }
-    assert_eq!(ask(KeyspaceChange::Create(named("default"))), refused(KeyspaceError::Exists));
+    assert_eq!(query(KeyspaceChange::Create(named("default"))), rejected(KeyspaceError::Exists));
     for shards in [0, 4097] {
         let why = KeyspaceError::Shards { wanted: shards, most: 4096 };
-        assert_eq!(ask(KeyspaceChange::Create(wanted(shards, None))), refused(why));
+        assert_eq!(query(KeyspaceChange::Create(wanted(shards, None))), rejected(why));
     }
-    let answer = ask(KeyspaceChange::Create(wanted(2, Some(4))));
-    assert!(matches!(answer, Response::KeyspaceUnchanged(KeyspaceError::Plan(_))), "{answer:?}");
+    let response = query(KeyspaceChange::Create(wanted(2, Some(4))));
+    assert!(
+        matches!(response, Response::KeyspaceUnchanged(KeyspaceError::Plan(_))),
+        "{response:?}"
+    );
     let remove = |name| KeyspaceChange::Remove(KeyspaceId::named(name));
-    assert_eq!(ask(remove("default")), refused(KeyspaceError::Default));
-    assert_eq!(ask(remove("nobody")), refused(KeyspaceError::Unknown));
-    assert!(matches!(ask(KeyspaceChange::Create(wanted(2, None))), Response::Keyspaces(_)));
-    assert_eq!(ask(KeyspaceChange::Create(wanted(2, None))), refused(KeyspaceError::Exists));
+    assert_eq!(query(remove("default")), rejected(KeyspaceError::Default));
+    assert_eq!(query(remove("nobody")), rejected(KeyspaceError::Unknown));
+    assert!(matches!(query(KeyspaceChange::Create(wanted(2, None))), Response::Keyspaces(_)));
+    assert_eq!(query(KeyspaceChange::Create(wanted(2, None))), rejected(KeyspaceError::Exists));
 }
 
 /// Regression test: a keyspace created right after startup was either rejected or permanently left
@@ -472,20 +482,20 @@ fn a_keyspace_waits_for_members_that_are_about_to_start() {
 fn a_member_that_never_started_does_not_count_for_keyspace_placement() {
     let mut cluster = Cluster::new();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
-    let answer = cluster.answer(0, plain(Body::ChangeMembers(add)));
-    assert!(matches!(answer, Response::Joined { .. }), "{answer:?}");
+    let response = cluster.execute(0, plain(Body::ChangeMembers(add)));
+    assert!(matches!(response, Response::Joined { .. }), "{response:?}");
     let make = |replicas| plain(Body::ChangeKeyspaces(KeyspaceChange::Create(wanted(4, replicas))));
     let few = PlanError::TooFewNodes { replicas: 4, nodes: 3 };
-    let refused = Response::KeyspaceUnchanged(KeyspaceError::Plan(few));
-    assert_eq!(cluster.answer(0, make(Some(4))), refused);
-    assert!(matches!(cluster.answer(1, make(None)), Response::Keyspaces(_)));
+    let rejected = Response::KeyspaceUnchanged(KeyspaceError::Plan(few));
+    assert_eq!(cluster.execute(0, make(Some(4))), rejected);
+    assert!(matches!(cluster.execute(1, make(None)), Response::Keyspaces(_)));
 }
 
 /// Returns the number of shards on each node according to the metadata, or `None` while any shard
 /// is moving.
 fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
     let Response::Keyspaces(keyspaces) =
-        cluster.answer(at, plain(Body::Read(StateQuery::Keyspaces)))
+        cluster.execute(at, plain(Body::Read(StateQuery::Keyspaces)))
     else {
         return None;
     };
@@ -527,9 +537,9 @@ fn until_spread(cluster: &mut Cluster, at: usize, nodes: usize) {
 }
 
 fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
-    let answer = cluster.answer(at, read(range(KeyRange::From("c".into()), 0)));
-    assert!(is_done(&answer), "{answer:?}:{}", cluster.summary());
-    assert_eq!(found(answer).count, count);
+    let response = cluster.execute(at, read(range(KeyRange::From("c".into()), 0)));
+    assert!(is_done(&response), "{response:?}:{}", cluster.summary());
+    assert_eq!(found(response).count, count);
 }
 
 #[test]
@@ -537,11 +547,11 @@ fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
 fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
-        assert!(is_done(&cluster.answer(0, put(key))));
+        assert!(is_done(&cluster.execute(0, put(key))));
     }
     let add = MemberChange::Add { peer_urls: vec!["http://e:2380".into()], learner: false };
     let Response::Joined { node: fifth, members } =
-        cluster.answer(0, plain(Body::ChangeMembers(add)))
+        cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };
@@ -551,13 +561,13 @@ fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     // A drained node holds no shards but still serves all keys.
     let first = cluster.nodes[0].as_ref().unwrap().me;
     let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: first, on }));
-    assert!(matches!(cluster.answer(1, drain(true)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(1, drain(true)), Response::Keyspaces(_)));
     until_spread(&mut cluster, 0, 4);
     all_is_there(&mut cluster, 0, 40);
-    assert!(matches!(cluster.answer(0, drain(false)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(0, drain(false)), Response::Keyspaces(_)));
     // When the node gets its shards back, it must still honour the promises that it made earlier.
     until_spread(&mut cluster, 1, 5);
-    assert!(keys.iter().all(|key| is_done(&cluster.answer(0, put(key)))));
+    assert!(keys.iter().all(|key| is_done(&cluster.execute(0, put(key)))));
     // A permanently dead node is eventually replaced.
     cluster.kill(3);
     until_spread(&mut cluster, 1, 4);
@@ -566,8 +576,8 @@ fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     until_spread(&mut cluster, 1, 5);
     all_is_there(&mut cluster, 3, 40);
     let leaves = cluster.nodes[1].as_ref().unwrap().me;
-    let answer = cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(leaves))));
-    assert!(matches!(answer, Response::Members(_)), "{answer:?}");
+    let response = cluster.execute(0, plain(Body::ChangeMembers(MemberChange::Remove(leaves))));
+    assert!(matches!(response, Response::Members(_)), "{response:?}");
     until_spread(&mut cluster, 0, 4);
     all_is_there(&mut cluster, 2, 40);
 }
@@ -605,7 +615,7 @@ pub(crate) fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<us
 fn a_node_rescued_after_quorum_loss_keeps_the_data_and_accepts_new_members() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
-        assert!(is_done(&cluster.answer(0, put(key))));
+        assert!(is_done(&cluster.execute(0, put(key))));
     }
     cluster.put(0, "k", "v");
     let last = crate::harness::revision(&cluster.put(0, "k", "w"));
@@ -618,7 +628,7 @@ fn a_node_rescued_after_quorum_loss_keeps_the_data_and_accepts_new_members() {
     all_is_there(&mut alone, 0, 40);
     for url in ["http://b:2380", "http://c:2380"] {
         let add = MemberChange::Add { peer_urls: vec![url.into()], learner: false };
-        let Response::Joined { node, members } = alone.answer(0, plain(Body::ChangeMembers(add)))
+        let Response::Joined { node, members } = alone.execute(0, plain(Body::ChangeMembers(add)))
         else {
             panic!("it is let in")
         };
@@ -638,12 +648,12 @@ fn a_node_rescued_after_quorum_loss_keeps_the_data_and_accepts_new_members() {
 fn a_rescue_recreates_a_shard_without_surviving_replicas_as_empty() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
-        assert!(is_done(&cluster.answer(0, put(key))));
+        assert!(is_done(&cluster.execute(0, put(key))));
     }
     let (mut alone, lost) = rescued(&mut cluster, &[2]);
     assert_eq!(lost.len(), 3, "it held nine of twelve");
-    let all = found(alone.answer(0, read(range(KeyRange::From("c".into()), 0))));
+    let all = found(alone.execute(0, read(range(KeyRange::From("c".into()), 0))));
     assert!((1..40).contains(&all.count), "{}", all.count);
-    assert!(keys.iter().all(|key| is_done(&alone.answer(0, put(key)))));
+    assert!(keys.iter().all(|key| is_done(&alone.execute(0, put(key)))));
     all_is_there(&mut alone, 0, 40);
 }

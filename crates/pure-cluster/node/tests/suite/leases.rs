@@ -16,8 +16,8 @@ fn write(command: Command) -> Request {
 
 fn grant(cluster: &mut Cluster, at: usize, id: i64) -> i64 {
     let lease = LeaseGrant { id, ttl_s: TTL.as_secs() };
-    let answer = cluster.answer(at, write(Command::LeaseGrant(lease)));
-    match answer {
+    let response = cluster.execute(at, write(Command::LeaseGrant(lease)));
+    match response {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::LeaseGrant { id, ttl_s: 10 }),
             ..
@@ -33,12 +33,12 @@ fn hang(cluster: &mut Cluster, at: usize, lease: i64) {
         lease: Some(lease),
         want_previous: false,
     };
-    crate::harness::revision(&cluster.answer(at, write(Command::Put(put))));
+    crate::harness::revision(&cluster.execute(at, write(Command::Put(put))));
 }
 
-fn ask(cluster: &mut Cluster, at: usize, id: i64, renew: bool) -> (LeaseStatus, Vec<Bytes>) {
+fn submit(cluster: &mut Cluster, at: usize, id: i64, renew: bool) -> (LeaseStatus, Vec<Bytes>) {
     let lease = about(KEYSPACE, Body::Read(Query::Lease(LeaseQuery { id, renew }).into()));
-    match cluster.answer(at, lease) {
+    match cluster.execute(at, lease) {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::Lease { status, keys }),
             ..
@@ -68,13 +68,13 @@ fn an_unrenewed_lease_deletes_its_keys_no_earlier_than_its_ttl() {
         let lease = grant(&mut cluster, at, 0);
         let granted = cluster.now;
         hang(&mut cluster, (at + 1) % 3, lease);
-        let (status, keys) = ask(&mut cluster, at, lease, false);
+        let (status, keys) = submit(&mut cluster, at, lease, false);
         assert_eq!((status.ttl_s, keys), (10, vec![Bytes::from_static(b"k")]));
         assert!(status.remaining_ms <= 10_000);
         let end = gone(&mut cluster, at);
         assert!(end >= granted + TTL, "{end} after {granted}");
-        assert_eq!(ask(&mut cluster, at, lease, false).0.ttl_s, 0);
-        assert_eq!(ask(&mut cluster, at, lease, true).0.ttl_s, 0);
+        assert_eq!(submit(&mut cluster, at, lease, false).0.ttl_s, 0);
+        assert_eq!(submit(&mut cluster, at, lease, true).0.ttl_s, 0);
     }
 }
 
@@ -89,7 +89,7 @@ fn a_lease_renewal_at_any_node_restores_the_full_ttl() {
         let next = renewed + TTL * 2 / 3;
         live_until(&mut cluster, next);
         renewed = cluster.now;
-        assert_eq!(ask(&mut cluster, at, lease, true).0.ttl_s, 10);
+        assert_eq!(submit(&mut cluster, at, lease, true).0.ttl_s, 10);
     }
     let end = gone(&mut cluster, 2);
     assert!(end >= renewed + TTL, "{end} after {renewed}");
@@ -129,7 +129,7 @@ fn an_unrenewed_lease_expires_despite_repeated_failovers() {
         let mut cluster = Cluster::new();
         let lease = grant(&mut cluster, 0, 5);
         hang(&mut cluster, 0, lease);
-        assert_eq!(ask(&mut cluster, 1, lease, true).0.ttl_s, 10);
+        assert_eq!(submit(&mut cluster, 1, lease, true).0.ttl_s, 10);
         let renewed = cluster.now;
         let mut failovers = Duration::ZERO;
         while cluster.get(0, "k").is_some() {
@@ -156,7 +156,7 @@ fn a_renewed_lease_survives_repeated_failovers() {
             let next = renewed + TTL / 3;
             live_until(&mut cluster, next);
             renewed = cluster.now;
-            assert_eq!(ask(&mut cluster, at, lease, true).0.ttl_s, 10);
+            assert_eq!(submit(&mut cluster, at, lease, true).0.ttl_s, 10);
         }
         fail_over(&mut cluster);
     }
@@ -171,7 +171,7 @@ fn granting_an_existing_lease_id_is_rejected() {
     grant(&mut cluster, 0, 5);
     let again = LeaseGrant { id: 5, ttl_s: 10 };
     let Response::Service(ServiceResponse::Etcd(reply)) =
-        cluster.answer(1, write(Command::LeaseGrant(again)))
+        cluster.execute(1, write(Command::LeaseGrant(again)))
     else {
         panic!("no answer")
     };
@@ -179,7 +179,7 @@ fn granting_an_existing_lease_id_is_rejected() {
     let Response::Service(ServiceResponse::Etcd(etcd::Response {
         result: Ok(OpResult::Leases(leases)),
         ..
-    })) = cluster.answer(2, about(KEYSPACE, Body::Read(Query::Leases.into())))
+    })) = cluster.execute(2, about(KEYSPACE, Body::Read(Query::Leases.into())))
     else {
         panic!("no answer")
     };

@@ -52,7 +52,7 @@ fn a_write_whose_connection_is_replaced_is_applied_once_and_acknowledged() {
             .enumerate()
     {
         let before = revision(&cluster.put(leader, "k", "one"));
-        let id = cluster.ask(at, put("k", "two"));
+        let id = cluster.submit(at, put("k", "two"));
         pass(&mut cluster, lost);
         cluster.reconnect(from, to);
         cluster.run(|cluster| cluster.responses.contains_key(&id));
@@ -86,7 +86,7 @@ fn delayed_connections_are_not_replaced() {
     pass(&mut cluster, 3_000 * MS);
     // Everything sent later queues up behind this request.
     cluster.links.as_mut().unwrap().delay = 300 * MS;
-    let id = cluster.ask(at, put("k", "after"));
+    let id = cluster.submit(at, put("k", "after"));
     pass(&mut cluster, 50 * MS);
     cluster.links.as_mut().unwrap().delay = MS;
     cluster.run(|cluster| cluster.responses.contains_key(&id));
@@ -100,7 +100,7 @@ fn delayed_connections_are_not_replaced() {
 fn a_lease_renewal_over_a_slow_link_succeeds_without_a_retry() {
     let (mut cluster, leader, at) = far(200 * MS, 12_500_000);
     let command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 60 });
-    let granted = cluster.answer(leader, about(KEYSPACE, Body::Write(command.into())));
+    let granted = cluster.execute(leader, about(KEYSPACE, Body::Write(command.into())));
     assert!(matches!(
         granted,
         Response::Service(ServiceResponse::Etcd(etcd::Response {
@@ -108,14 +108,15 @@ fn a_lease_renewal_over_a_slow_link_succeeds_without_a_retry() {
             ..
         }))
     ));
-    let asked = cluster.now;
-    let ask = about(KEYSPACE, Body::Read(Query::Lease(LeaseQuery { id: 7, renew: true }).into()));
-    let answer = cluster.answer(at, ask);
+    let requested = cluster.now;
+    let request =
+        about(KEYSPACE, Body::Read(Query::Lease(LeaseQuery { id: 7, renew: true }).into()));
+    let response = cluster.execute(at, request);
     assert!(
-        matches!(answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 60),
-        "{answer:?}"
+        matches!(response, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 60),
+        "{response:?}"
     );
-    assert!(cluster.now.since(asked) < 900 * MS, "one question, one round of leadership");
+    assert!(cluster.now.since(requested) < 900 * MS, "one question, one round of leadership");
 }
 
 /// A node without a vote forwards its clients' requests to other nodes.
@@ -124,7 +125,7 @@ fn a_slow_remote_request_is_not_resent_to_another_node() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
-    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    let Response::Joined { node, members } = cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };
@@ -135,10 +136,10 @@ fn a_slow_remote_request_is_not_resent_to_another_node() {
     // The sudden delay briefly makes the peers look unresponsive.
     pass(&mut cluster, 3_000 * MS);
     let before = [0, 1, 2].map(|at| bulk(&cluster, learner, at));
-    let answer = cluster.answer(learner, get("k", Consistency::LINEARIZABLE));
-    revision(&answer);
-    let asked = (0..3).filter(|at| bulk(&cluster, learner, *at) > before[*at]).count();
-    assert_eq!(asked, 1);
+    let response = cluster.execute(learner, get("k", Consistency::LINEARIZABLE));
+    revision(&response);
+    let requested = (0..3).filter(|at| bulk(&cluster, learner, *at) > before[*at]).count();
+    assert_eq!(requested, 1);
 }
 
 /// The previous process may have applied the write, and the restarted process has no record of
@@ -148,7 +149,7 @@ fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
-    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    let Response::Joined { node, members } = cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };
@@ -156,16 +157,16 @@ fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
     pass(&mut cluster, 400 * MS);
     cluster.run(|cluster| applied(cluster, learner) == applied(cluster, 0));
     cluster.links = Some(Links::new(20 * MS, 12_500_000));
-    let id = cluster.ask(learner, put("k", "after"));
-    let asks = |cluster: &Cluster| (0..3).find(|at| bulk(cluster, learner, *at) > 0);
-    cluster.run(|cluster| asks(cluster).is_some());
-    let asked = asks(&cluster).unwrap();
+    let id = cluster.submit(learner, put("k", "after"));
+    let requests = |cluster: &Cluster| (0..3).find(|at| bulk(cluster, learner, *at) > 0);
+    cluster.run(|cluster| requests(cluster).is_some());
+    let requested = requests(&cluster).unwrap();
     let done = applied(&cluster, 0).next();
-    cluster.run(|cluster| applied(cluster, asked) == done);
-    cluster.links.as_mut().unwrap().cut(cluster.now, asked, learner);
-    cluster.kill_unheard(asked);
-    cluster.start(asked);
-    cluster.reconnect(learner, asked);
+    cluster.run(|cluster| applied(cluster, requested) == done);
+    cluster.links.as_mut().unwrap().cut(cluster.now, requested, learner);
+    cluster.kill_unheard(requested);
+    cluster.start(requested);
+    cluster.reconnect(learner, requested);
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     let lost = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
     assert!(cluster.responses[&id] == lost, "{:?}", cluster.responses[&id]);
@@ -177,8 +178,8 @@ fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
 fn replication_pauses_while_a_connection_is_full_and_then_resumes() {
     let (mut cluster, leader, at) = far(MS, 12_500_000);
     let peer = cluster.nodes[at].as_ref().unwrap().me;
-    let room = |free| Event::Capacity { peer, class: Class::Bulk, free };
-    cluster.step(leader, room(false));
+    let capacity = |free| Event::Capacity { peer, class: Class::Bulk, free };
+    cluster.step(leader, capacity(false));
     let before = bulk(&cluster, leader, at);
     for _ in 0..10 {
         revision(&cluster.put(leader, "k", "after"));
@@ -186,7 +187,7 @@ fn replication_pauses_while_a_connection_is_full_and_then_resumes() {
     pass(&mut cluster, 100 * MS);
     assert_eq!(bulk(&cluster, leader, at), before);
     assert!(!in_step(&cluster));
-    cluster.step(leader, room(true));
+    cluster.step(leader, capacity(true));
     cluster.run(in_step);
 }
 

@@ -32,7 +32,7 @@ fn sharded(request: Request) -> Request {
 fn four_nodes() -> Cluster {
     let mut cluster = Cluster::new();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
-    let added = cluster.answer(0, plain(Body::ChangeMembers(add)));
+    let added = cluster.execute(0, plain(Body::ChangeMembers(add)));
     let Response::Joined { node, members } = added else { panic!("{added:?}") };
     let at = cluster.join(node, members);
     cluster.run(|cluster| {
@@ -47,14 +47,14 @@ fn create(cluster: &mut Cluster, shards: usize) -> Vec<Shard> {
     let service = ServiceKind::Etcd;
     let partition = Partition::default();
     let new = NewKeyspace { name, service, shards, replicas: None, partition, protocol: None };
-    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let Response::Keyspaces(mut all) = made else { panic!("{made:?}") };
     all.remove(0).shards
 }
 
 fn shards(cluster: &mut Cluster) -> Vec<Shard> {
     let list = plain(Body::Read(StateQuery::Keyspaces)).with(Consistency::EVENTUAL);
-    let Response::Keyspaces(mut all) = cluster.answer(0, list) else { panic!("no list") };
+    let Response::Keyspaces(mut all) = cluster.execute(0, list) else { panic!("no list") };
     all.remove(0).shards
 }
 
@@ -65,7 +65,7 @@ fn is_led_as_planned(cluster: &Cluster, shards: &[Shard]) -> bool {
 fn is_quiescent(cluster: &Cluster) -> bool {
     let mut lanes = cluster.nodes.iter().flatten().map(|it| &it.lane);
     lanes.all(|it| {
-        it.quiescent() == it.shards_here().filter(|it| *it > GroupId::DEFAULT).count() + 2
+        it.quiescent() == it.local_shards().filter(|it| *it > GroupId::DEFAULT).count() + 2
     })
 }
 
@@ -81,11 +81,11 @@ fn new_shards_get_their_planned_leaders_within_an_election_timeout_and_survive_a
     let start = cluster.now;
     cluster.run(|cluster| is_led_as_planned(cluster, &shards));
     assert!(cluster.now.since(start) < election_timeout(), "{:?}", cluster.now.since(start));
-    let held: Vec<_> = lane(&cluster, 0).shards_here().collect();
+    let held: Vec<_> = lane(&cluster, 0).local_shards().collect();
     cluster.kill(0);
     cluster.start(0);
-    assert_eq!(lane(&cluster, 0).shards_here().collect::<Vec<_>>(), held);
-    assert!(!lane(&cluster, 0).is_healing());
+    assert_eq!(lane(&cluster, 0).local_shards().collect::<Vec<_>>(), held);
+    assert!(!lane(&cluster, 0).is_under_repair());
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_range_over_quiescent_shards_wakes_none() {
     let mut cluster = four_nodes();
     create(&mut cluster, 12);
     for number in 10..50 {
-        revision(&cluster.answer(0, sharded(put(&format!("k{number}"), "v"))));
+        revision(&cluster.execute(0, sharded(put(&format!("k{number}"), "v"))));
     }
     cluster.run(is_quiescent);
     let query = RangeQuery { limit: 1, ..RangeQuery::of(KeyRange::From("k".into())) };
@@ -118,7 +118,7 @@ fn a_range_over_quiescent_shards_wakes_none() {
     for (at, level) in
         (0..4).flat_map(|at| [(at, Consistency::LINEARIZABLE), (at, Consistency::EVENTUAL)])
     {
-        let id = cluster.ask(at, request.clone().with(level));
+        let id = cluster.submit(at, request.clone().with(level));
         cluster.run(|cluster| cluster.responses.contains_key(&id));
         let found = range(cluster.responses[&id].clone());
         assert_eq!((&*found.kvs[0].key, found.kvs.len(), found.count), (&b"k10"[..], 1, 40));
@@ -136,16 +136,16 @@ fn a_quiescent_replica_that_missed_a_write_serves_no_stale_value() {
     for (read, is_heard) in reads.iter().flat_map(|read| [(read, true), (read, false)]) {
         let mut cluster = Cluster::new();
         create(&mut cluster, 6);
-        let id = cluster.ask(0, sharded(put("k", "old")));
+        let id = cluster.submit(0, sharded(put("k", "old")));
         cluster.run(|cluster| cluster.responses.contains_key(&id) && is_quiescent(cluster));
         let group = cluster.served[&id].group;
         let leader = (0..3).find(|at| lane(&cluster, *at).leads(group)).unwrap();
         let stale = (leader + 1) % 3;
         cluster.cut = Some(stale);
-        revision(&cluster.answer(leader, sharded(put("k", "new"))));
+        revision(&cluster.execute(leader, sharded(put("k", "new"))));
         assert_eq!(lane(&cluster, stale).quiescent(), 8);
         cluster.cut = cluster.cut.filter(|_| !is_heard);
-        let id = cluster.ask(stale, sharded(read.clone()));
+        let id = cluster.submit(stale, sharded(read.clone()));
         cluster.cut = None;
         cluster.run(|cluster| cluster.responses.contains_key(&id));
         assert_eq!(range(cluster.responses[&id].clone()).kvs[0].value, "new");
@@ -159,12 +159,12 @@ fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
     let shard = create(&mut cluster, 1).remove(0);
     let holders: Vec<_> = shard.nodes.iter().map(|it| position(&cluster, *it)).collect();
     let outside = (0..4).find(|at| !holders.contains(at)).unwrap();
-    revision(&cluster.answer(outside, sharded(put("k", "v"))));
+    revision(&cluster.execute(outside, sharded(put("k", "v"))));
     cluster.cut = Some(position(&cluster, shard.leader));
     let start = cluster.now;
-    let lost = cluster.answer(outside, sharded(put("k", "w")));
+    let lost = cluster.execute(outside, sharded(put("k", "w")));
     assert_eq!(lost, Response::Error(UnknownOutcome::OutcomeLost.into()));
-    revision(&cluster.answer(outside, sharded(put("k", "w"))));
+    revision(&cluster.execute(outside, sharded(put("k", "w"))));
     assert!(cluster.now.since(start) < election_timeout() * 3 / 2);
 }
 
@@ -173,7 +173,7 @@ fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
 fn drain(cluster: &mut Cluster) -> (usize, Duration) {
     let node = cluster.nodes[3].as_ref().unwrap().me;
     let start = cluster.now;
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+    cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
     let mut most = 0;
     loop {
         let shards = shards(cluster);
@@ -203,7 +203,7 @@ fn large_shards_move_few_at_a_time() {
     let mut left = create(&mut cluster, 8);
     let value = "v".repeat(300 << 10);
     for number in 0.. {
-        let id = cluster.ask(0, sharded(put(&format!("k{number}"), &value)));
+        let id = cluster.submit(0, sharded(put(&format!("k{number}"), &value)));
         cluster.run(|cluster| cluster.responses.contains_key(&id));
         left.retain(|it| it.group != cluster.served[&id].group);
         if left.is_empty() {

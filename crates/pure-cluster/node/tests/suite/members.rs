@@ -15,7 +15,8 @@ use std::time::Duration;
 fn add(cluster: &mut Cluster, at: usize, learner: bool) -> (NodeId, Vec<Member>) {
     let name = ["d", "e", "f"][cluster.nodes.len() - 3];
     let peer_urls = vec![format!("http://{name}:2380")];
-    match cluster.answer(at, plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner }))) {
+    match cluster.execute(at, plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner })))
+    {
         Response::Joined { node, members } => (node, members),
         other => panic!("not let in: {other:?}"),
     }
@@ -28,7 +29,7 @@ fn join(cluster: &mut Cluster, at: usize) -> usize {
 }
 
 fn change(cluster: &mut Cluster, at: usize, change: MemberChange) -> Response {
-    cluster.answer(at, plain(Body::ChangeMembers(change)))
+    cluster.execute(at, plain(Body::ChangeMembers(change)))
 }
 
 fn id(cluster: &Cluster, at: usize) -> NodeId {
@@ -62,7 +63,7 @@ fn a_joining_node_receives_the_data_and_becomes_a_voter() {
     cluster.kill(second);
     revision(&cluster.put(d, "k", "2"));
     let Response::Members(members) =
-        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE))
+        cluster.execute(d, plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE))
     else {
         panic!("no members")
     };
@@ -88,7 +89,7 @@ fn a_joining_node_forwards_requests_and_serves_no_stale_reads() {
     assert!(!votes(&cluster), "it waited:{}", cluster.summary());
     for _ in 0..20 {
         let Response::Service(ServiceResponse::Etcd(reply)) =
-            cluster.answer(d, get("k", Consistency::EVENTUAL))
+            cluster.execute(d, get("k", Consistency::EVENTUAL))
         else {
             panic!("no reply")
         };
@@ -231,21 +232,21 @@ fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     let leader = cluster.leader();
     // One of three nodes is unresponsive, and both of the remaining two would be needed for a
     // quorum.
-    let silent = (0..3).find(|at| *at != leader).unwrap();
-    let other = (0..3).find(|at| *at != leader && *at != silent).unwrap();
+    let unresponsive = (0..3).find(|at| *at != leader).unwrap();
+    let other = (0..3).find(|at| *at != leader && *at != unresponsive).unwrap();
     let other = id(&cluster, other);
-    cluster.kill(silent);
+    cluster.kill(unresponsive);
     let end = cluster.now + std::time::Duration::from_secs(2);
     cluster.run(|cluster| cluster.now > end);
-    let refused = change(&mut cluster, leader, MemberChange::Remove(other));
-    assert_eq!(refused, Response::Error(RequestError::Unavailable(Unavailable::AtRisk)));
+    let rejected = change(&mut cluster, leader, MemberChange::Remove(other));
+    assert_eq!(rejected, Response::Error(RequestError::Unavailable(Unavailable::AtRisk)));
     revision(&cluster.put(leader, "k", "2"));
     let unknown = change(&mut cluster, leader, MemberChange::Remove(NodeId(5)));
     assert_eq!(unknown, Response::Unchanged(MemberError::Unknown));
     assert_ne!(b, c);
-    cluster.start(silent);
-    cluster.step(silent, Event::Timeout);
-    assert!(cluster.get(silent, "k").is_some());
+    cluster.start(unresponsive);
+    cluster.step(unresponsive, Event::Timeout);
+    assert!(cluster.get(unresponsive, "k").is_some());
 }
 
 /// Regression test: the removal was accepted, and the joint configuration then needed the hung

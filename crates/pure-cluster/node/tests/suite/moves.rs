@@ -30,22 +30,21 @@ fn create(cluster: &mut Cluster, by: usize, replicas: usize) -> GroupId {
         partition: Partition::default(),
         protocol: None,
     };
-    let made = cluster.answer(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
     keyspaces[0].shards[0].group
 }
 
 fn write(cluster: &mut Cluster, at: usize) {
-    let answer =
-        cluster.answer(at, Request { keyspace: KeyspaceId::named(ORDERS), ..put("k", "v") });
-    let done =
-        matches!(&answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
-    assert!(done, "{answer:?}");
+    let response =
+        cluster.execute(at, Request { keyspace: KeyspaceId::named(ORDERS), ..put("k", "v") });
+    let done = matches!(&response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
+    assert!(done, "{response:?}");
 }
 
 fn change(cluster: &mut Cluster, by: usize, change: KeyspaceChange) {
-    let answer = cluster.answer(by, plain(Body::ChangeKeyspaces(change)));
-    assert!(matches!(answer, Response::Keyspaces(_)), "{answer:?}");
+    let response = cluster.execute(by, plain(Body::ChangeKeyspaces(change)));
+    assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
 }
 
 /// Runs for several election timeouts, calling `check` after every event.
@@ -131,7 +130,7 @@ fn a_leader_with_stale_metadata_does_not_undo_a_move() {
     let has_leader =
         |cluster: &Cluster| lane(cluster, stale).leads(group) || lane(cluster, new).leads(group);
     let lost = [(stale, GroupId::METADATA)];
-    cluster.ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
+    cluster.submit(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
     run_losing(&mut cluster, &lost, |cluster| is_moved(cluster) && has_leader(cluster));
     // After a restart, the node reconciles every group with its metadata again.
     cluster.kill(stale);

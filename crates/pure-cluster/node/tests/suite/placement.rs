@@ -8,13 +8,14 @@ use base::{GroupId, NodeId};
 use metadata::keyspace::{KeyspaceChange, Shard};
 use metadata::member::Presence;
 use node::event::{Body, MoveObstacle, Note, Response};
-use node::lane::boot::{BootOptions, RepairPolicy, Site};
+use node::lane::boot::{BootOptions, ReplacementPolicy, Site};
 use std::time::Duration;
 
 const REPLACE_AFTER: Duration = Duration::from_secs(3);
 
 fn quick_repair(name: &str, seed: u64) -> BootOptions {
-    let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
+    let repair =
+        ReplacementPolicy { replace_after: Some(REPLACE_AFTER), ..ReplacementPolicy::default() };
     BootOptions { repair, ..options(name, seed) }
 }
 
@@ -28,7 +29,7 @@ fn in_zone(zones: &str, name: &str, seed: u64) -> BootOptions {
 }
 
 fn started(count: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
-    let mut cluster = Cluster::founded(count.min(7), options);
+    let mut cluster = Cluster::bootstrapped(count.min(7), options);
     cluster.run(Cluster::led);
     grow(&mut cluster, count, false);
     cluster
@@ -66,7 +67,7 @@ fn shard_with_five_replicas_changes_three_at_once() {
     let (group, holders, others) = one_shard(&mut cluster, 5);
     let nodes = ids(&cluster, &[&holders[..2], &others].concat());
     let place = KeyspaceChange::Place { group, nodes: nodes.clone() };
-    let placed = cluster.answer(0, plain(Body::ChangeKeyspaces(place)));
+    let placed = cluster.execute(0, plain(Body::ChangeKeyspaces(place)));
     assert!(matches!(placed, Response::Keyspaces(_)), "{placed:?}");
     cluster.run(|it| voters(it, group).as_ref() == Some(&nodes) && is_settled(it));
 }
@@ -97,7 +98,7 @@ fn offline_member_keeps_its_shards_while_another_zone_is_repaired() {
         |at: &usize| held(&cluster, id(&cluster, *at)).iter().any(|it| before.contains(it));
     let victim = (1..6).find(shares).unwrap();
     let dead = id(&cluster, victim);
-    cluster.answer(
+    cluster.execute(
         0,
         plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node: offline, on: true })),
     );
@@ -130,21 +131,23 @@ fn move_to_a_node_that_the_leader_cannot_reach_is_reported_with_the_reason() {
         let new = others[0];
         let metadata_leader = if has_metadata { others[1] } else { new };
         let hand_over = plain(Body::MoveLeader(id(&cluster, metadata_leader)));
-        cluster.answer(leader_of(GroupId::DEFAULT), hand_over);
+        cluster.execute(leader_of(GroupId::DEFAULT), hand_over);
         cluster.run(|it| lane(it, metadata_leader).leads(GroupId::METADATA));
 
         let follower = *holders.iter().find(|at| **at != leader).unwrap();
         let nodes = ids(&cluster, &[leader, follower, new]);
         cluster.sever(leader, new);
-        cluster
-            .answer(follower, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
+        cluster.execute(
+            follower,
+            plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })),
+        );
         let (reporter, obstacle) = match has_metadata {
             true => (leader, MoveObstacle::Unreachable(id(&cluster, new))),
             false => (follower, MoveObstacle::LeaderUninformed(id(&cluster, leader))),
         };
         cluster.run(|it| it.notes.contains(&(reporter, Note::MoveStalled { group, obstacle })));
         let Response::Shards(held) =
-            cluster.answer(reporter, plain(Body::Shards { scans_sessions: false }))
+            cluster.execute(reporter, plain(Body::Shards { scans_sessions: false }))
         else {
             panic!("no shards")
         };
@@ -162,7 +165,7 @@ fn move_is_cancelled_if_its_target_dies_and_there_is_no_spare() {
     let keyspace = metadata(&cluster).keyspaces().of_shard(group).unwrap().id;
     let is_moving = |it: &Cluster| metadata(it).keyspaces().shard(group).unwrap().moving;
     let more = KeyspaceChange::Replicate { keyspace, replicas: 4 };
-    cluster.ask(holders[0], plain(Body::ChangeKeyspaces(more)));
+    cluster.submit(holders[0], plain(Body::ChangeKeyspaces(more)));
     cluster.run(is_moving);
     cluster.kill(others[0]);
     cluster.run(|it| !is_moving(it));
@@ -202,7 +205,7 @@ fn moves_blocked_on_one_member_do_not_delay_the_repair_of_other_shards() {
     let mut cluster = started(6, quick_repair);
     let drain = |cluster: &mut Cluster, on| {
         let node = id(cluster, SLOW);
-        cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
+        cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
     };
     drain(&mut cluster, true);
     let Response::Keyspaces(all) = create(&mut cluster, 0, 12, 3) else { panic!("not created") };
@@ -210,7 +213,7 @@ fn moves_blocked_on_one_member_do_not_delay_the_repair_of_other_shards() {
     // Write enough that no shard counts as small.
     for number in 0..150 {
         let put = etcd::Command::Put(pair(&format!("{number}"), &"v".repeat(60_000)));
-        revision(&cluster.answer(0, about(all[0].id, Body::Write(put.into()))));
+        revision(&cluster.execute(0, about(all[0].id, Body::Write(put.into()))));
     }
     let shards = |it: &Cluster| metadata(it).keyspaces().shards().cloned().collect::<Vec<_>>();
     drain(&mut cluster, false);
@@ -221,12 +224,12 @@ fn moves_blocked_on_one_member_do_not_delay_the_repair_of_other_shards() {
     let slow = id(&cluster, SLOW);
     let dead = id(&cluster, VICTIM);
     let needs_repair = |it: &Shard| it.since(dead).is_some() && it.since(slow).is_none();
-    let lacking: Vec<_> = shards(&cluster).into_iter().filter(needs_repair).collect();
-    assert!(!lacking.is_empty());
+    let missing: Vec<_> = shards(&cluster).into_iter().filter(needs_repair).collect();
+    assert!(!missing.is_empty());
     cluster.kill(VICTIM);
     cluster.run(|it| {
         let keyspaces = metadata(it).keyspaces();
-        lacking.iter().all(|old| keyspaces.shard(old.group).unwrap().since(dead).is_none())
+        missing.iter().all(|old| keyspaces.shard(old.group).unwrap().since(dead).is_none())
     });
 }
 
@@ -239,7 +242,7 @@ fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
         let node = id(&cluster, 1);
         if is_drained {
             cluster
-                .answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+                .execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
         } else {
             cluster.kill(1);
         }
@@ -270,7 +273,7 @@ fn surplus_votes_are_removed_without_a_standby_and_do_not_return_to_drained_memb
     cluster.kill(1);
     assert_eq!(zones(&mut cluster), "aabcc");
     let node = id(&cluster, 6);
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+    cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
     assert_eq!(zones(&mut cluster), "aabcc");
 }
 
@@ -279,7 +282,7 @@ fn drained_member_keeps_its_vote_if_no_zone_can_get_half_of_the_votes() {
     let mut cluster = started(5, |name, seed| in_zone("abcde", name, seed));
     wait(&mut cluster, Duration::from_secs(1));
     let node = id(&cluster, 1);
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+    cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
     wait(&mut cluster, REPLACE_AFTER);
     assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 5);
 }

@@ -10,7 +10,7 @@ use node::event::{Body, Request, Response, Served};
 use std::collections::BTreeMap;
 
 fn served(cluster: &mut Cluster, at: usize, request: Request) -> Served {
-    let id = cluster.ask(at, request);
+    let id = cluster.submit(at, request);
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     cluster.served[&id].clone()
 }
@@ -20,7 +20,7 @@ fn responses_report_the_log_index_of_the_write_or_of_the_state_read() {
     let mut cluster = Cluster::new();
     let first = served(&mut cluster, 0, put("k", "v"));
     // These writes are applied in one batch, on both the leader and the followers.
-    let ids: Vec<_> = (0..9).map(|at| cluster.ask(at % 3, put("k", "v"))).collect();
+    let ids: Vec<_> = (0..9).map(|at| cluster.submit(at % 3, put("k", "v"))).collect();
     cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
     let position =
         |id| (cluster.served[id].index, crate::harness::revision(&cluster.responses[id]));
@@ -48,7 +48,7 @@ fn a_range_over_remote_shards_reports_the_log_index_of_each() {
         partition,
         protocol: None,
     };
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let orders = |body| about(KeyspaceId::named("orders"), body);
     let mut written = BTreeMap::new();
     for number in 0..30 {
@@ -69,12 +69,12 @@ fn a_request_ends_at_its_deadline_and_is_not_started_after_it() {
     let leader = cluster.leader();
     let timed_out = Response::Error(UnknownOutcome::TimedOut.into());
     let late = Request { deadline: cluster.now, ..put("k", "late") };
-    assert_eq!(cluster.answer(leader, late), timed_out);
+    assert_eq!(cluster.execute(leader, late), timed_out);
     assert_eq!(cluster.get(leader, "k").unwrap(), "before");
     cluster.cut = Some(leader);
     for request in [put("k", "cut off"), get("k", Consistency::LINEARIZABLE)] {
         let deadline = cluster.now + Duration::from_millis(33);
-        assert_eq!(cluster.answer(leader, Request { deadline, ..request }), timed_out);
+        assert_eq!(cluster.execute(leader, Request { deadline, ..request }), timed_out);
         assert!(cluster.now.since(deadline) < Duration::from_millis(5), "{:?}", cluster.now);
     }
     assert_eq!(cluster.status(leader).queues.requests, 2, "they count until they are decided");

@@ -37,7 +37,7 @@ impl Scene {
         let mut cluster = Cluster::new();
         if replicas == 3 {
             let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
-            let joined = cluster.answer(0, plain(Body::ChangeMembers(add)));
+            let joined = cluster.execute(0, plain(Body::ChangeMembers(add)));
             let Response::Joined { node, members } = joined else { panic!("{joined:?}") };
             let fourth = cluster.join(node, members);
             let members =
@@ -52,7 +52,7 @@ impl Scene {
             partition: Partition::default(),
             protocol: None,
         };
-        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
         let group = keyspaces[0].shards[0].group;
         let keyspace = KeyspaceId::named(ORDERS);
@@ -79,13 +79,13 @@ impl Scene {
         Self { cluster, keyspace, group, holder, relay, caller }
     }
 
-    fn ask(&mut self, at: usize, body: Body) -> Response {
+    fn submit(&mut self, at: usize, body: Body) -> Response {
         let request = about(self.keyspace, body);
-        self.cluster.answer(at, Request { caller: self.caller.clone(), ..request })
+        self.cluster.execute(at, Request { caller: self.caller.clone(), ..request })
     }
 
     fn write(&mut self, command: Command) -> u64 {
-        revision(&self.ask(self.holder, Body::Write(command.into()))).0
+        revision(&self.submit(self.holder, Body::Write(command.into()))).0
     }
 
     fn put(&mut self, key: &str) -> u64 {
@@ -101,7 +101,7 @@ impl Scene {
     }
 
     fn change(&mut self, change: KeyspaceChange) {
-        let response = self.ask(self.holder, Body::ChangeKeyspaces(change));
+        let response = self.submit(self.holder, Body::ChangeKeyspaces(change));
         assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
     }
 
@@ -358,16 +358,16 @@ fn a_range_and_a_revision_may_be_larger_than_a_frame() {
     let range = KeyRange::From("k".into());
     let read = Body::Read(Query::Range(RangeQuery::of(range.clone())).into());
     scene.cluster.repeats = Some(scene.relay);
-    let found = scene.ask(scene.relay, read.clone());
-    assert!(found == scene.ask(scene.holder, read));
+    let found = scene.submit(scene.relay, read.clone());
+    assert!(found == scene.submit(scene.holder, read));
     assert!(matches!(result(found), OpResult::Range(found) if found.kvs.len() == 9));
     scene.cluster.repeats = Some(scene.holder);
     scene.request_watch(scene.relay, 1, range.clone(), newest.map(|it| it + 1), PLENTY);
     let deleted = scene.write(Command::DeleteRange(DeleteRange { range, want_previous: false }));
     scene.expect(1, &[deleted; 9]);
     let hash = Body::Read(Query::HashKv(None).into());
-    assert_eq!(scene.ask(scene.relay, hash.clone()), scene.ask(scene.holder, hash));
-    assert!(matches!(scene.ask(scene.relay, Body::Status), Response::Status(_)));
+    assert_eq!(scene.submit(scene.relay, hash.clone()), scene.submit(scene.holder, hash));
+    assert!(matches!(scene.submit(scene.relay, Body::Status), Response::Status(_)));
 }
 
 /// Regression test: each poll timed out before its response arrived, and the next response queued
@@ -381,7 +381,7 @@ fn a_lost_poll_response_delays_events_by_about_one_request_timeout() {
     let relay = scene.relay;
     let holder = scene.holder;
     let request = about(scene.keyspace, Body::Write(Command::Put(pair("a", "v")).into()));
-    let id = scene.cluster.ask(holder, request);
+    let id = scene.cluster.submit(holder, request);
     let since = scene.cluster.now;
     scene.cluster.run(|cluster| cluster.responses.contains_key(&id));
     scene.cluster.outgoing.retain(|(to, _)| *to != relay);
@@ -405,9 +405,9 @@ fn a_standby_serves_the_hash_and_the_snapshot_of_a_voter() {
     let mut scene = Scene::with_standby();
     let newest = (0..5).map(|at| scene.put_mebibyte(&format!("k{at}"))).last();
     let hash = Body::Read(Query::HashKv(None).into());
-    assert_eq!(scene.ask(scene.relay, hash.clone()), scene.ask(scene.holder, hash));
+    assert_eq!(scene.submit(scene.relay, hash.clone()), scene.submit(scene.holder, hash));
     let [relayed, own] = [scene.relay, scene.holder].map(|at| {
-        let response = scene.ask(at, Body::Read(StateQuery::Snapshot { partial: false }));
+        let response = scene.submit(at, Body::Read(StateQuery::Snapshot { partial: false }));
         let Response::Snapshot(mut it) = response else { panic!("{response:?}") };
         let chunks: Vec<_> = std::iter::from_fn(|| it.next_chunk()).collect();
         ((it.revision(), it.keys(), it.place, it.log_time, it.service(), it.protocol), chunks)

@@ -18,7 +18,7 @@ fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
     for at in 3..nodes {
         let peer_urls = vec![format!("http://{at}:2380")];
         let add = plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner: false }));
-        let Response::Joined { node, members } = cluster.answer(0, add) else {
+        let Response::Joined { node, members } = cluster.execute(0, add) else {
             panic!("it is let in")
         };
         cluster.join(node, members);
@@ -35,7 +35,7 @@ fn sharded(nodes: usize) -> (Cluster, Vec<GroupId>) {
         partition: Partition::default(),
         protocol: None,
     };
-    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
     let groups: Vec<GroupId> = keyspaces[0].shards.iter().map(|shard| shard.group).collect();
     cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
@@ -63,7 +63,7 @@ pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet
     let mut heard = BTreeSet::new();
     let mut tries = 0;
     loop {
-        match cluster.answer(by, removal(node)) {
+        match cluster.execute(by, removal(node)) {
             Response::Members(members) => {
                 assert!(members.iter().all(|member| member.id != node));
                 return heard;
@@ -84,15 +84,15 @@ fn removing_two_members_in_turn_never_reduces_the_replica_count_of_a_shard() {
         let node = id(&cluster, at);
         let done = &mut false;
         while !*done {
-            let ask = cluster.ask(0, removal(node));
+            let request = cluster.submit(0, removal(node));
             cluster.run(|cluster| {
                 for group in &groups {
                     let fewer = copies(cluster, *group).is_some_and(|count| count < REPLICAS);
                     assert!(!fewer, "{group} has lost a copy:{}", cluster.summary());
                 }
-                cluster.responses.contains_key(&ask)
+                cluster.responses.contains_key(&request)
             });
-            *done = matches!(cluster.responses[&ask], Response::Members(_));
+            *done = matches!(cluster.responses[&request], Response::Members(_));
         }
         cluster.run(|cluster| cluster.removed.contains(&at));
     }
@@ -107,7 +107,7 @@ fn a_removal_resumes_on_another_node_after_the_metadata_leader_crashes() {
         cluster.nodes[at].as_ref().is_some_and(|it| it.lane.leads(GroupId::METADATA))
     };
     let leader = (0..4).find(|at| leads(&cluster, *at)).unwrap();
-    cluster.ask(leader, removal(node));
+    cluster.submit(leader, removal(node));
     let end = cluster.now + Duration::from_millis(200);
     cluster.run(|cluster| cluster.now >= end);
     // Kill the node that both received the request and leads the metadata group.
@@ -124,8 +124,8 @@ fn a_removal_resumes_on_another_node_after_the_metadata_leader_crashes() {
 fn a_removal_is_rejected_if_too_few_nodes_remain_for_the_replicas() {
     let (mut cluster, _) = sharded(3);
     let node = id(&cluster, 2);
-    let answer = cluster.answer(0, removal(node));
-    assert_eq!(answer, Response::Unchanged(MemberError::TooFewHolders));
+    let response = cluster.execute(0, removal(node));
+    assert_eq!(response, Response::Unchanged(MemberError::TooFewHolders));
 }
 
 #[test]
@@ -134,14 +134,18 @@ fn undraining_a_member_cancels_its_pending_removal() {
     let node = id(&cluster, 3);
     // The member's shards cannot move while another node is partitioned.
     cluster.cut = Some(1);
-    let ask = cluster.ask(0, removal(node));
+    let request = cluster.submit(0, removal(node));
     let undrain = plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: false }));
     let end = cluster.now + Duration::from_millis(300);
     cluster.run(|cluster| cluster.now >= end);
-    assert!(!cluster.responses.contains_key(&ask), "its shards are there: {:?}", cluster.responses);
-    cluster.answer(0, undrain);
-    cluster.run(|cluster| cluster.responses.contains_key(&ask));
-    assert_eq!(cluster.responses[&ask], Response::Unchanged(MemberError::CalledOff));
+    assert!(
+        !cluster.responses.contains_key(&request),
+        "its shards are there: {:?}",
+        cluster.responses
+    );
+    cluster.execute(0, undrain);
+    cluster.run(|cluster| cluster.responses.contains_key(&request));
+    assert_eq!(cluster.responses[&request], Response::Unchanged(MemberError::DrainCancelled));
     cluster.cut = None;
     cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
 }
@@ -154,7 +158,7 @@ fn a_dead_member_is_removed_without_waiting_for_a_drain() {
     cluster.kill(3);
     assert_eq!(remove(&mut cluster, 0, dead), BTreeSet::new(), "the first answer is yes");
     // Too few members would remain after another removal.
-    assert_eq!(cluster.answer(0, removal(other)), Response::Unchanged(MemberError::TooFewHolders));
+    assert_eq!(cluster.execute(0, removal(other)), Response::Unchanged(MemberError::TooFewHolders));
 }
 
 /// Returns two nodes, other than the first, that have a shard in common.
@@ -181,15 +185,15 @@ fn the_removal_of_a_dead_member_waits_for_another_replica_that_is_slow() {
     pass(&mut cluster, 3000);
     cluster.cut = Some(late);
     pass(&mut cluster, 300);
-    let ask = cluster.ask(0, removal(node));
+    let request = cluster.submit(0, removal(node));
     pass(&mut cluster, 100);
-    assert_eq!(cluster.responses.get(&ask), None);
+    assert_eq!(cluster.responses.get(&request), None);
     cluster.cut = None;
-    cluster.run(|cluster| cluster.responses.contains_key(&ask));
+    cluster.run(|cluster| cluster.responses.contains_key(&request));
     assert!(
-        matches!(cluster.responses[&ask], Response::Members(_)),
+        matches!(cluster.responses[&request], Response::Members(_)),
         "{:?}",
-        cluster.responses[&ask]
+        cluster.responses[&request]
     );
 }
 
@@ -200,8 +204,8 @@ fn a_dead_member_is_not_removed_while_one_of_its_shards_has_no_quorum() {
     let node = id(&cluster, one);
     cluster.kill(one);
     cluster.kill(other);
-    let answer = cluster.answer(0, removal(node));
-    assert_eq!(answer, Response::Unchanged(MemberError::NoMajority));
+    let response = cluster.execute(0, removal(node));
+    assert_eq!(response, Response::Unchanged(MemberError::NoMajority));
     cluster.start(other);
     remove(&mut cluster, 0, node);
     cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
@@ -209,7 +213,7 @@ fn a_dead_member_is_not_removed_while_one_of_its_shards_has_no_quorum() {
 
 /// Returns a frame with the removal notices that the leaders of both groups would send to a removed
 /// node.
-fn farewells(nonce: Option<u64>) -> Bytes {
+fn removal_notices(nonce: Option<u64>) -> Bytes {
     let mut frame = vec![1, 0];
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
         let mut body = vec![u8::try_from(group.0).unwrap(), 1];
@@ -228,7 +232,7 @@ fn a_forged_removal_notice_does_not_stop_a_member() {
     cluster.put(0, "key", "value");
     for nonce in [None, Some(0), Some(7)] {
         for from in [id(&cluster, 0), id(&cluster, 1), NodeId(99)] {
-            cluster.step(2, Event::Frame { from, frame: farewells(nonce) });
+            cluster.step(2, Event::Frame { from, frame: removal_notices(nonce) });
         }
         let end = cluster.now + Duration::from_secs(2);
         cluster.run(|cluster| cluster.now >= end);
@@ -254,7 +258,7 @@ fn a_removed_member_stops_even_if_its_shards_were_deleted_in_the_meantime() {
     cluster.cut = Some(3);
     remove(&mut cluster, 0, node);
     let delete = KeyspaceChange::Remove(KeyspaceId::named("orders"));
-    let deleted = cluster.answer(0, plain(Body::ChangeKeyspaces(delete)));
+    let deleted = cluster.execute(0, plain(Body::ChangeKeyspaces(delete)));
     assert!(matches!(deleted, Response::Keyspaces(_)), "{deleted:?}");
     cluster.run(|cluster| (0..3).all(|at| !here(cluster, at)));
     cluster.cut = None;

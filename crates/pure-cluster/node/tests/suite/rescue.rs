@@ -96,7 +96,7 @@ fn a_rescue_reports_the_entries_that_may_never_have_been_committed() {
     let leads = |at: &usize| crate::scaling::lane(&cluster, *at).leads(base::GroupId::DEFAULT);
     let leader = (0..3).find(leads).unwrap();
     (0..3).filter(|at| *at != leader).for_each(|at| _ = cluster.kill_unheard(at));
-    cluster.ask(leader, crate::harness::put("unacknowledged", "value"));
+    cluster.submit(leader, crate::harness::put("unacknowledged", "value"));
     wait(&mut cluster, Duration::from_secs(1));
     cluster.kill(leader);
     let kept = default_of(&cluster.disks[..3]);

@@ -14,7 +14,7 @@ const ORDERS: &str = "orders";
 fn four() -> Cluster {
     let mut cluster = Cluster::new();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
-    let Response::Joined { node, members } = cluster.answer(0, plain(Body::ChangeMembers(add)))
+    let Response::Joined { node, members } = cluster.execute(0, plain(Body::ChangeMembers(add)))
     else {
         panic!("it is let in")
     };
@@ -37,7 +37,7 @@ fn sharded() -> (Cluster, GroupId) {
         partition: Partition::default(),
         protocol: None,
     };
-    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
     let group = keyspaces[0].shards[0].group;
     write(&mut cluster, 0, "first");
@@ -47,16 +47,17 @@ fn sharded() -> (Cluster, GroupId) {
 /// Drains a node, or undrains it if `on` is false.
 fn drain(cluster: &mut Cluster, by: usize, at: usize, on: bool) {
     let node = cluster.nodes[at].as_ref().unwrap().me;
-    let done = cluster.answer(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
+    let done =
+        cluster.execute(by, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
     assert!(matches!(done, Response::Keyspaces(_)), "{done:?}");
 }
 
 fn write(cluster: &mut Cluster, at: usize, key: &'static str) {
     let keyspace = KeyspaceId::named(ORDERS);
-    let answer = cluster.answer(at, Request { keyspace, ..put(key, "v") });
+    let response = cluster.execute(at, Request { keyspace, ..put(key, "v") });
     assert!(
-        matches!(&answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()),
-        "{answer:?}"
+        matches!(&response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()),
+        "{response:?}"
     );
 }
 

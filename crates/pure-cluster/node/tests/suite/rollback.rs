@@ -8,8 +8,8 @@ use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, Lsn, WatchKey};
 use etcd::WatchFilter;
 use journal::disk::{Disk, DiskOp};
-use journal::lost::DIVERGED_FILE;
 use journal::memory::MemoryDisk;
+use journal::quarantine::DIVERGED_FILE;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use model::Unavailable;
 use node::event::{
@@ -50,7 +50,7 @@ fn wait(cluster: &mut Cluster, seconds: u64) {
 
 fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
     for number in 0..puts {
-        revision(&cluster.answer(at, put(&format!("key{}", number % 20), "value")));
+        revision(&cluster.execute(at, put(&format!("key{}", number % 20), "value")));
     }
 }
 
@@ -59,7 +59,7 @@ fn is_whole(cluster: &Cluster) -> bool {
     let agree = |group| {
         lanes().all(|it| lanes().all(|other| it.state_hash(group) == other.state_hash(group)))
     };
-    GROUPS.into_iter().all(agree) && lanes().all(|it| !it.is_healing())
+    GROUPS.into_iter().all(agree) && lanes().all(|it| !it.is_under_repair())
 }
 
 fn owner(cluster: &mut Cluster, at: usize) -> String {
@@ -102,7 +102,7 @@ fn a_node_whose_log_lost_its_tail_does_not_vote_until_repaired() {
             cluster.start(victim);
             cluster.start(other);
             wait(&mut cluster, 10);
-            assert!(cluster.status(victim).healing.is_some());
+            assert!(cluster.status(victim).repairing.is_some());
             assert_eq!(cluster.status(other).leader, None);
             cluster.start(leader);
             cluster.run(is_whole);
@@ -138,7 +138,7 @@ fn the_durable_position_advances_under_constant_writes_and_at_shutdown() {
     disk.sync(last).unwrap();
     let (file, at) = record_of(disk, b"the last one");
     disk.put(&file, &disk.content(&file).unwrap().to_vec()[..at]);
-    assert!(boot(disk, &options("a", 9), cluster.now).unwrap().lane.is_healing());
+    assert!(boot(disk, &options("a", 9), cluster.now).unwrap().lane.is_under_repair());
 }
 
 /// Regression test: the leader ignored the responses that proved the data loss, so the follower
@@ -157,7 +157,7 @@ fn a_follower_whose_disk_was_rolled_back_is_repaired() {
                 cluster.disks[victim] = copy.clone();
                 cluster.start(victim);
                 let repairs = |cluster: &Cluster| {
-                    cluster.notes.iter().filter(|it| **it == (victim, Note::Healed)).count()
+                    cluster.notes.iter().filter(|it| **it == (victim, Note::RepairFinished)).count()
                 };
                 cluster.run(|cluster| repairs(cluster) == round && is_whole(cluster));
             }
@@ -177,7 +177,7 @@ fn a_follower_rolled_back_right_after_a_repair_is_repaired_again() {
         let (file, _) = record_of(&cluster.disks[victim], b"nobody");
         cluster.disks[victim].sync(DiskOp::remove(file)).unwrap();
         cluster.start(victim);
-        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)));
+        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::RepairFinished)));
         cluster.kill(victim);
         cluster.disks[victim] = copy;
         cluster.start(victim);
@@ -199,7 +199,7 @@ fn a_rolled_back_follower_does_not_vote_until_all_peers_have_responded() {
             cluster.start(victim);
             wait(&mut cluster, 10);
             let status = cluster.status(victim);
-            assert!(status.healing.unwrap().contains("the data directory was rolled back"));
+            assert!(status.repairing.unwrap().contains("the data directory was rolled back"));
             assert_eq!(status.leader, None);
             cluster.kill(victim);
         }
@@ -222,7 +222,7 @@ fn await_voters(cluster: &mut Cluster, count: usize) {
 /// Permanently removes a follower through the leader.
 fn remove(cluster: &mut Cluster, leader: usize, at: usize) {
     let change = MemberChange::Remove(cluster.nodes[at].as_ref().unwrap().me);
-    let removed = cluster.answer(leader, plain(Body::ChangeMembers(change)));
+    let removed = cluster.execute(leader, plain(Body::ChangeMembers(change)));
     assert!(!matches!(removed, Response::Error(_)), "{removed:?}");
     wait(cluster, 5);
     if cluster.nodes[at].is_some() {
@@ -235,7 +235,7 @@ fn remove(cluster: &mut Cluster, leader: usize, at: usize) {
 fn grow(cluster: &mut Cluster, at: usize) -> usize {
     let peer_urls = vec![format!("http://{}:2380", ["d", "e"][cluster.nodes.len() - 3])];
     let add = plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner: false }));
-    let Response::Joined { node, members } = cluster.answer(at, add) else { panic!("refused") };
+    let Response::Joined { node, members } = cluster.execute(at, add) else { panic!("refused") };
     let joined = cluster.join(node, members);
     await_voters(cluster, cluster.nodes.iter().flatten().count());
     joined
@@ -275,7 +275,9 @@ fn a_follower_rolled_back_to_a_smaller_membership_is_repaired() {
         let copy = cluster.disks[victim].clone();
         let joined = grow(&mut cluster, leader);
         go_back(&mut cluster, victim, copy);
-        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)) && is_whole(cluster));
+        cluster.run(|cluster| {
+            cluster.notes.contains(&(victim, Note::RepairFinished)) && is_whole(cluster)
+        });
         cluster.kill(joined);
         revision(&cluster.put(victim, "owner", "bob"));
     }
@@ -330,7 +332,7 @@ fn lose_alice(
 fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     for _ in 0..2 {
         let reads = [Consistency::LINEARIZABLE, Consistency::EVENTUAL]
-            .map(|it| cluster.ask(leader, get("owner", it)));
+            .map(|it| cluster.submit(leader, get("owner", it)));
         wait(cluster, 10);
         for read in reads {
             assert!(
@@ -370,7 +372,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     cluster.disks[leader].sync(DiskOp::remove(DIVERGED_FILE)).unwrap();
     cluster.start(leader);
     wait(cluster, 10);
-    let kept = cluster.answer(leader, get("owner", Consistency::EVENTUAL));
+    let kept = cluster.execute(leader, get("owner", Consistency::EVENTUAL));
     assert!(format!("{kept:?}").contains("alice"), "{kept:?}");
 }
 
@@ -528,14 +530,14 @@ fn a_shard_missing_from_a_rolled_back_disk_is_repaired_too() {
             partition: Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false },
             protocol: None,
         };
-        cluster.answer(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        cluster.execute(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         let shard = GroupId::DEFAULT.next();
         let applied =
             |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref()?.lane.applied(shard);
         cluster.run(|cluster| applied(cluster, victim).is_some_and(|index| index.0 > 0));
         let acknowledged = applied(&cluster, victim).unwrap();
         go_back(&mut cluster, victim, copy);
-        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::Healed)));
+        cluster.run(|cluster| cluster.notes.contains(&(victim, Note::RepairFinished)));
         let status = cluster.nodes[victim].as_ref().unwrap().lane.protocol_status(shard);
         assert!(status.is_some_and(|it| it.confirmed >= acknowledged), "{status:?}");
     }

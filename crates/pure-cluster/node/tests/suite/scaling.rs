@@ -9,9 +9,9 @@ use etcd::Command;
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use metadata::member::{Presence, Role};
 use metadata::state::Metadata;
-use node::event::{Body, Consistency, MemberChange, Note, RepairStep, Response};
+use node::event::{AutomaticStep, Body, Consistency, MemberChange, Note, Response};
 use node::lane::Lane;
-use node::lane::boot::{BootOptions, RepairPolicy, Site};
+use node::lane::boot::{BootOptions, ReplacementPolicy, Site};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const REMOVE_AFTER: Duration = Duration::from_secs(4);
 /// zone.
 fn in_zones(name: &str, seed: u64) -> BootOptions {
     let zone = format!("z{}", NAMES.iter().position(|it| *it == name).unwrap() % 3);
-    let repair = RepairPolicy {
+    let repair = ReplacementPolicy {
         expected_voters: None,
         voters: Some(3),
         replace_after: Some(REPLACE_AFTER),
@@ -52,10 +52,10 @@ pub(crate) fn add(at: usize, learner: bool) -> node::event::Request {
 
 /// Adds nodes concurrently until there are `count`.
 pub(crate) fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
-    let asked: Vec<_> =
-        (cluster.nodes.len()..count).map(|at| cluster.ask(0, add(at, learner))).collect();
-    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
-    for id in asked {
+    let requested: Vec<_> =
+        (cluster.nodes.len()..count).map(|at| cluster.submit(0, add(at, learner))).collect();
+    cluster.run(|cluster| requested.iter().all(|id| cluster.responses.contains_key(id)));
+    for id in requested {
         let Response::Joined { node, members } = cluster.responses[&id].clone() else {
             panic!("{:?}", cluster.responses[&id])
         };
@@ -71,7 +71,7 @@ pub(crate) fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: 
     let partition = Partition::default();
     let new =
         NewKeyspace { name, service, shards, replicas: Some(replicas), partition, protocol: None };
-    cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))))
+    cluster.execute(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))))
 }
 
 /// Returns a cluster of `count` nodes in three zones, with a keyspace of six shards.
@@ -91,7 +91,7 @@ fn write_everywhere(cluster: &mut Cluster) {
         revision(&cluster.put(at, "k", "v"));
         for key in 0..6 {
             let put = Body::Write(Command::Put(pair(&format!("{at}/{key}"), "v")).into());
-            revision(&cluster.answer(at, about(KeyspaceId::named("orders"), put)));
+            revision(&cluster.execute(at, about(KeyspaceId::named("orders"), put)));
         }
     }
 }
@@ -117,7 +117,7 @@ pub(crate) fn is_settled(cluster: &Cluster) -> bool {
         && metadata(cluster).keyspaces().shards().all(|it| !it.moving)
 }
 
-fn steps(cluster: &Cluster) -> Vec<RepairStep> {
+fn steps(cluster: &Cluster) -> Vec<AutomaticStep> {
     let step =
         |(_, note): &(usize, Note)| if let Note::Repair(step) = note { Some(*step) } else { None };
     cluster.notes.iter().filter_map(step).collect()
@@ -151,7 +151,7 @@ fn twenty_nodes_join_at_once_and_seven_vote() {
     for at in standbys {
         // A node's neighbours are the two leaders and the other replicas of its shards.
         assert!(
-            lane(&cluster, at).neighbours() <= 2 + 2 * lane(&cluster, at).shards_here().count(),
+            lane(&cluster, at).neighbours() <= 2 + 2 * lane(&cluster, at).local_shards().count(),
             "{at}"
         );
         assert_eq!(lane(&cluster, at).applied(GroupId::DEFAULT), Some(base::Index::ZERO));
@@ -179,10 +179,10 @@ fn a_lost_zone_is_replaced_and_removed_without_reducing_the_voter_count() {
     });
     assert!(is_settled(&cluster));
     assert!(metadata(&cluster).keyspaces().shards().all(|it| it.nodes.len() == 3));
-    let count = |is: fn(&RepairStep) -> bool| steps(&cluster).into_iter().filter(is).count();
-    assert_eq!(count(|it| matches!(it, RepairStep::Dead { .. })), 3);
-    assert_eq!(count(|it| matches!(it, RepairStep::Vote { .. })), 1);
-    assert_eq!(count(|it| matches!(it, RepairStep::Removed { .. })), 3);
+    let count = |is: fn(&AutomaticStep) -> bool| steps(&cluster).into_iter().filter(is).count();
+    assert_eq!(count(|it| matches!(it, AutomaticStep::Dead { .. })), 3);
+    assert_eq!(count(|it| matches!(it, AutomaticStep::Vote { .. })), 1);
+    assert_eq!(count(|it| matches!(it, AutomaticStep::Removed { .. })), 3);
     // The remaining nodes now have the votes and shards, so another node can fail. Returning nodes
     // learn that they were removed.
     cluster.kill(1);
@@ -204,7 +204,7 @@ fn a_voter_that_returns_after_its_replacement_serves_nothing_from_its_old_state(
     cluster.run(|cluster| metadata(cluster).members().get(old).unwrap().presence == Presence::Up);
     wait(&mut cluster, Duration::from_secs(5));
     assert!(!lane(&cluster, 0).holds(GroupId::DEFAULT));
-    assert_eq!(revision(&cluster.answer(0, get("k", Consistency::EVENTUAL))), newest);
+    assert_eq!(revision(&cluster.execute(0, get("k", Consistency::EVENTUAL))), newest);
     // The returned node gets the next free vote.
     cluster.kill(3);
     cluster.run(|cluster| {
@@ -241,7 +241,7 @@ fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
     let learner = id(&cluster, 3);
     cluster.kill(2);
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
-    assert!(matches!(steps(&cluster)[..], [RepairStep::Dead { .. }]), "{:?}", steps(&cluster));
+    assert!(matches!(steps(&cluster)[..], [AutomaticStep::Dead { .. }]), "{:?}", steps(&cluster));
     assert!(
         metadata(&cluster).members().has_role(dead, Role::Voter)
             && metadata(&cluster).members().has_role(learner, Role::Learner)
@@ -262,7 +262,7 @@ fn automatic_repair_pauses_while_half_of_the_members_are_unresponsive() {
     wait(&mut cluster, REPLACE_AFTER);
     assert_eq!(
         steps(&cluster),
-        [RepairStep::Paused { silent: 4, members: 8 }, RepairStep::Resumed]
+        [AutomaticStep::Paused { unresponsive: 4, members: 8 }, AutomaticStep::Resumed]
     );
     assert!(metadata(&cluster).keyspaces().shards().eq(&before));
 }
@@ -271,7 +271,7 @@ fn automatic_repair_pauses_while_half_of_the_members_are_unresponsive() {
 /// script waiting for readiness added no further members.
 #[test]
 fn a_new_member_becomes_ready_while_automatic_repair_is_paused() {
-    let mut cluster = Cluster::founded(3, in_zones);
+    let mut cluster = Cluster::bootstrapped(3, in_zones);
     cluster.run(Cluster::led);
     grow(&mut cluster, 16, false);
     create(&mut cluster, 0, 1, 3);
@@ -290,13 +290,13 @@ fn a_new_member_becomes_ready_while_automatic_repair_is_paused() {
     }
     wait(&mut cluster, Duration::from_secs(4));
     let leader = cluster.leader();
-    cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(lost))));
+    cluster.execute(leader, plain(Body::ChangeMembers(MemberChange::Remove(lost))));
     assert!(!metadata(&cluster).members().has(lost));
-    let Response::Joined { node, members } = cluster.answer(leader, add(16, false)) else {
+    let Response::Joined { node, members } = cluster.execute(leader, add(16, false)) else {
         panic!("it was not added")
     };
     let at = cluster.join(node, members);
-    cluster.run(|it| crate::emptied::is_ready(it, at));
+    cluster.run(|it| crate::wiped::is_ready(it, at));
     assert!(!metadata(&cluster).keyspaces().has_holder(node), "the repair still pauses");
 }
 
@@ -306,12 +306,12 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
     let node = id(&cluster, 0);
     let before = metadata(&cluster).keyspaces().shards().cloned().collect::<Vec<_>>();
     let offline = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on }));
-    assert!(matches!(cluster.answer(1, offline(true)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(1, offline(true)), Response::Keyspaces(_)));
     cluster.kill(0);
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
     assert_eq!(steps(&cluster), []);
     assert!(metadata(&cluster).keyspaces().shards().eq(&before));
-    assert!(matches!(cluster.answer(1, offline(false)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(1, offline(false)), Response::Keyspaces(_)));
     wait(&mut cluster, REPLACE_AFTER / 2);
     assert_eq!(steps(&cluster), [], "it has its time to start");
     cluster.run(|cluster| !metadata(cluster).members().has(node));
@@ -333,7 +333,7 @@ fn a_drained_member_is_never_removed_automatically() {
             cluster.kill(0);
             cluster.run(|it| is_dead(it, node) && is_settled(it));
         }
-        assert!(matches!(cluster.answer(1, drain(true)), Response::Keyspaces(_)));
+        assert!(matches!(cluster.execute(1, drain(true)), Response::Keyspaces(_)));
         if is_drained_first {
             cluster.run(|it| !metadata(it).keyspaces().has_holder(node) && is_settled(it));
             cluster.kill(0);
@@ -343,7 +343,7 @@ fn a_drained_member_is_never_removed_automatically() {
 
         cluster.start(0);
         cluster.run(|it| !is_dead(it, node));
-        assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
+        assert!(matches!(cluster.execute(1, drain(false)), Response::Keyspaces(_)));
         cluster.run(|it| metadata(it).keyspaces().has_holder(node) && is_settled(it));
         assert_eq!(id(&cluster, 0), node);
         // Wait for balancing to finish, because a write during a leader change has an unknown
@@ -361,10 +361,10 @@ fn a_member_undrained_while_down_gets_the_full_grace_period_to_return() {
     let mut cluster = cluster_of(6);
     let node = id(&cluster, 0);
     let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on }));
-    cluster.answer(1, drain(true));
+    cluster.execute(1, drain(true));
     cluster.kill(0);
     wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 3);
-    assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(1, drain(false)), Response::Keyspaces(_)));
     wait(&mut cluster, REMOVE_AFTER / 2);
     assert!(metadata(&cluster).members().has(node));
     cluster.run(|it| !metadata(it).members().has(node));
@@ -379,11 +379,11 @@ fn drain_moves_are_scheduled_before_balancing_moves() {
     // Balancing is suspended during maintenance, so the next plan contains both kinds of moves.
     let node = id(&cluster, 1);
     let drained = id(&cluster, 3);
-    cluster.answer(0, change(KeyspaceChange::Offline { node, on: true }));
+    cluster.execute(0, change(KeyspaceChange::Offline { node, on: true }));
     grow(&mut cluster, 6, false);
     cluster.notes.clear();
-    cluster.ask(0, change(KeyspaceChange::Offline { node, on: false }));
-    cluster.answer(0, change(KeyspaceChange::Drain { node: drained, on: true }));
+    cluster.submit(0, change(KeyspaceChange::Offline { node, on: false }));
+    cluster.execute(0, change(KeyspaceChange::Drain { node: drained, on: true }));
     let is_balance = |(_, note): &(usize, Note)| match note {
         Note::Assigned { why, .. } => Some(*why == node::event::Reason::Balance),
         _ => None,
@@ -420,7 +420,7 @@ fn votes_and_replicas_spread_when_zones_appear() {
 fn the_vote_of_a_removed_member_goes_to_a_standby() {
     let mut cluster = cluster_of(5);
     let remove = plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 0))));
-    while !matches!(cluster.answer(4, remove.clone()), Response::Members(_)) {}
+    while !matches!(cluster.execute(4, remove.clone()), Response::Members(_)) {}
     cluster.run(|cluster| cluster.removed == [0] && is_settled(cluster));
     assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 3);
 }
@@ -472,7 +472,7 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     const SUCCESSOR: usize = 3;
     const PAUSE: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::started(|name, seed| {
-        let repair = RepairPolicy { voters: Some(3), ..RepairPolicy::default() };
+        let repair = ReplacementPolicy { voters: Some(3), ..ReplacementPolicy::default() };
         BootOptions { repair, ..options(name, seed) }
     });
     cluster.run(Cluster::led);
@@ -485,7 +485,7 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     // `default` keeps its leader, because the target does not acknowledge its last entry.
     cluster.severed.insert((leaving, leader));
     cluster.put(leader, "k", "v");
-    cluster.ask(leader, plain(Body::MoveLeader(old)));
+    cluster.submit(leader, plain(Body::MoveLeader(old)));
     wait(&mut cluster, PAUSE);
     cluster.heal();
     wait(&mut cluster, PAUSE);
@@ -493,12 +493,14 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     assert!(lane(&cluster, leader).leads(GroupId::DEFAULT));
 
     // The successor falls behind in the metadata group, so it only becomes a voter in `default`.
-    cluster
-        .ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: old, on: true })));
+    cluster.submit(
+        leader,
+        plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: old, on: true })),
+    );
     cluster.run(|it| lane(it, SUCCESSOR).metadata().unwrap().members().has_role(new, Role::Voter));
     cluster.sever(leaving, SUCCESSOR);
     cluster.sever(leader, SUCCESSOR);
-    cluster.answer(leader, add(4, true));
+    cluster.execute(leader, add(4, true));
     wait(&mut cluster, PAUSE);
     cluster.heal();
     cluster.sever(leaving, SUCCESSOR);
@@ -507,7 +509,7 @@ fn a_metadata_leader_that_was_dropped_from_default_removes_its_dead_successor() 
     wait(&mut cluster, PAUSE);
 
     // Another role change invalidates the state that the leader saw before it was dropped.
-    cluster.answer(leader, add(5, true));
-    cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(new))));
+    cluster.execute(leader, add(5, true));
+    cluster.execute(leader, plain(Body::ChangeMembers(MemberChange::Remove(new))));
     assert!(!metadata(&cluster).members().has(new));
 }

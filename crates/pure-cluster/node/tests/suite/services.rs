@@ -26,7 +26,7 @@ fn created() -> (Cluster, GroupId) {
         protocol: None,
     };
     let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-    let Response::Keyspaces(all) = cluster.answer(0, create) else { panic!("it is created") };
+    let Response::Keyspaces(all) = cluster.execute(0, create) else { panic!("it is created") };
     assert_eq!(all[0].service, ServiceKind::Counter);
     (cluster, all[0].shards[0].group)
 }
@@ -37,11 +37,11 @@ fn of_counter(body: Body) -> Request {
 
 fn add(cluster: &mut Cluster, at: usize, more: i64) -> i64 {
     let add = Body::Write(event::Command::Counter(Add(more)));
-    sum(&cluster.answer(at, of_counter(add)))
+    sum(&cluster.execute(at, of_counter(add)))
 }
 
 fn read(cluster: &mut Cluster, at: usize) -> i64 {
-    sum(&cluster.answer(at, of_counter(Body::Read(any_model::counter::Query.into()))))
+    sum(&cluster.execute(at, of_counter(Body::Read(any_model::counter::Query.into()))))
 }
 
 fn sum(response: &Response) -> i64 {
@@ -106,9 +106,9 @@ fn a_counter_is_restored_from_its_log_and_from_a_checkpoint() {
 fn etcd_requests_to_a_counter_keyspace_are_rejected() {
     let (mut cluster, _) = created();
     let put = Body::Write(Command::Put(pair("a", "b")).into());
-    let refused = Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
-    assert_eq!(cluster.answer(0, of_counter(put)), refused);
-    assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Leases.into()))), refused);
+    let rejected = Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
+    assert_eq!(cluster.execute(0, of_counter(put)), rejected);
+    assert_eq!(cluster.execute(0, of_counter(Body::Read(Query::Leases.into()))), rejected);
     assert_eq!(read(&mut cluster, 2), 0);
 }
 
@@ -118,16 +118,16 @@ fn a_counter_gets_write_deduplication_and_the_revocation_fence() {
     let (mut cluster, group) = created();
     let add = || of_counter(Body::Write(Add(1).into()));
     for at in 0..3 {
-        assert_eq!(sum(&cluster.answer(at, Request { sequence: Some((1, 1)), ..add() })), 1);
+        assert_eq!(sum(&cluster.execute(at, Request { sequence: Some((1, 1)), ..add() })), 1);
     }
     let fence = Request::new(Caller::Node, KeyspaceId(group.0), Body::Fence(9));
-    assert_eq!(cluster.answer(0, fence), Response::Done);
+    assert_eq!(cluster.execute(0, fence), Response::Done);
     let authorized_at = |revision| Request { auth_revision: Some(revision), ..add() };
     assert_eq!(
-        cluster.answer(1, authorized_at(8)),
+        cluster.execute(1, authorized_at(8)),
         Response::Error(model::Unavailable::RightsChanged.into())
     );
-    assert_eq!(sum(&cluster.answer(1, authorized_at(9))), 2);
+    assert_eq!(sum(&cluster.execute(1, authorized_at(9))), 2);
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_data_model_without_routing_is_limited_to_one_shard() {
     let partition = Partition::default();
     let new = NewKeyspace { name, service, shards: 2, replicas: None, partition, protocol: None };
     let response =
-        Cluster::new().answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        Cluster::new().execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     let why = metadata::keyspace::KeyspaceError::Shards { wanted: 2, most: 1 };
     assert_eq!(response, Response::KeyspaceUnchanged(why));
 }

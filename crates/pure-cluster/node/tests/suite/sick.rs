@@ -7,7 +7,7 @@ use model::{BadRequest, Unavailable, UnknownOutcome};
 use base::check::Mark;
 use base::{GroupId, Index, NodeId};
 use etcd::{Command, Put};
-use harness::{Cluster, KEYSPACE, Sick, about, get, options, plain, put};
+use harness::{Cluster, DiskFaultInjector, KEYSPACE, about, get, options, plain, put};
 use journal::checkpoint::{self, FoundCheckpoint};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
@@ -45,8 +45,8 @@ fn settled() -> Cluster {
     cluster
 }
 
-fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
+fn is_done(response: &Response) -> bool {
+    matches!(response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
@@ -74,7 +74,7 @@ fn is_chunk(name: &str) -> bool {
 fn fails(
     times: u64,
     mut picks: impl FnMut(usize, &DiskOp) -> bool + 'static,
-) -> (Sick, Arc<AtomicU64>) {
+) -> (DiskFaultInjector, Arc<AtomicU64>) {
     let count = Arc::new(AtomicU64::new(0));
     let seen = Arc::clone(&count);
     let sick = move |at: usize, op: &DiskOp, _: &mut MemoryDisk| {
@@ -105,7 +105,7 @@ fn a_checkpoint_write_error_stops_the_node_and_loses_nothing() {
     fill(&mut cluster, well, 600);
     assert_eq!(count.load(Ordering::Relaxed), 1, "it stopped at the first error");
     assert!(matches!(&cluster.halts[..], [(at, Halt::Disk(_))] if *at == ill));
-    let stopped = cluster.answer(ill, get("a", Consistency::EVENTUAL));
+    let stopped = cluster.execute(ill, get("a", Consistency::EVENTUAL));
     assert_eq!(stopped, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 
     cluster.kill(ill);
@@ -146,7 +146,7 @@ fn a_fetched_chunk_that_is_corrupt_or_unreadable_is_fetched_again() {
     for rots in [false, true] {
         let (mut cluster, lost, _) = with_a_straggler();
         let (mut fails, count) = fails(1, move |at, op| at == lost && reads_chunk(op));
-        let sick: Sick = Box::new(move |at, op, disk| {
+        let sick: DiskFaultInjector = Box::new(move |at, op, disk| {
             let bad = fails(at, op, disk);
             if let DiskOp::Read { file, .. } = op
                 && bad
@@ -190,7 +190,7 @@ fn manifests(disk: &mut MemoryDisk) -> Vec<(String, Vec<u8>)> {
 fn crash_after_an_install(cluster: &mut Cluster) -> usize {
     let old = cluster.leader();
     cluster.cut = Some(old);
-    let lost: Vec<_> = (0..2500).map(|_| cluster.ask(old, put("lost", VALUE))).collect();
+    let lost: Vec<_> = (0..2500).map(|_| cluster.submit(old, put("lost", VALUE))).collect();
     let other = (old + 1) % 3;
     fill(cluster, other, 1500);
     assert!(lost.iter().all(|id| !cluster.responses.get(id).is_some_and(is_done)));
@@ -271,7 +271,9 @@ fn fall_behind(cluster: &mut Cluster, log: LogAtInstall) -> usize {
             start_isolated(cluster, node);
         }
         LogAtInstall::Short => {}
-        LogAtInstall::Diverged => (0..2500).for_each(|_| _ = cluster.ask(node, put("lost", VALUE))),
+        LogAtInstall::Diverged => {
+            (0..2500).for_each(|_| _ = cluster.submit(node, put("lost", VALUE)))
+        }
     }
     fill(cluster, other, 1500);
     node
@@ -296,8 +298,8 @@ fn interrupt_an_install(log: LogAtInstall) {
         assert!(cluster.disks[node].rot(&installed, 40, 1));
         cluster.start(node);
         let Booted { lane, report, .. } = cluster.nodes[node].as_ref().unwrap();
-        assert_eq!(lane.is_healing(), !has_second_checkpoint, "{report}");
-        assert!(lane.is_healing() || lane.state_hash(GroupId::DEFAULT) == before, "{report}");
+        assert_eq!(lane.is_under_repair(), !has_second_checkpoint, "{report}");
+        assert!(lane.is_under_repair() || lane.state_hash(GroupId::DEFAULT) == before, "{report}");
         cluster.cut = None;
         cluster.run(in_step);
         assert_eq!(cluster.get(node, "lost"), None);
@@ -336,7 +338,7 @@ fn a_hung_log_keeps_the_entry_that_contradicts_an_installed_checkpoint() {
     // Give the metadata group two checkpoints, so that it pins no segment.
     advance(&mut cluster);
     cluster.cut = Some(node);
-    (0..60).for_each(|_| _ = cluster.ask(node, put("lost", value)));
+    (0..60).for_each(|_| _ = cluster.submit(node, put("lost", value)));
     advance(&mut cluster);
     kill_after_an_install(&mut cluster, node);
     let mut hung = cluster.disks[node].clone();
@@ -429,8 +431,8 @@ fn leadership_is_not_moved_to_a_node_with_a_wiped_disk() {
     let lost = Mark::DiskLost.count();
     cluster.start(non_voting);
     cluster.run(|cluster| Mark::DiskLost.count() > lost && in_step(cluster));
-    let answer = cluster.answer(leader, plain(Body::MoveLeader(to)));
-    assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::BadTransferee)));
+    let response = cluster.execute(leader, plain(Body::MoveLeader(to)));
+    assert_eq!(response, Response::Error(RequestError::Bad(BadRequest::BadTransferee)));
     assert_eq!(cluster.leader(), leader);
     assert!(is_done(&cluster.put(non_voting, "a", "after")));
 }
@@ -453,7 +455,7 @@ fn large(key: &'static str, bytes: usize) -> Request {
 fn log_bytes(cluster: &mut Cluster, at: usize) -> usize {
     let now = cluster.now;
     cluster.run(|cluster| cluster.now > now);
-    let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
+    let Response::Status(status) = cluster.execute(at, plain(Body::Status)) else {
         panic!("no status")
     };
     status.queues.log_bytes
@@ -472,11 +474,11 @@ fn a_write_burst_that_fills_the_disk_queue_causes_no_leader_change() {
     cluster.run(in_step);
     let leader = cluster.leader();
     let one = 1 << 18;
-    let asked: Vec<_> =
-        (0..2 * PENDING / one).map(|_| cluster.ask(leader, large("k", one))).collect();
-    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
-    let refused = Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests));
-    assert!(asked.iter().any(|id| cluster.responses[id] == refused), "it was no burst");
+    let requested: Vec<_> =
+        (0..2 * PENDING / one).map(|_| cluster.submit(leader, large("k", one))).collect();
+    cluster.run(|cluster| requested.iter().all(|id| cluster.responses.contains_key(id)));
+    let rejected = Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests));
+    assert!(requested.iter().any(|id| cluster.responses[id] == rejected), "it was no burst");
     let until = cluster.now + Duration::from_secs(1);
     cluster.run(|cluster| {
         let lane = &cluster.nodes[leader].as_ref().unwrap().lane;
@@ -501,19 +503,19 @@ fn a_leader_with_a_stalled_disk_bounds_pending_writes_and_transfers_leadership()
     cluster.stalled.insert(leader);
     let one = 1 << 18;
     let mut taken = 0;
-    let refused = loop {
-        let answer = cluster.answer(leader, large("k", one));
-        if !is_done(&answer) {
-            break answer;
+    let rejected = loop {
+        let response = cluster.execute(leader, large("k", one));
+        if !is_done(&response) {
+            break response;
         }
         taken += 1;
-        assert!(taken * one < 2 * PENDING, "it would take for ever");
+        assert!(taken * one < 2 * PENDING, "it would take forever");
     };
-    assert_eq!(refused, Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests)));
+    assert_eq!(rejected, Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests)));
     assert!(taken * one >= PENDING - 2 * one, "only {taken} were taken");
     cluster.run(|cluster| !cluster.nodes[leader].as_ref().unwrap().lane.leads(GroupId::DEFAULT));
     for at in (0..3).filter(|at| *at != leader) {
-        assert!(is_done(&cluster.answer(at, large("k", one))), "at {at}");
+        assert!(is_done(&cluster.execute(at, large("k", one))), "at {at}");
     }
     assert_ne!(cluster.leader(), leader);
     cluster.unstall();

@@ -9,7 +9,7 @@ use etcd::{Command, Compact, DeleteRange, KeyRange, LeaseGrant, Txn, TxnOp};
 use journal::disk::DiskOp;
 use model::Unavailable;
 use node::event::{Body, MemberChange, Note, Response};
-use node::lane::boot::{BootOptions, RepairPolicy};
+use node::lane::boot::{BootOptions, ReplacementPolicy};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,11 +20,11 @@ const AMPLE_BYTES: u64 = 100 << 20;
 const DATA_BYTES: u64 = 900_000;
 
 const MOMENT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn with_reserve(name: &str, seed: u64) -> BootOptions {
     let repair =
-        RepairPolicy { voters: Some(3), replace_after: Some(MOMENT), ..Default::default() };
+        ReplacementPolicy { voters: Some(3), replace_after: Some(MOMENT), ..Default::default() };
     let options = options(name, seed);
     let reserve_bytes = base::limits::RESERVE_SEGMENTS * options.segment_bytes;
     BootOptions { reserve_bytes, repair, ..options }
@@ -32,7 +32,7 @@ fn with_reserve(name: &str, seed: u64) -> BootOptions {
 
 /// Starts `count` nodes. All nodes after the third are standbys.
 fn started(count: usize) -> Cluster {
-    let mut cluster = Cluster::founded(count.min(3), with_reserve);
+    let mut cluster = Cluster::bootstrapped(count.min(3), with_reserve);
     cluster.run(Cluster::led);
     grow(&mut cluster, count, false);
     for at in 0..count {
@@ -55,11 +55,11 @@ fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
     for batch in numbers.chunks(9_000 / value_bytes) {
         let puts = batch.iter().map(|it| TxnOp::Put(pair(&format!("{}/{it}", it % 10), &value)));
         let txn = Txn { compare: Vec::new(), success: puts.collect(), failure: Vec::new() };
-        revision(&cluster.answer(0, about(keyspace, Body::Write(Command::Txn(txn).into()))));
+        revision(&cluster.execute(0, about(keyspace, Body::Write(Command::Txn(txn).into()))));
     }
     wait(cluster, MOMENT);
     for at in 0..cluster.nodes.len() {
-        cluster.ask(at, plain(Body::Defragment));
+        cluster.submit(at, plain(Body::Defragment));
         wait(cluster, MOMENT);
     }
 }
@@ -67,17 +67,17 @@ fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
 fn delete_half_and_compact(cluster: &mut Cluster) {
     let range = KeyRange::Span { start: "0".into(), end: "5".into() };
     let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
-    let deleted = revision(&cluster.answer(0, plain(Body::Write(delete.into()))));
+    let deleted = revision(&cluster.execute(0, plain(Body::Write(delete.into()))));
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
-    result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    result(cluster.execute(0, plain(Body::Write(compact.into()))));
 }
 
 fn was_ever_full(cluster: &Cluster) -> bool {
     cluster.notes.iter().any(|(_, note)| matches!(note, Note::DiskFull { .. }))
 }
 
-fn has_refused(cluster: &Cluster, node: usize) -> bool {
-    cluster.notes.iter().any(|(at, note)| *at == node && matches!(note, Note::CopyRefused { .. }))
+fn has_rejected(cluster: &Cluster, node: usize) -> bool {
+    cluster.notes.iter().any(|(at, note)| *at == node && matches!(note, Note::CopyRejected { .. }))
 }
 
 fn restart(cluster: &mut Cluster, at: usize, options: fn(&str, u64) -> BootOptions) {
@@ -107,9 +107,9 @@ impl Drain {
 
     fn assert_waits(&mut self) {
         let drain = MemberChange::Drain(id(&self.cluster, self.source));
-        self.cluster.ask(0, plain(Body::ChangeMembers(drain)));
-        wait(&mut self.cluster, PATIENCE);
-        assert!(has_refused(&self.cluster, self.target) && !was_ever_full(&self.cluster));
+        self.cluster.submit(0, plain(Body::ChangeMembers(drain)));
+        wait(&mut self.cluster, TIMEOUT);
+        assert!(has_rejected(&self.cluster, self.target) && !was_ever_full(&self.cluster));
     }
 
     fn assert_ends(&mut self) {
@@ -171,7 +171,7 @@ fn a_voter_without_space_to_catch_up_forwards_requests_and_counts_as_full() {
     wait(&mut cluster, MOMENT);
     store(&mut cluster, KeyspaceId::DEFAULT, 900);
     cluster.start(2);
-    cluster.run(|it| has_refused(it, 2));
+    cluster.run(|it| has_rejected(it, 2));
     revision(&cluster.put(2, "k", "v"));
     assert_eq!(cluster.get(2, "k"), Some("v".into()));
 
@@ -180,7 +180,7 @@ fn a_voter_without_space_to_catch_up_forwards_requests_and_counts_as_full() {
     wait(&mut cluster, MOMENT);
     assert_eq!(cluster.status(leader).full_disks, [id(&cluster, 2)]);
     assert_eq!(cluster.put(leader, "k", "w"), Response::Error(Unavailable::NoSpace.into()));
-    assert_eq!(cluster.answer(leader, delete("k")), Response::Error(Unavailable::NoSpace.into()));
+    assert_eq!(cluster.execute(leader, delete("k")), Response::Error(Unavailable::NoSpace.into()));
 
     leave_free(&mut cluster, 2, AMPLE_BYTES);
     wait(&mut cluster, MOMENT);
@@ -195,10 +195,10 @@ fn deleting_half_of_many_tiny_values_frees_a_completely_full_disk() {
     let mut cluster = started(1);
     store(&mut cluster, KeyspaceId::DEFAULT, 90);
     leave_free(&mut cluster, 0, 0);
-    assert!(cluster.has_no_room(0));
+    assert!(cluster.has_no_space(0));
 
     delete_half_and_compact(&mut cluster);
-    wait(&mut cluster, PATIENCE);
+    wait(&mut cluster, TIMEOUT);
     revision(&cluster.put(0, "k", "v"));
 }
 
@@ -213,7 +213,7 @@ fn a_conversion_that_does_not_fit_waits_and_leaves_space_for_client_writes() {
         master_keys: master(1, &[]),
         ..with_reserve(name, seed)
     });
-    wait(&mut cluster, PATIENCE);
+    wait(&mut cluster, TIMEOUT);
     revision(&cluster.put(0, "k", "v"));
     assert!(!was_ever_full(&cluster) && !is_encrypted(&cluster));
     leave_free(&mut cluster, 0, DATA_BYTES * 2);
@@ -227,8 +227,8 @@ fn second_copies_that_do_not_fit_cause_no_reads_and_are_written_once_there_is_sp
     store(&mut cluster, KeyspaceId::DEFAULT, 4_500);
     leave_free(&mut cluster, 0, DATA_BYTES / 3);
     let remove = MemberChange::Remove(id(&cluster, 2));
-    cluster.answer(0, plain(Body::ChangeMembers(remove)));
-    wait(&mut cluster, PATIENCE);
+    cluster.execute(0, plain(Body::ChangeMembers(remove)));
+    wait(&mut cluster, TIMEOUT);
 
     let reads = Rc::new(Cell::new(0));
     let counter = Rc::clone(&reads);
@@ -238,8 +238,8 @@ fn second_copies_that_do_not_fit_cause_no_reads_and_are_written_once_there_is_sp
         false
     }));
     let write_checkpoints = |cluster: &mut Cluster| {
-        cluster.answer(0, put("k", "v"));
-        cluster.answer(0, plain(Body::Defragment));
+        cluster.execute(0, put("k", "v"));
+        cluster.execute(0, plain(Body::Defragment));
         wait(cluster, MOMENT);
     };
     let files = |cluster: &Cluster, copy: &str| {
@@ -258,7 +258,7 @@ fn second_copies_that_do_not_fit_cause_no_reads_and_are_written_once_there_is_sp
 /// segments, each share of the log would hold only a few records.
 fn with_data(count: usize) -> Cluster {
     const SEGMENT_BYTES: u64 = 256 << 10;
-    let mut cluster = Cluster::founded(count, |name, seed| BootOptions {
+    let mut cluster = Cluster::bootstrapped(count, |name, seed| BootOptions {
         segment_bytes: SEGMENT_BYTES,
         checkpoint_bytes: SEGMENT_BYTES,
         reserve_bytes: base::limits::RESERVE_SEGMENTS * SEGMENT_BYTES,
@@ -269,7 +269,7 @@ fn with_data(count: usize) -> Cluster {
         leave_free(&mut cluster, at, AMPLE_BYTES);
     }
     let grant = Command::LeaseGrant(LeaseGrant { id: 1, ttl_s: 3_600 });
-    result(cluster.answer(0, plain(Body::Write(grant.into()))));
+    result(cluster.execute(0, plain(Body::Write(grant.into()))));
     revision(&cluster.put(0, "kept", "v"));
     store(&mut cluster, KeyspaceId::DEFAULT, 900);
     cluster
@@ -285,7 +285,7 @@ fn delete_scattered(cluster: &mut Cluster, step: usize, padding: usize) -> bool 
     let keys = [format!("{}/{number}", number % 10), "x".repeat(padding)];
     let success = keys.map(deletion).into();
     let txn = Command::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
-    let response = cluster.answer(number % cluster.nodes.len(), plain(Body::Write(txn.into())));
+    let response = cluster.execute(number % cluster.nodes.len(), plain(Body::Write(txn.into())));
     let is_rejected = response == Response::Error(Unavailable::NoSpace.into());
     if !is_rejected {
         revision(&response);
@@ -318,7 +318,7 @@ fn exhaust_log(cluster: &mut Cluster, full: &[usize]) {
             wait_while_filling(cluster, full, MOMENT);
         } else {
             // An even shorter entry may still fit.
-            cluster.answer(0, delete("none"));
+            cluster.execute(0, delete("none"));
             return wait_while_filling(cluster, full, MOMENT);
         }
     }
@@ -339,9 +339,9 @@ fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
         for at in 0..3 {
             assert_eq!(cluster.get(at, "kept"), Some("v".into()));
             assert_eq!(cluster.get(at, "0/0"), None);
-            let response = cluster.answer(at, delete("kept"));
+            let response = cluster.execute(at, delete("kept"));
             assert_eq!(response, Response::Error(Unavailable::NoSpace.into()));
-            assert_eq!(cluster.has_no_room(at), full.contains(&at));
+            assert_eq!(cluster.has_no_space(at), full.contains(&at));
             assert_eq!(cluster.status(at).full_disks.len(), full.len());
         }
     }
@@ -350,7 +350,7 @@ fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
     }
     wait(cluster, MOMENT * 3);
     for at in 0..3 {
-        assert!(!cluster.has_no_room(at));
+        assert!(!cluster.has_no_space(at));
         revision(&cluster.put(at, "k", "v"));
         assert_eq!(cluster.get(at, "kept"), Some("v".into()));
     }
@@ -386,7 +386,7 @@ fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
         }
         // These deletions take six log segments, and the reserve has only two.
         for step in 0..200 {
-            let until = cluster.now + PATIENCE;
+            let until = cluster.now + TIMEOUT;
             while !delete_scattered(&mut cluster, step, 8_192) {
                 assert!(cluster.now < until, "deletion {step} stays rejected on {count} nodes");
                 wait(&mut cluster, MOMENT / 4);
@@ -394,7 +394,7 @@ fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
             wait(&mut cluster, Duration::from_millis(25));
         }
         delete_half_and_compact(&mut cluster);
-        wait(&mut cluster, PATIENCE);
+        wait(&mut cluster, TIMEOUT);
         revision(&cluster.put(0, "k", "v"));
     }
 }
@@ -412,19 +412,19 @@ fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
         plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
     };
     exhaust_log(&mut cluster, &[0]);
-    let deleted = revision(&cluster.answer(0, delete_span("0".into(), "5".into())));
-    let is_refused = (0..1_000).any(|_| {
-        let response = cluster.answer(0, delete_span("x".into(), "y".into()));
+    let deleted = revision(&cluster.execute(0, delete_span("0".into(), "5".into())));
+    let is_rejected = (0..1_000).any(|_| {
+        let response = cluster.execute(0, delete_span("x".into(), "y".into()));
         response == Response::Error(Unavailable::NoSpace.into())
     });
-    assert!(is_refused);
+    assert!(is_rejected);
 
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
-    result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    result(cluster.execute(0, plain(Body::Write(compact.into()))));
 
     // The other program only releases the space that it took from the node, so the disk stays full
     // unless the deletion frees space.
     cluster.disks[0].limit(Some(disk_bytes));
-    wait(&mut cluster, PATIENCE);
+    wait(&mut cluster, TIMEOUT);
     revision(&cluster.put(0, "k", "v"));
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 /// A long stall. The election timeout in these tests is half a second.
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
+fn is_done(response: &Response) -> bool {
+    matches!(response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn settled() -> (Cluster, usize) {
@@ -33,8 +33,8 @@ fn wait(cluster: &mut Cluster, span: Duration) {
 /// Returns the disk stall reports, each with the node that made it.
 fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
     let said = |(at, note): &(usize, Note)| match note {
-        Note::DiskStalled { silent_for } => Some((*at, true, silent_for.as_secs())),
-        Note::DiskAnswers { lasted } => Some((*at, false, lasted.as_secs())),
+        Note::DiskStalled { unresponsive_for } => Some((*at, true, unresponsive_for.as_secs())),
+        Note::DiskStallEnded { lasted } => Some((*at, false, lasted.as_secs())),
         _ => None,
     };
     cluster.notes.iter().filter_map(said).collect()
@@ -43,7 +43,7 @@ fn disks(cluster: &Cluster) -> Vec<(usize, bool, u64)> {
 /// Returns the leader's status for the `default` keyspace.
 fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
     let Response::Shards(shards) =
-        cluster.answer(at, plain(Body::Shards { scans_sessions: false }))
+        cluster.execute(at, plain(Body::Shards { scans_sessions: false }))
     else {
         panic!("no shards")
     };
@@ -105,7 +105,7 @@ fn a_leader_whose_disk_hangs_for_a_minute_keeps_serving_and_leading() {
         wait(&mut cluster, MINUTE / 30);
         for at in 0..3 {
             assert!(is_done(&cluster.put(at, "a", "meanwhile")), "at {at}");
-            assert!(is_done(&cluster.answer(at, get("a", Consistency::LINEARIZABLE))), "at {at}");
+            assert!(is_done(&cluster.execute(at, get("a", Consistency::LINEARIZABLE))), "at {at}");
         }
     }
     cluster.unstall();
@@ -125,9 +125,9 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
     wait(&mut cluster, Duration::from_secs(5));
     let value: &'static str = Box::leak("x".repeat(1 << 20).into_boxed_str());
     for count in 0..12 {
-        assert!(is_done(&cluster.answer(leader, put("large", value))), "{count}");
+        assert!(is_done(&cluster.execute(leader, put("large", value))), "{count}");
         assert!(is_done(&cluster.put(ill, "a", "small")), "{count}");
-        assert!(is_done(&cluster.answer(ill, get("a", Consistency::LINEARIZABLE))), "{count}");
+        assert!(is_done(&cluster.execute(ill, get("a", Consistency::LINEARIZABLE))), "{count}");
     }
 }
 
@@ -144,7 +144,7 @@ fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     let new =
         NewKeyspace { name, service: ServiceKind::Etcd, shards, replicas, partition, protocol };
     let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-    let Response::Keyspaces(all) = cluster.answer(0, create) else { panic!("it is made") };
+    let Response::Keyspaces(all) = cluster.execute(0, create) else { panic!("it is made") };
     let group = all[0].shards[0].group;
     let wanted = all[0].shards[0].leader;
     let ill = cluster.nodes.iter().position(|it| it.as_ref().unwrap().me == wanted).unwrap();
@@ -171,7 +171,7 @@ fn a_lagging_follower_is_reported_once_and_stays_reported_until_it_catches_up() 
     for second in 0..20 {
         // Write at twice the bandwidth of the links.
         for _ in 0..2 {
-            cluster.ask(leader, put("a", &value));
+            cluster.submit(leader, put("a", &value));
             wait(&mut cluster, Duration::from_millis(500));
         }
         assert!(second < 15 || cluster.status(leader).lagging == 2, "after {second} s");
@@ -189,7 +189,7 @@ fn followers_of_a_group_that_was_idle_are_not_reported_as_lagging() {
     let (mut cluster, leader) = settled();
     wait(&mut cluster, MINUTE);
     cluster.links = Some(Links::new(Duration::from_millis(50), 1_000_000));
-    cluster.ask(leader, put("a", "second"));
+    cluster.submit(leader, put("a", "second"));
     assert_eq!(shard(&mut cluster, leader).behind, []);
 }
 
@@ -203,7 +203,7 @@ fn writes_continue_when_a_follower_needs_a_checkpoint_from_a_hung_disk() {
     cluster.kill(behind);
     wait(&mut cluster, Duration::from_secs(2));
     for _ in 0..40 {
-        cluster.answer(leader, put("a", &"v".repeat(10_000)));
+        cluster.execute(leader, put("a", &"v".repeat(10_000)));
     }
     // The backlog is dropped on a tick.
     wait(&mut cluster, Duration::from_millis(200));
@@ -231,7 +231,7 @@ fn a_leadership_transfer_to_a_node_whose_disk_hangs_does_not_block_writes() {
     assert!(is_done(&cluster.put(leader, "a", "second")));
     wait(&mut cluster, Duration::from_secs(4));
     let id = cluster.nodes[hung].as_ref().unwrap().me;
-    cluster.ask(leader, plain(Body::MoveLeader(id)));
+    cluster.submit(leader, plain(Body::MoveLeader(id)));
     assert!(is_done(&cluster.put(leader, "a", "third")));
 }
 
@@ -248,7 +248,7 @@ fn a_candidate_waiting_for_its_slow_disk_is_not_preempted() {
     };
     for failover in 0..20 {
         let leader = cluster.leader();
-        cluster.ask(leader, put("a", "the nodes learn how slow their disks are"));
+        cluster.submit(leader, put("a", "the nodes learn how slow their disks are"));
         (0..3).for_each(|_| sync(&mut cluster));
         cluster.kill(leader);
         cluster.start(leader);

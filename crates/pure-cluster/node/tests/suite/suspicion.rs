@@ -121,7 +121,7 @@ impl Timed {
     /// Writes to a node and returns the latency.
     fn write(&mut self, at: usize) -> Duration {
         let began = self.cluster.now;
-        let id = self.cluster.ask(at, put("a", &began.0.to_string()));
+        let id = self.cluster.submit(at, put("a", &began.0.to_string()));
         while !self.cluster.responses.contains_key(&id) {
             self.step(Time(u64::MAX));
         }
@@ -166,7 +166,7 @@ fn a_paused_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
         timed.wait(ms(4000));
         let is_reported = |note: &Note| {
             matches!(note, Note::Failover(it) if it.group == GroupId::DEFAULT
-                && it.cause == FailoverCause::Silent && it.outage < ms(500))
+                && it.cause == FailoverCause::Unresponsive && it.outage < ms(500))
         };
         assert_eq!(timed.count(is_reported), 2);
         assert_eq!(timed.count(|it| matches!(it, Note::FalseAlarm { .. })), 0);
@@ -179,17 +179,17 @@ fn a_paused_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
 #[test]
 #[ignore = "long"]
 fn a_leader_pause_causes_an_outage_only_slightly_longer_than_the_pause() {
-    let mut costly = Vec::new();
+    let mut expensive = Vec::new();
     for pause in (280..350).step_by(2).chain([500, 900]).map(ms) {
         let mut timed = Timed::near();
         timed.freeze(timed.leader, pause);
         let outage = timed.write(timed.followers()[0]);
         assert!(outage < pause + TIMING.heartbeat * 3, "{outage:?} for {pause:?}");
-        costly.extend((outage > ms(350)).then_some((pause, outage)));
+        expensive.extend((outage > ms(350)).then_some((pause, outage)));
         timed.wait(ms(1000));
         assert!((0..3).all(|at| timed.write(at) < ms(20)));
     }
-    assert!(costly.len() <= 3, "{costly:?}");
+    assert!(expensive.len() <= 3, "{expensive:?}");
 }
 
 #[test]

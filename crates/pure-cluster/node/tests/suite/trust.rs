@@ -37,7 +37,7 @@ fn remove_last(cluster: &mut Cluster) -> NodeId {
     assert!(is_served(cluster, id, 4), "a member may forward requests");
     cluster.kill(last);
     cluster.put(0, "secret", "value");
-    cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(id))));
+    cluster.execute(0, plain(Body::ChangeMembers(MemberChange::Remove(id))));
     wait(cluster, Duration::from_secs(2));
     id
 }

@@ -54,10 +54,10 @@ impl Run {
             partition: Partition::default(),
             protocol: prng.pick(ProtocolKind::ALL).copied(),
         };
-        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
         let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 100_000 });
-        let granted = cluster.answer(0, in_orders(grant));
+        let granted = cluster.execute(0, in_orders(grant));
         let Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::LeaseGrant { id: lease, .. }),
             ..
@@ -114,8 +114,9 @@ impl Run {
         let hangs = keyspace != KeyspaceId::DEFAULT && self.prng.below(3) == 0;
         let lease = Some(if hangs { self.lease } else { 0 });
         let command = Command::Put(Put { lease, ..pair(key, "v") });
-        let answer = self.cluster.answer_or_gone(at, about(keyspace, Body::Write(command.into())));
-        if let Response::Service(ServiceResponse::Etcd(reply)) = answer {
+        let response =
+            self.cluster.respond_or_gone(at, about(keyspace, Body::Write(command.into())));
+        if let Response::Service(ServiceResponse::Etcd(reply)) = response {
             assert!(reply.result.is_ok(), "{key} on {lease:?}: {reply:?}");
             self.leased += usize::from(hangs);
             self.unleased += usize::from(!hangs && keyspace != KeyspaceId::DEFAULT);
@@ -135,7 +136,7 @@ impl Run {
         let on = self.prng.below(2) == 0;
         let at = self.any();
         let drain = KeyspaceChange::Drain { node, on };
-        self.cluster.answer_or_gone(at, plain(Body::ChangeKeyspaces(drain)));
+        self.cluster.respond_or_gone(at, plain(Body::ChangeKeyspaces(drain)));
     }
 
     fn members(&mut self) -> Vec<Member> {
@@ -145,8 +146,8 @@ impl Run {
                 self.start();
             }
             let at = self.any();
-            let ask = plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE);
-            if let Response::Members(members) = self.cluster.answer_or_gone(at, ask) {
+            let request = plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE);
+            if let Response::Members(members) = self.cluster.respond_or_gone(at, request) {
                 return members;
             }
         }
@@ -155,10 +156,10 @@ impl Run {
 
     fn change(&mut self, change: MemberChange) -> Response {
         let at = self.any();
-        let answer = self.cluster.answer_or_gone(at, plain(Body::ChangeMembers(change)));
+        let response = self.cluster.respond_or_gone(at, plain(Body::ChangeMembers(change)));
         self.changes +=
-            usize::from(matches!(answer, Response::Members(_) | Response::Joined { .. }));
-        answer
+            usize::from(matches!(response, Response::Members(_) | Response::Joined { .. }));
+        response
     }
 
     fn join(&mut self) {
@@ -192,7 +193,7 @@ impl Run {
         let enough = |group| {
             let leader = nodes().find(|node| node.lane.leads(group));
             let members = leader.and_then(|node| node.lane.members(group));
-            members.is_some_and(|members| members.are_enough(stays))
+            members.is_some_and(|members| members.is_quorum(stays))
         };
         // The groups may be about to apply a membership change.
         let staying = members.iter().filter(|member| stays(member.id)).count();
@@ -242,14 +243,14 @@ impl Run {
         let is_member = |node: &Option<Booted>| node.as_ref().is_some_and(|it| it.me == members[0]);
         let at = self.cluster.nodes.iter().position(is_member).unwrap();
         for (keyspace, key) in std::mem::take(&mut self.acknowledged) {
-            let ask = Request { keyspace, ..get(key, Consistency::LINEARIZABLE) };
-            let answer = patient(&mut self.cluster, at, &ask);
+            let request = Request { keyspace, ..get(key, Consistency::LINEARIZABLE) };
+            let response = long_timeout(&mut self.cluster, at, &request);
             let Response::Service(ServiceResponse::Etcd(etcd::Response {
                 result: Ok(OpResult::Range(found)),
                 ..
-            })) = &answer
+            })) = &response
             else {
-                panic!("{key} of {keyspace}: {answer:?}{}", self.cluster.summary())
+                panic!("{key} of {keyspace}: {response:?}{}", self.cluster.summary())
             };
             assert_eq!(found.count, 1, "{key} of {keyspace} was acknowledged and is lost");
         }
@@ -262,7 +263,7 @@ impl Run {
     fn end_moves(&mut self, at: usize) {
         for _ in 0..120 {
             let Response::Keyspaces(all) =
-                patient(&mut self.cluster, at, &plain(Body::Read(StateQuery::Keyspaces)))
+                long_timeout(&mut self.cluster, at, &plain(Body::Read(StateQuery::Keyspaces)))
             else {
                 panic!("nobody knows the keyspaces:{}", self.cluster.summary())
             };
@@ -272,7 +273,7 @@ impl Run {
             let until = self.cluster.now + Duration::from_millis(500);
             self.cluster.run(|cluster| cluster.now >= until);
         }
-        panic!("a shard moves for ever:{}", self.cluster.summary());
+        panic!("a shard moves forever:{}", self.cluster.summary());
     }
 
     /// Revokes the lease, and checks that exactly its keys are deleted from all shards.
@@ -280,8 +281,8 @@ impl Run {
         let orders = KeyspaceId::named(ORDERS);
         let count = |cluster: &mut Cluster| {
             let query = Query::Range(RangeQuery::of(KeyRange::From("k".into())));
-            let ask = about(orders, Body::Read(query.into()));
-            match patient(cluster, at, &ask) {
+            let request = about(orders, Body::Read(query.into()));
+            match long_timeout(cluster, at, &request) {
                 Response::Service(ServiceResponse::Etcd(etcd::Response {
                     result: Ok(OpResult::Range(found)),
                     ..
@@ -291,9 +292,9 @@ impl Run {
         };
         let before = count(&mut self.cluster);
         let revoke = in_orders(Command::LeaseRevoke { id: self.lease });
-        let first = self.cluster.answer(at, revoke.clone());
+        let first = self.cluster.execute(at, revoke.clone());
         let again = is_unknown(&first);
-        let revoked = if again { patient(&mut self.cluster, at, &revoke) } else { first };
+        let revoked = if again { long_timeout(&mut self.cluster, at, &revoke) } else { first };
         let Response::Service(ServiceResponse::Etcd(etcd::Response { result, .. })) = &revoked
         else {
             panic!("{revoked:?}")
@@ -316,9 +317,9 @@ impl Run {
 
 /// Returns true if the request may have been applied, because the leader changed or the node
 /// handling it disappeared.
-fn is_unknown(answer: &Response) -> bool {
+fn is_unknown(response: &Response) -> bool {
     matches!(
-        answer,
+        response,
         Response::Error(
             RequestError::Unknown(UnknownOutcome::LeaderChanged)
                 | RequestError::Unknown(UnknownOutcome::OutcomeLost)
@@ -327,11 +328,11 @@ fn is_unknown(answer: &Response) -> bool {
 }
 
 /// Sends a request and, like a client, retries it if a shard changes its leader.
-fn patient(cluster: &mut Cluster, at: usize, ask: &Request) -> Response {
+fn long_timeout(cluster: &mut Cluster, at: usize, request: &Request) -> Response {
     for _ in 0..5 {
-        let answer = cluster.answer(at, ask.clone());
-        if !is_unknown(&answer) {
-            return answer;
+        let response = cluster.execute(at, request.clone());
+        if !is_unknown(&response) {
+            return response;
         }
     }
     panic!("shards move all the time")

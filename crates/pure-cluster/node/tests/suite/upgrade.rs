@@ -15,7 +15,7 @@ use node::event::{
     Unsupported, Version,
 };
 use node::lane::Lane;
-use node::lane::boot::{BootOptions, RepairPolicy};
+use node::lane::boot::{BootOptions, ReplacementPolicy};
 use std::time::Duration;
 
 const OLD: Supported = Supported::BUILD;
@@ -31,14 +31,14 @@ const NOT_UPGRADED: Response = Response::Unchanged(MemberError::NotUpgraded);
 fn old_cluster() -> Cluster {
     let mut cluster = Cluster::started(|name, seed| {
         let options = options(name, seed);
-        BootOptions { repair: RepairPolicy { voters: Some(3), ..options.repair }, ..options }
+        BootOptions { repair: ReplacementPolicy { voters: Some(3), ..options.repair }, ..options }
     });
     let name = "counter".into();
     let service = ServiceKind::Counter;
     let partition = Partition::default();
     let new =
         NewKeyspace { name, service, shards: 1, replicas: Some(3), partition, protocol: None };
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     pass(&mut cluster, 2);
     cluster
 }
@@ -71,7 +71,7 @@ fn restart(cluster: &mut Cluster, at: usize, release: Supported) {
 }
 
 fn change(cluster: &mut Cluster, at: usize, change: MemberChange) -> Response {
-    cluster.answer(at, plain(Body::ChangeMembers(change)))
+    cluster.execute(at, plain(Body::ChangeMembers(change)))
 }
 
 fn finish(cluster: &mut Cluster, at: usize) -> Response {
@@ -87,7 +87,7 @@ fn add_member(cluster: &mut Cluster, learner: bool) -> (NodeId, Vec<Member>) {
 }
 
 fn write(cluster: &mut Cluster, at: usize, command: Command) -> Response {
-    cluster.answer(at, about(KeyspaceId::named("counter"), Body::Write(command.into())))
+    cluster.execute(at, about(KeyspaceId::named("counter"), Body::Write(command.into())))
 }
 
 fn sum(response: Response) -> i64 {
@@ -98,7 +98,7 @@ fn sum(response: Response) -> i64 {
 }
 
 fn read(cluster: &mut Cluster, at: usize) -> i64 {
-    sum(cluster.answer(at, about(KeyspaceId::named("counter"), Body::Read(Query.into()))))
+    sum(cluster.execute(at, about(KeyspaceId::named("counter"), Body::Read(Query.into()))))
 }
 
 /// Returns true if any node's log contains an entry that the old release cannot decode.

@@ -21,8 +21,8 @@ fn write(command: Command) -> Request {
     about(KEYSPACE, Body::Write(command.into()))
 }
 
-fn result(answer: &Response) -> Result<(), KvError> {
-    match answer {
+fn result(response: &Response) -> Result<(), KvError> {
+    match response {
         Response::Service(ServiceResponse::Etcd(reply)) => {
             reply.result.as_ref().map(|_| ()).map_err(|why| *why)
         }
@@ -56,9 +56,9 @@ fn a_watch_from_a_compacted_revision_gets_the_oldest_retained_revision() {
     for _ in 0..9 {
         cluster.put(0, "k", "v");
     }
-    assert_eq!(result(&cluster.answer(1, compact(5, true))), Ok(()));
-    assert!(result(&cluster.answer(1, compact(5, false))).is_err());
-    assert_eq!(result(&cluster.answer(1, compact(50, false))), Err(KvError::FutureRevision));
+    assert_eq!(result(&cluster.execute(1, compact(5, true))), Ok(()));
+    assert!(result(&cluster.execute(1, compact(5, false))).is_err());
+    assert_eq!(result(&cluster.execute(1, compact(50, false))), Err(KvError::FutureRevision));
     let key = WatchKey(1);
     cluster.step(1, Event::Watch { key, open: open(Some(2)) });
     let told = cluster.watched.iter().map(|(_, event)| event.clone()).collect::<Vec<_>>();
@@ -96,7 +96,7 @@ fn over_quota_writes_are_rejected_until_compaction_and_alarm_disarm() {
         options.quota = Some(20_000);
         options
     });
-    make_room(cluster, |_| "k");
+    make_space(cluster, |_| "k");
 }
 
 /// Regression test: automatic compaction had already reached the latest revision, so the recovery
@@ -109,21 +109,21 @@ fn recovery_from_a_no_space_alarm_also_works_with_auto_compaction() {
         options.keep_history = Some(Duration::from_secs(20));
         options
     });
-    make_room(cluster, |number| format!("k{number}").leak());
+    make_space(cluster, |number| format!("k{number}").leak());
 }
 
 /// Writes until the quota is full, waits until automatic compaction frees nothing more, and then
 /// follows the recovery procedure in the etcd guide.
-fn make_room(mut cluster: Cluster, key: fn(u64) -> &'static str) {
-    let refused = (0..).find_map(|number| result(&cluster.put(0, key(number), "v")).err());
-    assert_eq!(refused, Some(KvError::NoSpace));
+fn make_space(mut cluster: Cluster, key: fn(u64) -> &'static str) {
+    let rejected = (0..).find_map(|number| result(&cluster.put(0, key(number), "v")).err());
+    assert_eq!(rejected, Some(KvError::NoSpace));
     for number in 0..2 {
-        assert_eq!(result(&cluster.answer(0, harness::delete(key(number)))), Ok(()));
+        assert_eq!(result(&cluster.execute(0, harness::delete(key(number)))), Ok(()));
     }
     let end = cluster.now + Duration::from_secs(30);
     cluster.run(|cluster| cluster.now >= end);
     let alarms = |cluster: &mut Cluster| match cluster
-        .answer(1, about(KEYSPACE, Body::Read(Query::Alarms.into())))
+        .execute(1, about(KEYSPACE, Body::Read(Query::Alarms.into())))
     {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::Alarms(alarms)),
@@ -133,14 +133,14 @@ fn make_room(mut cluster: Cluster, key: fn(u64) -> &'static str) {
     };
     while alarms(&mut cluster).is_empty() {}
     assert_eq!(result(&cluster.put(2, "other", "v")), Err(KvError::NoSpace));
-    let Response::Status(status) = cluster.answer(0, plain(Body::Status)) else {
+    let Response::Status(status) = cluster.execute(0, plain(Body::Status)) else {
         panic!("no status")
     };
-    assert_eq!(result(&cluster.answer(2, compact(status.state.revision.0, true))), Ok(()));
+    assert_eq!(result(&cluster.execute(2, compact(status.state.revision.0, true))), Ok(()));
     for alarm in alarms(&mut cluster) {
         assert_eq!(alarm.kind, AlarmKind::NoSpace);
         let off = AlarmChange { alarm: Alarm { ..alarm }, raise: false };
-        assert_eq!(result(&cluster.answer(2, write(Command::Alarm(off)))), Ok(()));
+        assert_eq!(result(&cluster.execute(2, write(Command::Alarm(off)))), Ok(()));
     }
     assert_eq!(result(&cluster.put(2, "other", "v")), Ok(()));
 }
@@ -156,7 +156,7 @@ fn history_older_than_the_retention_period_is_compacted_automatically() {
         cluster.put(0, "k", "v");
     }
     let newest = revision(&cluster.put(0, "k", "v"));
-    let compacted = |cluster: &mut Cluster| match cluster.answer(
+    let compacted = |cluster: &mut Cluster| match cluster.execute(
         1,
         about(KEYSPACE, Body::Read(Query::HashKv(None).into())).with(Consistency::EVENTUAL),
     ) {
@@ -193,7 +193,7 @@ fn auto_compaction_runs_early_when_history_would_exceed_the_quota() {
     assert!(cluster.now < base::Time::ZERO + Duration::from_secs(360), "before the first look");
     assert!(base::check::Mark::HistoryCompactedForSpace.count() > before + 5);
     for at in 0..3 {
-        let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
+        let Response::Status(status) = cluster.execute(at, plain(Body::Status)) else {
             panic!("no status")
         };
         assert!(status.state.bytes < 20_000 && status.state.alarms.is_empty(), "{status:?}");
@@ -212,7 +212,7 @@ fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
     });
     assert_eq!(result(&cluster.put(0, "k", "v".repeat(12_000).leak())), Ok(()));
     let kept = etcd::Put { value: None, ..harness::pair("k", "") };
-    assert_eq!(result(&cluster.answer(0, write(Command::Put(kept)))), Err(KvError::NoSpace));
+    assert_eq!(result(&cluster.execute(0, write(Command::Put(kept)))), Err(KvError::NoSpace));
 }
 
 /// Regression test: after a compaction, all replicas swept without pausing, which left little CPU
@@ -223,10 +223,10 @@ fn a_sweep_pauses_between_slices_unless_a_client_waits_for_it() {
         Cluster::started(|name, seed| BootOptions { sweep_per_turn: 1, ..options(name, seed) });
     (0..100).for_each(|_| _ = revision(&cluster.put(0, "k", "v")));
     let leader = cluster.leader();
-    assert_eq!(result(&cluster.answer(leader, compact(50, false))), Ok(()));
+    assert_eq!(result(&cluster.execute(leader, compact(50, false))), Ok(()));
     let begun = cluster.now;
     let next = cluster.nodes[leader].as_ref().unwrap().lane.deadline();
     assert!(next > Some(begun) && next <= Some(begun + SWEEP_PAUSE), "{next:?} at {begun:?}");
-    assert_eq!(result(&cluster.answer(leader, compact(100, true))), Ok(()));
+    assert_eq!(result(&cluster.execute(leader, compact(100, true))), Ok(()));
     assert!(cluster.now < begun + SWEEP_PAUSE);
 }

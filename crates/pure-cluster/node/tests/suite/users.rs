@@ -28,7 +28,7 @@ fn of(caller: &Caller, request: Request) -> Request {
 
 pub(crate) fn change(cluster: &mut Cluster, at: usize, change: UsersChange) {
     let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(change)));
-    assert_eq!(cluster.answer(at, request), Response::Users(Ok(UsersResponse::Done)));
+    assert_eq!(cluster.execute(at, request), Response::Users(Ok(UsersResponse::Done)));
 }
 
 pub(crate) fn permission(keyspace: KeyspaceId) -> Permission {
@@ -72,8 +72,8 @@ pub(crate) fn revoke() -> UsersChange {
     UsersChange::RevokeRole { user: "ann".into(), role: "a".into() }
 }
 
-fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
+fn is_done(response: &Response) -> bool {
+    matches!(response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn live(cluster: &mut Cluster, time: Duration) {
@@ -87,24 +87,24 @@ fn every_node_allows_only_what_the_roles_of_the_caller_permit() {
     let ann = user("ann");
     let root = user("root");
     for at in 0..3 {
-        assert!(is_done(&cluster.answer(at, of(&ann, put("a1", "x")))));
-        assert!(is_done(&cluster.answer(at, of(&root, put("b1", "x")))));
+        assert!(is_done(&cluster.execute(at, of(&ann, put("a1", "x")))));
+        assert!(is_done(&cluster.execute(at, of(&root, put("b1", "x")))));
         for level in [Consistency::LINEARIZABLE, Consistency::EVENTUAL] {
-            assert!(is_done(&cluster.answer(at, of(&ann, get("a1", level)))));
-            let denied = cluster.answer(at, of(&ann, get("b1", level)));
+            assert!(is_done(&cluster.execute(at, of(&ann, get("a1", level)))));
+            let denied = cluster.execute(at, of(&ann, get("b1", level)));
             assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
             assert_eq!(
-                cluster.answer(at, get("a1", level)),
+                cluster.execute(at, get("a1", level)),
                 Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
             );
         }
-        let denied = cluster.answer(at, of(&ann, put("b1", "y")));
+        let denied = cluster.execute(at, of(&ann, put("b1", "y")));
         assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
         let snapshot = about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false }));
-        let denied = cluster.answer(at, of(&ann, snapshot));
+        let denied = cluster.execute(at, of(&ann, snapshot));
         assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
     }
-    let nobody = cluster.answer(0, of(&user("bob"), put("a1", "x")));
+    let nobody = cluster.execute(0, of(&user("bob"), put("a1", "x")));
     assert_eq!(nobody, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
 }
 
@@ -120,8 +120,9 @@ fn a_transaction_needs_permissions_for_both_branches() {
         let success = vec![delete(success)];
         let failure = vec![delete(failure)];
         let txn = Command::Txn(Txn { compare: Vec::new(), success, failure });
-        let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, Body::Write(txn.into()))));
-        assert_eq!(is_done(&answer), may, "{answer:?}");
+        let response =
+            cluster.execute(0, of(&user("ann"), about(KEYSPACE, Body::Write(txn.into()))));
+        assert_eq!(is_done(&response), may, "{response:?}");
     }
 }
 
@@ -136,9 +137,9 @@ fn a_removal_that_risks_quorum_is_rejected_with_authentication_enabled() {
     cluster.kill((leader + 2) % 3);
     live(&mut cluster, Duration::from_secs(2));
     let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(id)));
-    let answer = cluster.answer(leader, of(&user("root"), remove));
+    let response = cluster.execute(leader, of(&user("root"), remove));
     assert_eq!(
-        answer,
+        response,
         Response::Error(RequestError::Unavailable(Unavailable::AtRisk)),
         "one of two would be left"
     );
@@ -153,10 +154,10 @@ fn a_revoked_permission_is_not_honoured_by_a_node_that_was_partitioned() {
     let other = (behind + 1) % 3;
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
-    let denied = cluster.answer(other, of(&ann, put("a1", "late")));
+    let denied = cluster.execute(other, of(&ann, put("a1", "late")));
     assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
     let late = [put("a1", "late"), get("a1", Consistency::LINEARIZABLE)];
-    let late = late.map(|request| cluster.ask(behind, of(&ann, request)));
+    let late = late.map(|request| cluster.submit(behind, of(&ann, request)));
     live(&mut cluster, Duration::from_millis(200));
     cluster.cut = None;
     cluster.run(|cluster| late.iter().all(|id| cluster.responses.contains_key(id)));
@@ -164,9 +165,9 @@ fn a_revoked_permission_is_not_honoured_by_a_node_that_was_partitioned() {
         assert!(!is_done(&cluster.responses[&id]), "{:?}", cluster.responses[&id]);
     }
     live(&mut cluster, Duration::from_secs(2));
-    let read = cluster.answer(behind, of(&user("root"), get("a1", Consistency::LINEARIZABLE)));
+    let read = cluster.execute(behind, of(&user("root"), get("a1", Consistency::LINEARIZABLE)));
     assert!(!format!("{read:?}").contains("late"), "{read:?}");
-    let denied = cluster.answer(behind, of(&ann, put("a1", "late")));
+    let denied = cluster.execute(behind, of(&ann, put("a1", "late")));
     assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
 }
 
@@ -175,8 +176,8 @@ fn a_repeated_role_revocation_returns_role_not_granted() {
     let mut cluster = secured();
     change(&mut cluster, 0, revoke());
     let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(revoke())));
-    let answer = cluster.answer(1, request);
-    assert_eq!(answer, Response::Users(Err(UsersError::RoleNotGranted)));
+    let response = cluster.execute(1, request);
+    assert_eq!(response, Response::Users(Err(UsersError::RoleNotGranted)));
 }
 
 fn watch(cluster: &mut Cluster, at: usize, key: u64, caller: &Caller) {
@@ -210,7 +211,7 @@ fn weak_reads_and_watches_end_within_five_seconds_of_a_revocation() {
     cluster.run(|cluster| cluster.watched.len() == 4);
     assert_eq!([1, 2, 3].map(|key| ended(&cluster, key)), [None; 3]);
     assert_eq!(ended(&cluster, 4), Some(RequestError::Forbidden(Forbidden::Unauthenticated)));
-    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)))));
+    assert!(is_done(&cluster.execute(behind, of(&ann, get("a1", Consistency::EVENTUAL)))));
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
     live(&mut cluster, Duration::from_secs(5));
@@ -221,14 +222,14 @@ fn weak_reads_and_watches_end_within_five_seconds_of_a_revocation() {
     );
     assert_eq!(ended(&cluster, 2), Some(RequestError::Forbidden(Forbidden::Denied)));
     assert_eq!(ended(&cluster, 3), None);
-    let weak = cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
+    let weak = cluster.execute(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
     assert_eq!(weak, Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
     for (levels, why) in [
         ("session", Unavailable::RightsUnconfirmed),
         ("bounded=1h", Unavailable::RightsUnconfirmed),
         ("linearizable<20ms,eventual", Unavailable::ConsistencyNotMet),
     ] {
-        let weak = cluster.answer(behind, of(&ann, get("a1", levels.parse().unwrap())));
+        let weak = cluster.execute(behind, of(&ann, get("a1", levels.parse().unwrap())));
         assert_eq!(weak, Response::Error(why.into()), "{levels}");
     }
 }
@@ -246,7 +247,7 @@ fn a_node_that_gets_heartbeats_but_no_entries_stops_serving_within_five_seconds(
     let behind = (0..3).find(follows).unwrap();
     watch(&mut cluster, behind, 1, &ann);
     let read = of(&ann, get("a1", Consistency::EVENTUAL));
-    assert!(is_done(&cluster.answer(behind, read.clone())));
+    assert!(is_done(&cluster.execute(behind, read.clone())));
     let mut links = Links::new(Duration::from_millis(1), 1_000_000);
     for from in 0..3 {
         links.occupy((from, behind, Class::Bulk), cluster.now + Duration::from_secs(8));
@@ -255,7 +256,7 @@ fn a_node_that_gets_heartbeats_but_no_entries_stops_serving_within_five_seconds(
     change(&mut cluster, (behind + 1) % 3, revoke());
     live(&mut cluster, Duration::from_secs(5));
     assert_eq!(
-        cluster.answer(behind, read.clone()),
+        cluster.execute(behind, read.clone()),
         Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed))
     );
     let ended =
@@ -263,7 +264,7 @@ fn a_node_that_gets_heartbeats_but_no_entries_stops_serving_within_five_seconds(
     assert_eq!(cluster.watched.last(), Some(&ended));
     live(&mut cluster, Duration::from_secs(5));
     assert_eq!(
-        cluster.answer(behind, read),
+        cluster.execute(behind, read),
         Response::Error(RequestError::Forbidden(Forbidden::Denied))
     );
 }
@@ -277,7 +278,7 @@ fn a_paused_node_rejects_weak_reads_until_it_reconfirms_permissions() {
     live(&mut cluster, Duration::from_secs(1));
     watch(&mut cluster, behind, 1, &ann);
     let read =
-        |cluster: &mut Cluster| cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
+        |cluster: &mut Cluster| cluster.execute(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
     assert!(is_done(&read(&mut cluster)));
     let heartbeat =
         |event: &(usize, Event)| event.0 == behind && matches!(event.1, Event::Frame { .. });
@@ -308,14 +309,14 @@ fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
     };
     for id in [7, 8] {
         let grant = write(Command::LeaseGrant(LeaseGrant { id, ttl_s: 600 }));
-        assert!(is_done(&cluster.answer(0, of(&ann, grant))));
-        assert!(is_done(&cluster.answer(1, of(&ann, hang("a1", id)))));
+        assert!(is_done(&cluster.execute(0, of(&ann, grant))));
+        assert!(is_done(&cluster.execute(1, of(&ann, hang("a1", id)))));
     }
-    assert!(is_done(&cluster.answer(2, of(&root, hang("b1", 8)))));
+    assert!(is_done(&cluster.execute(2, of(&root, hang("b1", 8)))));
     for (id, may) in [(7, true), (8, false)] {
-        let more = cluster.answer(0, of(&ann, hang("a2", id)));
+        let more = cluster.execute(0, of(&ann, hang("a2", id)));
         assert_eq!(is_done(&more), may, "{more:?}");
-        let revoked = cluster.answer(1, of(&ann, write(Command::LeaseRevoke { id })));
+        let revoked = cluster.execute(1, of(&ann, write(Command::LeaseRevoke { id })));
         assert_eq!(is_done(&revoked), may, "{revoked:?}");
     }
 }
@@ -338,7 +339,7 @@ impl Orders {
             protocol: None,
         };
         let create = about(KEYSPACE, Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-        assert!(matches!(cluster.answer(0, of(&user("root"), create)), Response::Keyspaces(_)));
+        assert!(matches!(cluster.execute(0, of(&user("root"), create)), Response::Keyspaces(_)));
         let of_ann = permission(KeyspaceId::named("orders"));
         let scope = Scope { key: "b".into(), range_end: "c".into(), ..of_ann.scope.clone() };
         let of_bob = Permission { scope, access: Access::ReadWrite };
@@ -359,13 +360,13 @@ impl Orders {
         of(&user(name), about(KeyspaceId::named("orders"), body))
     }
 
-    fn answer(&mut self, name: &'static str, body: Body) -> Response {
-        self.cluster.answer(0, Self::request(name, body))
+    fn execute(&mut self, name: &'static str, body: Body) -> Response {
+        self.cluster.execute(0, Self::request(name, body))
     }
 
     fn grant(&mut self, name: &'static str) -> i64 {
         let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 600 });
-        match crate::harness::result(self.answer(name, Body::Write(grant.into()))) {
+        match crate::harness::result(self.execute(name, Body::Write(grant.into()))) {
             etcd::OpResult::LeaseGrant { id, .. } => id,
             other => panic!("{other:?}"),
         }
@@ -373,10 +374,10 @@ impl Orders {
 
     /// Sends one request per lease concurrently, and returns which of them succeeded.
     fn each(&mut self, name: &'static str, ids: &[i64], body: impl Fn(i64) -> Body) -> Vec<bool> {
-        let ask = |id: &i64| self.cluster.ask(0, Self::request(name, body(*id)));
-        let asked: Vec<_> = ids.iter().map(ask).collect();
-        self.cluster.run(|it| asked.iter().all(|id| it.responses.contains_key(id)));
-        asked.iter().map(|id| is_done(&self.cluster.responses[id])).collect()
+        let query = |id: &i64| self.cluster.submit(0, Self::request(name, body(*id)));
+        let requested: Vec<_> = ids.iter().map(query).collect();
+        self.cluster.run(|it| requested.iter().all(|id| it.responses.contains_key(id)));
+        requested.iter().map(|id| is_done(&self.cluster.responses[id])).collect()
     }
 }
 
@@ -441,20 +442,20 @@ fn lease_access_depends_on_its_keys_unless_it_is_sharded_and_granted_with_equal_
         let mut orders = Orders::new(shards);
         let [own, shared, of_root] = ["ann", "ann", "root"].map(|it| orders.grant(it));
         for id in [own, shared, of_root] {
-            assert!(is_done(&orders.answer("ann", attachment("a", id))));
-            assert!(is_done(&orders.answer("ann", renewal(id))));
-            assert_eq!(orders.answer("bob", attachment("b", id)), denied);
-            assert_eq!(orders.answer("bob", renewal(id)), denied);
+            assert!(is_done(&orders.execute("ann", attachment("a", id))));
+            assert!(is_done(&orders.execute("ann", renewal(id))));
+            assert_eq!(orders.execute("bob", attachment("b", id)), denied);
+            assert_eq!(orders.execute("bob", renewal(id)), denied);
         }
 
-        assert!(is_done(&orders.answer("root", attachment("b", shared))));
-        assert_eq!(is_done(&orders.answer("ann", renewal(shared))), shards > 1);
-        assert_eq!(orders.answer("ann", revocation(shared)), denied);
+        assert!(is_done(&orders.execute("root", attachment("b", shared))));
+        assert_eq!(is_done(&orders.execute("ann", renewal(shared))), shards > 1);
+        assert_eq!(orders.execute("ann", revocation(shared)), denied);
         let list = etcd::Query::Lease(etcd::LeaseQuery { id: shared, renew: false });
-        assert_eq!(orders.answer("ann", Body::Read(list.into())), denied);
+        assert_eq!(orders.execute("ann", Body::Read(list.into())), denied);
 
         change(&mut orders.cluster, 0, revoke());
-        assert_eq!(orders.answer("ann", renewal(own)), denied);
+        assert_eq!(orders.execute("ann", renewal(own)), denied);
     }
 }
 
@@ -470,17 +471,17 @@ fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately(
     let add = UsersChange::AddUser { name: "bob".into(), password: None };
     change(&mut cluster, 0, add);
     let grant = write(Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 }));
-    assert!(is_done(&cluster.answer(0, of(&ann, grant))));
-    assert!(is_done(&cluster.answer(0, of(&ann, hang("a1")))));
+    assert!(is_done(&cluster.execute(0, of(&ann, grant))));
+    assert!(is_done(&cluster.execute(0, of(&ann, hang("a1")))));
     let revoke = of(&user("bob"), write(Command::LeaseRevoke { id: 7 }));
-    let mut both = || (cluster.ask(0, of(&ann, hang("a2"))), cluster.ask(0, revoke.clone()));
-    let asked: Vec<_> = (0..50).map(|_| both()).collect();
-    let Response::Status(status) = cluster.answer(0, of(&root, about(KEYSPACE, Body::Status)))
+    let mut both = || (cluster.submit(0, of(&ann, hang("a2"))), cluster.submit(0, revoke.clone()));
+    let requested: Vec<_> = (0..50).map(|_| both()).collect();
+    let Response::Status(status) = cluster.execute(0, of(&root, about(KEYSPACE, Body::Status)))
     else {
         panic!("no status")
     };
     assert_eq!(status.queues.requests, 100 + 1);
-    for (allowed, denied) in asked {
+    for (allowed, denied) in requested {
         cluster.run(|it| it.responses.contains_key(&allowed) && it.responses.contains_key(&denied));
         assert!(is_done(&cluster.responses[&allowed]));
         assert_eq!(
@@ -496,12 +497,12 @@ fn a_lease_revoke_fails_if_its_keys_changed_after_the_permission_check() {
     let mut cluster = secured();
     let write = |command: Command| of(&user("root"), about(KEYSPACE, Body::Write(command.into())));
     let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 });
-    assert!(is_done(&cluster.answer(0, write(grant))));
+    assert!(is_done(&cluster.execute(0, write(grant))));
     let auth_revision = Some(u64::MAX);
     for (session_keys, may) in [(Some(1), false), (Some(0), true)] {
         let request =
             Request { auth_revision, session_keys, ..write(Command::LeaseRevoke { id: 7 }) };
-        assert_eq!(is_done(&cluster.answer(0, request)), may);
+        assert_eq!(is_done(&cluster.execute(0, request)), may);
     }
 }
 
@@ -511,7 +512,7 @@ fn a_backup_contains_the_users_but_not_the_token_signing_key() {
     let mut cluster = secured();
     let everything = Body::Read(StateQuery::Snapshot { partial: false });
     let metadata = KeyspaceId(GroupId::METADATA.0);
-    let saved = cluster.answer(0, of(&user("root"), about(metadata, everything)));
+    let saved = cluster.execute(0, of(&user("root"), about(metadata, everything)));
     let Response::Snapshot(mut snapshot) = saved else { panic!("{saved:?}") };
     let chunk = snapshot.next_chunk().unwrap();
     let has = |text: &[u8]| chunk.windows(text.len()).any(|some| some == text);
@@ -527,10 +528,10 @@ fn users_and_authentication_survive_a_cluster_restart() {
     (0..3).for_each(|at| cluster.start(at));
     cluster.run(Cluster::led);
     let query = Body::Read(StateQuery::Users(UsersQuery::User("ann".into())));
-    let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, query)));
-    assert_eq!(answer, Response::Users(Ok(UsersResponse::Names(vec!["a".into()]))));
+    let response = cluster.execute(0, of(&user("ann"), about(KEYSPACE, query)));
+    assert_eq!(response, Response::Users(Ok(UsersResponse::Names(vec!["a".into()]))));
     assert_eq!(
-        cluster.answer(1, put("a1", "x")),
+        cluster.execute(1, put("a1", "x")),
         Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
     );
 }
@@ -570,10 +571,10 @@ fn keyspace(name: &str) -> NewKeyspace {
 
 /// Sends the unauthenticated requests to the partitioned node, heals the partition, and asserts
 /// that none of them is accepted.
-fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
+fn assert_intrusions_rejected(cluster: &mut Cluster, at: usize) {
     let other = (at + 1) % 3;
     let requests = intrusions(cluster.nodes[other].as_ref().unwrap().me);
-    let ids: Vec<_> = requests.iter().map(|it| cluster.ask(at, it.clone())).collect();
+    let ids: Vec<_> = requests.iter().map(|it| cluster.submit(at, it.clone())).collect();
     live(cluster, Duration::from_millis(200));
     cluster.cut = None;
     for other in (0..3).filter(|other| *other != at) {
@@ -583,18 +584,18 @@ fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
     cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
     for (id, request) in ids.iter().zip(requests) {
         let response = &cluster.responses[id];
-        let refused = matches!(
+        let rejected = matches!(
             response,
             Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
                 | Response::Unchanged(MemberError::NoMajority)
         );
         assert!(
-            refused || format!("{response:?}").contains("RightsChanged"),
+            rejected || format!("{response:?}").contains("RightsChanged"),
             "{request:?}: {response:?}"
         );
     }
     assert_eq!(
-        cluster.answer(other, put("a1", "x")),
+        cluster.execute(other, put("a1", "x")),
         Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
     );
 }
@@ -615,7 +616,7 @@ fn wipe(cluster: &mut Cluster, at: usize) {
 fn a_node_on_an_empty_disk_rejects_unauthenticated_requests() {
     let mut cluster = secured();
     wipe(&mut cluster, 2);
-    assert_nobody_gets_in(&mut cluster, 2);
+    assert_intrusions_rejected(&mut cluster, 2);
 }
 
 /// Returns true if a node leads neither the metadata group nor `default`.
@@ -631,13 +632,13 @@ fn a_node_that_missed_auth_enable_rejects_unauthenticated_requests() {
         replicas: Some(3),
         ..keyspace("k")
     }));
-    assert!(matches!(cluster.answer(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
     live(&mut cluster, Duration::from_secs(1));
     let behind = (0..3).find(|at| follows(&cluster, *at)).unwrap();
     cluster.cut = Some(behind);
     live(&mut cluster, Duration::from_secs(2));
     secure(&mut cluster, &[(behind + 1) % 3]);
-    assert_nobody_gets_in(&mut cluster, behind);
+    assert_intrusions_rejected(&mut cluster, behind);
 }
 
 /// Regression test: a removal starts with a drain, which the node used to propose as its own
@@ -647,17 +648,18 @@ fn an_anonymous_removal_racing_with_auth_enable_drains_no_member() {
     let mut cluster = secured();
     change(&mut cluster, 0, UsersChange::Disable);
     let create = Body::ChangeKeyspaces(KeyspaceChange::Create(keyspace("k")));
-    assert!(matches!(cluster.answer(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute(0, about(KEYSPACE, create)), Response::Keyspaces(_)));
     live(&mut cluster, Duration::from_secs(2));
     let member = cluster.nodes[1].as_ref().unwrap().me;
-    cluster.ask(0, about(KEYSPACE, Body::ChangeUsers(UsersChange::Enable { secret: "s".into() })));
+    cluster
+        .submit(0, about(KEYSPACE, Body::ChangeUsers(UsersChange::Enable { secret: "s".into() })));
     let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(member)));
     assert_eq!(
-        cluster.answer(0, remove),
+        cluster.execute(0, remove),
         Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
     );
     let drained = of(&user("root"), about(KEYSPACE, Body::Read(StateQuery::Drained)));
-    assert_eq!(cluster.answer(0, drained), Response::Drained(Vec::new()));
+    assert_eq!(cluster.execute(0, drained), Response::Drained(Vec::new()));
 }
 
 #[test]
@@ -668,13 +670,13 @@ fn a_node_on_an_empty_disk_reports_its_status_and_permits_nothing_else() {
     let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(metadata::users::Need::Root)));
     for request in [about(KEYSPACE, is_root).with(Consistency::EVENTUAL), put("a1", "x")] {
         assert_eq!(
-            cluster.answer(2, request),
+            cluster.execute(2, request),
             Response::Error(RequestError::Unavailable(Unavailable::NoLeader))
         );
     }
-    let refused =
+    let rejected =
         (WatchKey(1), WatchEvent::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
-    assert_eq!(cluster.watched, [refused]);
+    assert_eq!(cluster.watched, [rejected]);
     assert_eq!(cluster.status(2).leader, None);
 }
 
@@ -687,7 +689,7 @@ fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
     cluster.start(0);
     watch(&mut cluster, 0, 1, &Caller::Anonymous);
     assert!(matches!(cluster.watched[..], [(_, WatchEvent::Opened { .. })]));
-    assert!(is_done(&cluster.answer(0, get("a1", Consistency::EVENTUAL))));
+    assert!(is_done(&cluster.execute(0, get("a1", Consistency::EVENTUAL))));
 }
 
 /// Each group has its own log, so `default` may be ahead of the metadata on a node.
@@ -701,9 +703,9 @@ fn a_node_that_gets_data_but_no_metadata_ends_anonymous_watches() {
     watch(&mut cluster, behind, 1, &Caller::Anonymous);
     // The fence is the only part of `auth enable` that such a node sees.
     let fence = Body::Fence(9);
-    assert!(cluster.answer(other, Request::new(Caller::Node, KEYSPACE, fence)) == Response::Done);
+    assert!(cluster.execute(other, Request::new(Caller::Node, KEYSPACE, fence)) == Response::Done);
     let secret = Request { auth_revision: Some(9), ..put("a1", "secret") };
-    assert!(is_done(&cluster.answer(other, secret)));
+    assert!(is_done(&cluster.execute(other, secret)));
     live(&mut cluster, Duration::from_secs(1));
     watch(&mut cluster, behind, 2, &Caller::Anonymous);
     let ended = [1, 2].map(|key| {
@@ -727,7 +729,7 @@ fn concurrent_revocations_all_succeed() {
         let deletions = roles.map(|it| request(Body::ChangeUsers(UsersChange::DeleteRole(it))));
         let list = request(Body::Read(StateQuery::Users(UsersQuery::Roles)));
         let all = deletions.into_iter().chain([list]).enumerate();
-        let ids: Vec<_> = all.map(|(at, it)| cluster.ask(at % 3, it)).collect();
+        let ids: Vec<_> = all.map(|(at, it)| cluster.submit(at % 3, it)).collect();
         cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
         for id in ids {
             assert!(
@@ -737,7 +739,7 @@ fn concurrent_revocations_all_succeed() {
             );
         }
         let in_flight = Request { auth_revision: Some(0), ..put("a1", "x") };
-        assert_eq!(is_done(&cluster.answer(0, in_flight)), !enabled);
+        assert_eq!(is_done(&cluster.execute(0, in_flight)), !enabled);
     }
 }
 
@@ -746,7 +748,7 @@ fn concurrent_revocations_all_succeed() {
 #[test]
 fn client_sequence_numbers_are_scoped_to_their_user() {
     let mut cluster = secured();
-    assert!(is_done(&cluster.answer(0, of(&user("root"), put("b1", "secret")))));
+    assert!(is_done(&cluster.execute(0, of(&user("root"), put("b1", "secret")))));
     let numbered = |caller: &Caller, sequence, request| Request {
         sequence: Some((7, sequence)),
         ..of(caller, request)
@@ -758,16 +760,16 @@ fn client_sequence_numbers_are_scoped_to_their_user() {
     let read = txn(vec![TxnOp::Range(RangeQuery::of(KeyRange::One("b1".into())))]);
     // Both writes are in the leader's log before the first is applied.
     let leader = cluster.leader();
-    let first = cluster.ask(leader, numbered(&user("root"), 1, read.clone()));
+    let first = cluster.submit(leader, numbered(&user("root"), 1, read.clone()));
     for sequence in [1, 2] {
-        let response = cluster.answer(leader, numbered(&user("ann"), sequence, txn(Vec::new())));
+        let response = cluster.execute(leader, numbered(&user("ann"), sequence, txn(Vec::new())));
         assert!(is_done(&response) && !format!("{response:?}").contains("secret"), "{response:?}");
     }
-    let anonymous = cluster.answer(0, numbered(&Caller::Anonymous, 1, txn(Vec::new())));
+    let anonymous = cluster.execute(0, numbered(&Caller::Anonymous, 1, txn(Vec::new())));
     assert_eq!(anonymous, Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated)));
-    assert_eq!(cluster.answer(1, numbered(&user("root"), 1, read)), cluster.responses[&first]);
-    assert!(is_done(&cluster.answer(2, numbered(&user("root"), 2, put("b1", "next")))));
-    let read = cluster.answer(0, of(&user("root"), get("b1", Consistency::LINEARIZABLE)));
+    assert_eq!(cluster.execute(1, numbered(&user("root"), 1, read)), cluster.responses[&first]);
+    assert!(is_done(&cluster.execute(2, numbered(&user("root"), 2, put("b1", "next")))));
+    let read = cluster.execute(0, of(&user("root"), get("b1", Consistency::LINEARIZABLE)));
     assert!(format!("{read:?}").contains("next"), "{read:?}");
 }
 
@@ -777,7 +779,7 @@ fn a_new_token_key_does_not_enable_authentication() {
     let mut cluster = secured();
     change(&mut cluster, 0, UsersChange::Disable);
     let body = Body::ChangeUsers(UsersChange::SetSecret("late".into()));
-    let response = cluster.answer(0, Request::new(Caller::Node, KEYSPACE, body));
+    let response = cluster.execute(0, Request::new(Caller::Node, KEYSPACE, body));
     assert_eq!(response, Response::Users(Err(UsersError::Disabled)));
 }
 
@@ -787,13 +789,16 @@ fn a_new_token_key_does_not_enable_authentication() {
 fn a_recreated_user_gets_no_cached_response_of_the_deleted_user() {
     let mut cluster = secured();
     let numbered = of(&user("ann"), Request { sequence: Some((7, 1)), ..put("a1", "x") });
-    let first = cluster.answer(0, numbered.clone());
+    let first = cluster.execute(0, numbered.clone());
     assert!(is_done(&first));
-    assert_eq!(cluster.answer(1, numbered.clone()), first);
+    assert_eq!(cluster.execute(1, numbered.clone()), first);
     change(&mut cluster, 1, UsersChange::DeleteUser("ann".into()));
     change(&mut cluster, 1, UsersChange::AddUser { name: "ann".into(), password: None });
     change(&mut cluster, 1, UsersChange::GrantRole { user: "ann".into(), role: "a".into() });
-    assert_eq!(cluster.answer(1, numbered), Response::Error(model::BadRequest::SequenceOld.into()));
+    assert_eq!(
+        cluster.execute(1, numbered),
+        Response::Error(model::BadRequest::SequenceOld.into())
+    );
 }
 
 /// Regression test: an empty transaction revealed the revision to an anonymous caller.
@@ -802,6 +807,9 @@ fn an_empty_transaction_requires_authentication() {
     let mut cluster = secured();
     let txn = Txn { compare: Vec::new(), success: Vec::new(), failure: Vec::new() };
     let read = about(KEYSPACE, Body::Read(etcd::Query::Txn(txn).into()));
-    assert_eq!(cluster.answer(0, read.clone()), Response::Error(Forbidden::Unauthenticated.into()));
-    assert!(is_done(&cluster.answer(0, of(&user("ann"), read))));
+    assert_eq!(
+        cluster.execute(0, read.clone()),
+        Response::Error(Forbidden::Unauthenticated.into())
+    );
+    assert!(is_done(&cluster.execute(0, of(&user("ann"), read))));
 }

@@ -75,15 +75,15 @@ fn one(number: usize) -> RangeQuery {
 
 /// Sends a request and removes its response from the harness, which would otherwise keep the values
 /// in memory.
-fn answer(cluster: &mut Cluster, at: usize, request: Request) -> Response {
-    let response = cluster.answer(at, request);
+fn execute(cluster: &mut Cluster, at: usize, request: Request) -> Response {
+    let response = cluster.execute(at, request);
     cluster.responses.clear();
     response
 }
 
 fn assert_reads(cluster: &mut Cluster, at: usize, numbers: impl IntoIterator<Item = usize>) {
     for number in numbers {
-        let OpResult::Range(range) = result(answer(cluster, at, read(one(number)))) else {
+        let OpResult::Range(range) = result(execute(cluster, at, read(one(number)))) else {
             panic!()
         };
         assert!(range.kvs[0].value == value(number), "{number} at {at}");
@@ -93,15 +93,15 @@ fn assert_reads(cluster: &mut Cluster, at: usize, numbers: impl IntoIterator<Ite
 /// Writes small values until every node has written two more checkpoints.
 fn write_checkpoints(cluster: &mut Cluster) {
     for _ in 0..100 {
-        revision(&answer(cluster, 0, put("filler", &"f".repeat(900))));
+        revision(&execute(cluster, 0, put("filler", &"f".repeat(900))));
     }
     wait(cluster, Duration::from_secs(1));
 }
 
 fn filled(nodes: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
-    let mut cluster = Cluster::founded(nodes, options);
+    let mut cluster = Cluster::bootstrapped(nodes, options);
     cluster.run(Cluster::led);
-    (0..KEYS).for_each(|it| _ = revision(&answer(&mut cluster, 0, put(&key(it), &value(it)))));
+    (0..KEYS).for_each(|it| _ = revision(&execute(&mut cluster, 0, put(&key(it), &value(it)))));
     write_checkpoints(&mut cluster);
     cluster
 }
@@ -110,7 +110,7 @@ fn restart(cluster: &mut Cluster, at: usize) {
     cluster.kill(at);
     cluster.start(at);
     cluster.run(Cluster::led);
-    revision(&answer(cluster, at, put("restarted", "")));
+    revision(&execute(cluster, at, put("restarted", "")));
 }
 
 fn value_files(cluster: &Cluster, at: usize) -> Vec<String> {
@@ -157,8 +157,8 @@ fn count_ops(cluster: &mut Cluster, node: usize) -> Rc<Cell<usize>> {
 }
 
 fn compact(cluster: &mut Cluster) {
-    let revision = revision(&answer(cluster, 0, put("compacted", "")));
-    answer(cluster, 0, write(Command::Compact(Compact { revision, physical: true })));
+    let revision = revision(&execute(cluster, 0, put("compacted", "")));
+    execute(cluster, 0, write(Command::Compact(Compact { revision, physical: true })));
 }
 
 fn compare_and_put(number: usize) -> Request {
@@ -173,7 +173,7 @@ fn compare_and_put(number: usize) -> Request {
 }
 
 fn is_stored(cluster: &mut Cluster, number: usize) -> bool {
-    let response = answer(cluster, 0, put(&format!("new {number}"), &value(number)));
+    let response = execute(cluster, 0, put(&format!("new {number}"), &value(number)));
     matches!(response, Response::Service(it) if it.is_ok())
 }
 
@@ -233,7 +233,8 @@ fn a_list_does_not_evict_the_cache() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     assert_reads(&mut cluster, 0, [7]);
-    let OpResult::Range(list) = result(answer(&mut cluster, 0, read(RangeQuery::of(all())))) else {
+    let OpResult::Range(list) = result(execute(&mut cluster, 0, read(RangeQuery::of(all()))))
+    else {
         panic!()
     };
     assert!(list.kvs.into_iter().map(|it| it.value).eq((0..KEYS).map(|it| Bytes::from(value(it)))));
@@ -246,7 +247,7 @@ fn a_list_does_not_evict_the_cache() {
 #[test]
 fn a_historical_watch_reads_values_and_previous_values_from_disk() {
     let mut cluster = filled(1, encrypted);
-    (0..KEYS).for_each(|it| _ = answer(&mut cluster, 0, put(&key(it), &value(KEYS + it))));
+    (0..KEYS).for_each(|it| _ = execute(&mut cluster, 0, put(&key(it), &value(KEYS + it))));
     write_checkpoints(&mut cluster);
     restart(&mut cluster, 0);
     watch(&mut cluster, 0, Some(Revision(1)));
@@ -289,7 +290,7 @@ fn a_value_without_a_good_copy_is_fetched_from_a_peer_for_reads_entries_and_the_
     restart(&mut cluster, 2);
     assert_reads(&mut cluster, 2, [5]);
     assert!(
-        matches!(result(answer(&mut cluster, 2, compare_and_put(25))), OpResult::Txn(it) if it.succeeded)
+        matches!(result(execute(&mut cluster, 2, compare_and_put(25))), OpResult::Txn(it) if it.succeeded)
     );
     wait(&mut cluster, Duration::from_secs(30));
     assert!(cluster.status(2).queues.values.repaired >= 3);
@@ -306,13 +307,13 @@ fn a_value_that_is_lost_everywhere_fails_only_its_own_reads() {
     damage(&mut cluster, 0, 5, &["a", "b"]);
     restart(&mut cluster, 0);
     assert_eq!(
-        answer(&mut cluster, 0, read(one(5))),
+        execute(&mut cluster, 0, read(one(5))),
         Response::Error(Unavailable::ValueUnreadable.into())
     );
     assert_reads(&mut cluster, 0, (0..KEYS).filter(|it| *it != 5));
     assert!(cluster.status(0).queues.values.unreadable > 0);
 
-    answer(&mut cluster, 0, put(&key(5), &value(5)));
+    execute(&mut cluster, 0, put(&key(5), &value(5)));
     compact(&mut cluster);
     wait(&mut cluster, Duration::from_secs(10));
     assert_eq!(cluster.status(0).queues.values.unreadable, 0);
@@ -385,7 +386,7 @@ fn a_leader_that_cannot_read_a_value_transfers_leadership_and_catches_up_later()
         },
     );
     assert!(
-        matches!(result(answer(&mut cluster, follower, compare_and_put(5))), OpResult::Txn(it) if it.succeeded)
+        matches!(result(execute(&mut cluster, follower, compare_and_put(5))), OpResult::Txn(it) if it.succeeded)
     );
     cluster.run(|it| !lane(it, leader).leads(GroupId::DEFAULT) && it.led());
     assert_eq!(cluster.get(leader, "equal"), Some("yes".into()), "another replica serves");
@@ -401,11 +402,11 @@ fn compacted_values_are_removed_from_disk_unless_a_backup_still_needs_them() {
     let mut cluster = filled(1, small_cache);
     restart(&mut cluster, 0);
     let Response::Snapshot(mut snapshot) =
-        answer(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })))
+        execute(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })))
     else {
         panic!()
     };
-    answer(
+    execute(
         &mut cluster,
         0,
         write(Command::DeleteRange(DeleteRange { range: all(), want_previous: false })),
@@ -429,7 +430,7 @@ fn compacted_values_are_removed_from_disk_unless_a_backup_still_needs_them() {
 fn an_idle_group_frees_the_disk_after_most_values_are_deleted() {
     let mut cluster = filled(1, small_cache);
     for number in (0..KEYS).filter(|it| it % 10 != 0) {
-        answer(
+        execute(
             &mut cluster,
             0,
             write(Command::DeleteRange(DeleteRange {
@@ -465,7 +466,7 @@ fn assert_reads_without_first_copies(cluster: &mut Cluster, at: usize) {
         value_files(cluster, at).into_iter().filter(|it| it.contains("-values-a-")).collect();
     cluster.disks[at].sync(DiskOp::Remove { files }).unwrap();
     cluster.start(at);
-    assert!(!lane(cluster, at).is_healing());
+    assert!(!lane(cluster, at).is_under_repair());
     assert_reads(cluster, at, 0..KEYS);
     assert_eq!(cluster.status(at).queues.values.repaired, 0);
 }
@@ -484,11 +485,11 @@ fn a_value_has_one_copy_with_three_or_more_voters_and_two_copies_otherwise() {
 
 #[test]
 fn a_follower_that_fetches_a_checkpoint_keeps_one_copy_of_each_chunk() {
-    let mut cluster = Cluster::founded(3, encrypted);
+    let mut cluster = Cluster::bootstrapped(3, encrypted);
     cluster.run(Cluster::led);
     cluster.kill(2);
     cluster.run(Cluster::led);
-    (0..KEYS).for_each(|it| _ = revision(&answer(&mut cluster, 0, put(&key(it), &value(it)))));
+    (0..KEYS).for_each(|it| _ = revision(&execute(&mut cluster, 0, put(&key(it), &value(it)))));
     write_checkpoints(&mut cluster);
     cluster.start(2);
     cluster.run(|it| {
@@ -517,7 +518,7 @@ fn the_number_of_copies_follows_the_voter_count_without_any_write() {
     assert!(cluster.notes.iter().any(|(_, it)| is_repair(it)));
 
     let remove = MemberChange::Remove(id(&cluster, 2));
-    cluster.answer(0, plain(Body::ChangeMembers(remove)));
+    cluster.execute(0, plain(Body::ChangeMembers(remove)));
     wait(&mut cluster, Duration::from_secs(1));
     assert_eq!([0, 1].map(|at| copies(&cluster, at)), [Some(2); 2]);
     assert_reads_without_first_copies(&mut cluster, 1);
@@ -527,7 +528,7 @@ fn the_number_of_copies_follows_the_voter_count_without_any_write() {
 fn a_node_that_stops_before_writing_its_second_copies_writes_them_after_restart() {
     let mut cluster = filled(3, small_cache);
     let intact = value_bytes(&cluster, 0);
-    cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 2)))));
+    cluster.execute(0, plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 2)))));
     wait(&mut cluster, Duration::from_secs(1));
     cluster.kill(0);
     let files =
@@ -555,14 +556,14 @@ fn values_are_reencrypted_by_a_conversion_and_a_key_rotation() {
 
 #[test]
 fn a_node_stores_many_times_its_memory_in_large_values() {
-    let mut cluster = Cluster::founded(1, |name, seed| BootOptions {
+    let mut cluster = Cluster::bootstrapped(1, |name, seed| BootOptions {
         data_bytes_max: Some(200_000),
         checkpoint_bytes: 1 << 30,
         ..small_cache(name, seed)
     });
     cluster.run(Cluster::led);
     for number in 0..30 {
-        revision(&answer(&mut cluster, 0, put(&key(number), &value(number).repeat(10))));
+        revision(&execute(&mut cluster, 0, put(&key(number), &value(number).repeat(10))));
         wait(&mut cluster, Duration::from_millis(200));
         assert!(
             value_bytes(&cluster, 0) >= 2 * (number + 1) * 10 * VALUE_BYTES,
@@ -580,7 +581,7 @@ fn a_checkpoint_that_began_before_a_rotation_removes_no_value() {
     cluster.pauses_job_at =
         Some(|op| matches!(op, DiskOp::Replace { file, .. } if file.starts_with("state-1-")));
     while cluster.pauses_job_at.is_some() {
-        answer(&mut cluster, 0, put("filler", &"f".repeat(900)));
+        execute(&mut cluster, 0, put("filler", &"f".repeat(900)));
     }
     rotate(&mut cluster, 0, 1);
     assert_reads(&mut cluster, 0, 0..KEYS);
@@ -603,7 +604,7 @@ fn a_rotation_that_waits_for_a_lost_value_writes_no_further_checkpoints() {
     assert!(!cluster.notes.iter().any(|(_, note)| matches!(note, Note::Checkpoint { .. })));
     assert!(!is_encrypted(&cluster));
 
-    answer(&mut cluster, 0, put(&key(5), ""));
+    execute(&mut cluster, 0, put(&key(5), ""));
     compact(&mut cluster);
     cluster.run(is_encrypted);
 }
@@ -614,7 +615,7 @@ fn puts_that_keep_their_value_count_toward_the_checkpoint_threshold() {
     let before = value_bytes(&cluster, 0);
     // Use a different order, or the new chunks would be identical to the old ones.
     for number in (0..KEYS).map(|it| 7 * it % KEYS) {
-        revision(&answer(
+        revision(&execute(
             &mut cluster,
             0,
             write(Command::Put(Put { value: None, ..pair(&key(number), "") })),
@@ -630,7 +631,7 @@ fn a_write_that_only_returns_a_lost_value_blocks_its_shard_until_its_client_leav
     damage(&mut cluster, 0, 5, &["a", "b"]);
     restart(&mut cluster, 0);
     let replace = write(Command::Put(Put { want_previous: true, ..pair(&key(5), "new") }));
-    assert_eq!(answer(&mut cluster, 0, replace), Response::Error(UnknownOutcome::TimedOut.into()));
+    assert_eq!(execute(&mut cluster, 0, replace), Response::Error(UnknownOutcome::TimedOut.into()));
     assert_eq!(cluster.get(0, "k005"), Some("new".into()));
 }
 
@@ -642,7 +643,7 @@ fn replicas_that_all_wait_for_a_value_do_not_keep_transferring_leadership() {
         restart(&mut cluster, at);
     }
     let before = cluster.status(0).term;
-    answer(&mut cluster, 0, compare_and_put(5));
+    execute(&mut cluster, 0, compare_and_put(5));
     assert!(cluster.status(0).term <= before + 7, "{} after {before}", cluster.status(0).term);
 }
 
@@ -652,8 +653,8 @@ fn a_follower_waiting_for_a_value_that_its_peers_have_compacted_fetches_their_st
     let stuck = if cluster.leader() == 2 { 1 } else { 2 };
     damage(&mut cluster, stuck, 5, &["a", "b"]);
     cluster.kill(stuck);
-    answer(&mut cluster, 0, compare_and_put(5));
-    answer(&mut cluster, 0, put(&key(5), ""));
+    execute(&mut cluster, 0, compare_and_put(5));
+    execute(&mut cluster, 0, put(&key(5), ""));
     compact(&mut cluster);
     cluster.start(stuck);
     let peer = id(&cluster, stuck);
@@ -672,7 +673,7 @@ fn a_follower_waiting_for_a_value_that_its_peers_have_compacted_fetches_their_st
 
     watch(&mut cluster, stuck, None);
     wait(&mut cluster, Duration::from_secs(1));
-    answer(&mut cluster, 0, put(&key(6), "news"));
+    execute(&mut cluster, 0, put(&key(6), "news"));
     cluster.run(|it| changes(it).iter().any(|it| it.kv.fields().value == b"news"));
 
     send_checkpoints(&mut cluster, true);
@@ -710,14 +711,14 @@ impl SingleReplica {
     }
 
     fn with(options: fn(&str, u64) -> BootOptions) -> Self {
-        let mut cluster = Cluster::founded(3, options);
+        let mut cluster = Cluster::bootstrapped(3, options);
         cluster.run(Cluster::led);
         let Response::Keyspaces(created) = create(&mut cluster, 0, 1, 1) else { panic!() };
         let group = created[0].shards[0].group;
         let keyspace = KeyspaceId::named("orders");
         for number in 0..KEYS {
             let put = Request { keyspace, ..put(&key(number), &value(number)) };
-            revision(&answer(&mut cluster, 0, put));
+            revision(&execute(&mut cluster, 0, put));
         }
         wait(&mut cluster, Duration::from_secs(1));
         let holder = (0..3).find(|at| lane(&cluster, *at).leads(group)).unwrap();
@@ -733,7 +734,7 @@ impl SingleReplica {
     fn move_to(&mut self, node: usize) {
         let nodes = vec![id(&self.cluster, node)];
         let place = KeyspaceChange::Place { group: self.group, nodes };
-        self.cluster.answer(self.relay, plain(Body::ChangeKeyspaces(place)));
+        self.cluster.execute(self.relay, plain(Body::ChangeKeyspaces(place)));
         self.cluster.run(|it| value_files(it, self.holder).is_empty());
         self.holder = node;
     }
@@ -779,7 +780,7 @@ fn only_the_relayed_watch_that_needs_a_lost_value_fails_and_not_as_compacted() {
         shard.watch_at_relay(WatchKey(2), watch_of(None, false));
         let SingleReplica { mut cluster, keyspace, .. } = shard;
         wait(&mut cluster, Duration::from_secs(1));
-        revision(&answer(&mut cluster, 0, Request { keyspace, ..put(&key(5), "news") }));
+        revision(&execute(&mut cluster, 0, Request { keyspace, ..put(&key(5), "news") }));
         cluster.run(|it| ended_watch(it).is_some());
         let error = WatchEvent::Error(Unavailable::ValueUnreadable.into());
         assert_eq!(ended_watch(&cluster), Some(&(WatchKey(1), error)));
@@ -825,15 +826,17 @@ impl SingleReplica {
             Obstacle::Moved | Obstacle::HungDisk => self.pause_next_read(),
             Obstacle::TooLarge => wanted = list(100, 130),
             Obstacle::Busy => {
-                _unread = Some(result(answer(&mut self.cluster, self.holder, list(100, 115))));
+                _unread = Some(result(execute(&mut self.cluster, self.holder, list(100, 115))));
                 wanted = list(115, 125);
             }
         }
-        let asked = match reader {
-            Reader::Read => Some(self.cluster.ask(at, wanted)),
+        let requested = match reader {
+            Reader::Read => Some(self.cluster.submit(at, wanted)),
             Reader::Backup if at == self.holder => Some(self.load_for_backup()),
-            Reader::Backup => Some(self.cluster.ask(at, self.backup())),
-            Reader::Entry => Some(self.cluster.ask(at, Request { keyspace, ..compare_and_put(5) })),
+            Reader::Backup => Some(self.cluster.submit(at, self.backup())),
+            Reader::Entry => {
+                Some(self.cluster.submit(at, Request { keyspace, ..compare_and_put(5) }))
+            }
             Reader::Watch => {
                 let open = WatchOpen { keyspace, ..watch_of(Some(Revision(1)), false) };
                 self.cluster.step(at, Event::Watch { key: WatchKey(1), open });
@@ -847,7 +850,7 @@ impl SingleReplica {
             self.cluster.resume_job();
         }
         let Self { mut cluster, .. } = self;
-        let Some(id) = asked else {
+        let Some(id) = requested else {
             cluster.run(|it| changes(it).len() >= KEYS || ended_watch(it).is_some());
             return ended_watch(&cluster).map(|(_, it)| match it {
                 WatchEvent::Error(why) => *why,
@@ -858,7 +861,7 @@ impl SingleReplica {
         if reader == Reader::Entry && obstacle == Obstacle::HungDisk {
             let equal = RangeQuery::of(KeyRange::One("equal".into()));
             let get = Request { keyspace, ..plain(Body::Read(Query::Range(equal).into())) };
-            let found = result(cluster.answer(at, get));
+            let found = result(cluster.execute(at, get));
             assert!(matches!(found, OpResult::Range(it) if it.count == 1), "the entry has waited");
         }
         if let Response::Error(why) = cluster.responses[&id] { Some(why) } else { None }
@@ -867,7 +870,7 @@ impl SingleReplica {
     /// Requests the first values of a backup, as the server on the replica's node does.
     fn load_for_backup(&mut self) -> RequestId {
         let backup = self.backup();
-        let Response::Snapshot(mut snapshot) = answer(&mut self.cluster, self.holder, backup)
+        let Response::Snapshot(mut snapshot) = execute(&mut self.cluster, self.holder, backup)
         else {
             panic!()
         };
@@ -885,7 +888,7 @@ impl SingleReplica {
         for number in 100..130 {
             let put = put(&key(number), &value(number).repeat(250));
             let put = Request { keyspace: shard.keyspace, ..put };
-            revision(&answer(&mut shard.cluster, shard.holder, put));
+            revision(&execute(&mut shard.cluster, shard.holder, put));
             wait(&mut shard.cluster, Duration::from_millis(200));
         }
         shard
@@ -945,7 +948,7 @@ fn each_reader_gets_its_values_or_the_real_error_both_locally_and_through_anothe
 fn a_forwarded_backup_that_meets_a_lost_value_leaves_nothing_behind() {
     let mut shard = SingleReplica::new();
     damage(&mut shard.cluster, shard.holder, 5, &["a", "b"]);
-    let response = shard.cluster.answer(shard.relay, shard.backup());
+    let response = shard.cluster.execute(shard.relay, shard.backup());
     assert_eq!(response, Response::Error(Unavailable::ValueUnreadable.into()));
     assert_eq!(shard.cluster.status(shard.holder).queues.part_bytes, 0);
 }
@@ -955,7 +958,7 @@ fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
     let mut shard = SingleReplica::new();
     let SingleReplica { keyspace, holder, relay, .. } = shard;
     let backup = shard.backup();
-    let Response::Snapshot(mut snapshot) = answer(&mut shard.cluster, holder, backup) else {
+    let Response::Snapshot(mut snapshot) = execute(&mut shard.cluster, holder, backup) else {
         panic!()
     };
     while snapshot.needs().is_met() {
@@ -964,9 +967,9 @@ fn a_backup_that_outlives_its_replica_reports_no_damage_to_the_next_replica() {
     shard.move_to(relay);
     // Otherwise the next replica would get the same files.
     let delete = Command::DeleteRange(DeleteRange { range: all(), want_previous: false });
-    let revision = revision(&answer(&mut shard.cluster, 0, Request { keyspace, ..write(delete) }));
+    let revision = revision(&execute(&mut shard.cluster, 0, Request { keyspace, ..write(delete) }));
     let compact = Command::Compact(Compact { revision, physical: true });
-    result(answer(&mut shard.cluster, 0, Request { keyspace, ..write(compact) }));
+    result(execute(&mut shard.cluster, 0, Request { keyspace, ..write(compact) }));
     shard.cluster.run(|it| value_files(it, relay).is_empty());
     shard.move_to(holder);
     let SingleReplica { mut cluster, group, .. } = shard;
@@ -996,13 +999,13 @@ fn rescue_options() -> RescueOptions {
 #[test]
 fn a_rescue_can_drop_a_lost_value_that_blocks_its_shard() {
     let mut cluster = filled(1, small_cache);
-    answer(&mut cluster, 0, compare_and_put(5));
-    answer(&mut cluster, 0, put("later", "yes"));
+    execute(&mut cluster, 0, compare_and_put(5));
+    execute(&mut cluster, 0, put("later", "yes"));
     cluster.kill(0);
     damage(&mut cluster, 0, 5, &["a", "b"]);
     let survivors = [rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap()];
-    let refused = rescue::make(&mut MemoryDisk::new(), &survivors, &rescue_options());
-    assert_eq!(refused, Err(RescueError::LostValue { node: "a".into() }));
+    let rejected = rescue::make(&mut MemoryDisk::new(), &survivors, &rescue_options());
+    assert_eq!(rejected, Err(RescueError::LostValue { node: "a".into() }));
 
     let mut disk = MemoryDisk::new();
     let options = RescueOptions { drops_lost_values: true, ..rescue_options() };
@@ -1021,7 +1024,7 @@ fn a_rescue_can_drop_a_lost_value_that_blocks_its_shard() {
 #[test]
 fn a_rescue_reads_each_value_from_the_copy_or_the_directory_that_has_it() {
     let mut cluster = filled(2, small_cache);
-    answer(&mut cluster, 0, compare_and_put(5));
+    execute(&mut cluster, 0, compare_and_put(5));
     wait(&mut cluster, Duration::from_secs(1));
     for at in 0..2 {
         damage(&mut cluster, at, 5, &["a"]);
@@ -1049,13 +1052,13 @@ fn deleting_the_oldest_values_frees_a_full_disk() {
     cluster.disks[0].limit(Some(used + 70_000));
 
     let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
-    answer(
+    execute(
         &mut cluster,
         0,
         write(Command::DeleteRange(DeleteRange { range: all(), want_previous: false })),
     );
     let revision = cluster.status(0).state.revision;
-    result(answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
+    result(execute(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
     cluster.run(|it| value_bytes(it, 0) < before / 2);
     wait(&mut cluster, Duration::from_secs(10));
     assert!(is_stored(&mut cluster, 0));
@@ -1069,10 +1072,10 @@ fn with_scattered_garbage() -> Cluster {
     let _ = (100..200).find(|it| !is_stored(&mut cluster, *it)).expect("the disk fills");
     for number in (1..KEYS).step_by(2) {
         let delete = DeleteRange { range: one(number).range, want_previous: false };
-        revision(&answer(&mut cluster, 0, write(Command::DeleteRange(delete))));
+        revision(&execute(&mut cluster, 0, write(Command::DeleteRange(delete))));
     }
     let revision = cluster.status(0).state.revision;
-    result(answer(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
+    result(execute(&mut cluster, 0, write(Command::Compact(Compact { revision, physical: true }))));
     cluster
 }
 
@@ -1081,7 +1084,7 @@ fn with_scattered_garbage() -> Cluster {
 fn delete_scattered(cluster: &mut Cluster, one_in: usize) {
     for number in (1..KEYS).step_by(one_in) {
         let delete = DeleteRange { range: one(number).range, want_previous: false };
-        revision(&answer(cluster, 0, write(Command::DeleteRange(delete))));
+        revision(&execute(cluster, 0, write(Command::DeleteRange(delete))));
     }
     compact(cluster);
     wait(cluster, Duration::from_secs(2));
@@ -1100,7 +1103,7 @@ fn defragmentation_returns_once_the_garbage_from_scattered_deletions_is_gone() {
         delete_scattered(&mut cluster, 4);
         for at in 0..nodes {
             assert!(value_bytes(&cluster, at) >= copies * (KEYS - 2) * VALUE_BYTES);
-            assert_eq!(answer(&mut cluster, at, plain(Body::Defragment)), Response::Done);
+            assert_eq!(execute(&mut cluster, at, plain(Body::Defragment)), Response::Done);
             assert!(holds_only(&cluster, at, copies * KEYS * 3 / 4));
             restart(&mut cluster, at);
             assert_reads(&mut cluster, at, (0..KEYS).filter(|it| it % 4 != 1));
@@ -1114,7 +1117,7 @@ fn defragmentation_needs_far_less_free_space_than_the_values_that_it_moves() {
     delete_scattered(&mut cluster, 4);
     let used = cluster.disks[2].used();
     cluster.disks[2].limit(Some(used + (KEYS * VALUE_BYTES / 3) as u64));
-    assert_eq!(answer(&mut cluster, 2, plain(Body::Defragment)), Response::Done);
+    assert_eq!(execute(&mut cluster, 2, plain(Body::Defragment)), Response::Done);
     assert!(holds_only(&cluster, 2, KEYS * 3 / 4));
 }
 
@@ -1122,14 +1125,14 @@ fn defragmentation_needs_far_less_free_space_than_the_values_that_it_moves() {
 fn defragmentation_outlasts_the_request_timeout_while_a_backup_pins_the_garbage() {
     let mut cluster = filled(3, small_cache);
     let backup =
-        answer(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })));
+        execute(&mut cluster, 0, plain(Body::Read(StateQuery::Snapshot { partial: false })));
     delete_scattered(&mut cluster, 4);
-    let asked = cluster.ask(0, plain(Body::Defragment));
+    let requested = cluster.submit(0, plain(Body::Defragment));
     wait(&mut cluster, Duration::from_secs(12));
-    assert_eq!(cluster.responses.get(&asked), None);
+    assert_eq!(cluster.responses.get(&requested), None);
     drop(backup);
-    cluster.run(|it| it.responses.contains_key(&asked));
-    assert_eq!(cluster.responses[&asked], Response::Done);
+    cluster.run(|it| it.responses.contains_key(&requested));
+    assert_eq!(cluster.responses[&requested], Response::Done);
     assert!(holds_only(&cluster, 0, KEYS * 3 / 4));
 }
 
@@ -1140,13 +1143,13 @@ fn defragmentation_covers_quiescent_shards_and_a_node_without_data() {
     for number in (1..KEYS).step_by(4) {
         let delete = DeleteRange { range: one(number).range, want_previous: false };
         let delete = Request { keyspace, ..write(Command::DeleteRange(delete)) };
-        last = revision(&answer(&mut cluster, 0, delete));
+        last = revision(&execute(&mut cluster, 0, delete));
     }
     let compact = Command::Compact(Compact { revision: last, physical: true });
-    result(answer(&mut cluster, 0, Request { keyspace, ..write(compact) }));
+    result(execute(&mut cluster, 0, Request { keyspace, ..write(compact) }));
     wait(&mut cluster, Duration::from_secs(5));
     for at in [relay, holder] {
-        assert_eq!(answer(&mut cluster, at, plain(Body::Defragment)), Response::Done);
+        assert_eq!(execute(&mut cluster, at, plain(Body::Defragment)), Response::Done);
     }
     assert!(holds_only(&cluster, holder, 2 * KEYS * 3 / 4));
 }
@@ -1157,19 +1160,19 @@ fn defragmentation_reports_a_value_that_it_cannot_move() {
     delete_scattered(&mut cluster, 4);
     damage(&mut cluster, 0, 4, &["a", "b"]);
     restart(&mut cluster, 0);
-    let refusal = Response::Error(Unavailable::ValueUnreadable.into());
-    assert_eq!(answer(&mut cluster, 0, plain(Body::Defragment)), refusal);
+    let rejection = Response::Error(Unavailable::ValueUnreadable.into());
+    assert_eq!(execute(&mut cluster, 0, plain(Body::Defragment)), rejection);
 }
 
 #[test]
 fn a_hung_value_read_counts_as_a_disk_stall() {
     let mut cluster = filled(1, small_cache);
     cluster.pauses_job_at = Some(|op| matches!(op, DiskOp::Read { .. }));
-    cluster.ask(0, read(one(0)));
+    cluster.submit(0, read(one(0)));
     cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskStalled { .. })));
     assert!(cluster.status(0).disk_stalled.is_some());
     cluster.resume_job();
-    cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskAnswers { .. })));
+    cluster.run(|it| it.notes.iter().any(|(_, it)| matches!(it, Note::DiskStallEnded { .. })));
     assert_reads(&mut cluster, 0, 0..KEYS);
 }
 
@@ -1200,13 +1203,13 @@ fn deleting_every_second_value_frees_a_full_disk() {
 
 /// Returns a node with 16 MiB of memory for reads, and a keyspace with 40 values of 1 MB.
 fn with_more_values_than_memory(shards: usize) -> (Cluster, KeyspaceId) {
-    let mut cluster = Cluster::founded(1, little_memory);
+    let mut cluster = Cluster::bootstrapped(1, little_memory);
     cluster.run(Cluster::led);
     create(&mut cluster, 0, shards, 1);
     let keyspace = KeyspaceId::named("orders");
     for number in 0..40 {
         let put = Request { keyspace, ..put(&key(number), &value(number).repeat(250)) };
-        revision(&answer(&mut cluster, 0, put));
+        revision(&execute(&mut cluster, 0, put));
         wait(&mut cluster, Duration::from_millis(200));
     }
     (cluster, keyspace)
@@ -1219,18 +1222,18 @@ fn unread_write_responses_leave_memory_for_single_gets() {
     for first in [0, 15] {
         let range = KeyRange::Span { start: key(first).into(), end: key(first + 15).into() };
         let delete = Command::DeleteRange(DeleteRange { range, want_previous: true });
-        let asked = cluster.ask(0, Request { keyspace, ..write(delete) });
-        cluster.run(|it| it.responses.contains_key(&asked));
+        let requested = cluster.submit(0, Request { keyspace, ..write(delete) });
+        cluster.run(|it| it.responses.contains_key(&requested));
     }
-    revision(&cluster.answer(0, Request { keyspace, ..read(one(35)) }));
+    revision(&cluster.execute(0, Request { keyspace, ..read(one(35)) }));
 }
 
 #[test]
 fn a_multi_shard_list_that_exceeds_the_read_memory_is_rejected() {
     let (mut cluster, keyspace) = with_more_values_than_memory(8);
     let list = |limit| Request { keyspace, ..read(RangeQuery { limit, ..RangeQuery::of(all()) }) };
-    assert_eq!(answer(&mut cluster, 0, list(0)), Response::Error(BadRequest::TooLarge.into()));
-    let OpResult::Range(page) = result(answer(&mut cluster, 0, list(3))) else { panic!() };
+    assert_eq!(execute(&mut cluster, 0, list(0)), Response::Error(BadRequest::TooLarge.into()));
+    let OpResult::Range(page) = result(execute(&mut cluster, 0, list(3))) else { panic!() };
     assert!(page.more && page.kvs.iter().map(|it| &it.key).eq(&[key(0), key(1), key(2)]));
 }
 
@@ -1241,12 +1244,12 @@ fn a_large_read_is_rejected_while_an_unread_response_holds_the_memory() {
         let range = KeyRange::Span { start: key(start).into(), end: key(end).into() };
         Request { keyspace, ..read(RangeQuery::of(range)) }
     };
-    let unread = result(answer(&mut cluster, 0, list(0, 15)));
-    let refusal = Response::Error(Unavailable::TooManyRequests.into());
-    assert_eq!(answer(&mut cluster, 0, list(20, 30)), refusal);
-    result(answer(&mut cluster, 0, list(20, 21)));
+    let unread = result(execute(&mut cluster, 0, list(0, 15)));
+    let rejection = Response::Error(Unavailable::TooManyRequests.into());
+    assert_eq!(execute(&mut cluster, 0, list(20, 30)), rejection);
+    result(execute(&mut cluster, 0, list(20, 21)));
     drop(unread);
-    result(answer(&mut cluster, 0, list(20, 30)));
+    result(execute(&mut cluster, 0, list(20, 30)));
 }
 
 #[test]
@@ -1257,7 +1260,7 @@ fn a_deletion_whose_values_exceed_memory_succeeds_and_ends_the_watches_that_need
         cluster.step(0, Event::Watch { key, open });
     }
     let delete = write(Command::DeleteRange(DeleteRange { range: all(), want_previous: true }));
-    let response = answer(&mut cluster, 0, Request { keyspace, ..delete });
+    let response = execute(&mut cluster, 0, Request { keyspace, ..delete });
     assert_eq!(response, Response::Error(UnknownOutcome::OutcomeLost.into()));
     wait(&mut cluster, Duration::from_secs(1));
     assert_eq!(changes(&cluster).len(), 40);

@@ -50,8 +50,8 @@ fn told(cluster: &Cluster) -> BTreeMap<WatchKey, Vec<u64>> {
 }
 
 fn put_at(cluster: &mut Cluster, key: &'static str) -> u64 {
-    let answer = cluster.put(0, key, "v");
-    revision(&answer).0
+    let response = cluster.put(0, key, "v");
+    revision(&response).0
 }
 
 /// Returns true if the lane has pending work.
@@ -260,7 +260,7 @@ fn watches_that_are_far_behind_get_large_event_batches() {
 fn compact(cluster: &mut Cluster, at: usize, revision: u64) {
     let compact = Compact { revision: Revision(revision), physical: true };
     crate::harness::revision(
-        &cluster.answer(at, plain(Body::Write(Command::Compact(compact).into()))),
+        &cluster.execute(at, plain(Body::Write(Command::Compact(compact).into()))),
     );
 }
 
@@ -284,7 +284,7 @@ fn a_write_costs_nothing_for_the_watches_of_other_keys() {
     }
     for number in (0..30_000).step_by(301) {
         cluster.watched.clear();
-        let revision = revision(&cluster.answer(0, put(&format!("w/{number:05}"), "v"))).0;
+        let revision = revision(&cluster.execute(0, put(&format!("w/{number:05}"), "v"))).0;
         assert_eq!(told(&cluster), [(WatchKey(number), vec![revision])].into(), "in the same turn");
         assert!(!is_due(&cluster), "no other watch has work");
     }
@@ -329,7 +329,7 @@ fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     let value = "v".repeat(1 << 20);
     let mut written = Vec::new();
     for _ in 0..36 {
-        written.push(revision(&cluster.answer(0, put("k", &value))).0);
+        written.push(revision(&cluster.execute(0, put("k", &value))).0);
         let kept = cluster.status(0).queues.watch_backlog_bytes;
         assert!(kept <= WATCH_BACKLOG_BYTES_MAX, "{kept}");
     }

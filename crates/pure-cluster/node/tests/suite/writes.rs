@@ -15,7 +15,7 @@ fn led() -> (Cluster, Revision, usize, [usize; 2]) {
     (cluster, before, leader, [(leader + 1) % 3, (leader + 2) % 3])
 }
 
-fn answered(cluster: &mut Cluster, id: RequestId) -> Response {
+fn responded(cluster: &mut Cluster, id: RequestId) -> Response {
     cluster.run(|cluster| cluster.responses.contains_key(&id));
     cluster.responses[&id].clone()
 }
@@ -30,13 +30,13 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
 fn uncommitted_writes_of_a_partitioned_leader_are_applied_once_by_the_next() {
     let (mut cluster, before, old, others) = led();
     cluster.cut = Some(old);
-    let asks: Vec<RequestId> = (0..5).map(|_| cluster.ask(old, put("k", "after"))).collect();
+    let requests: Vec<RequestId> = (0..5).map(|_| cluster.submit(old, put("k", "after"))).collect();
     cluster.run(|cluster| others.iter().any(|at| leads(cluster, *at)));
     revision(&cluster.put(others[0], "k", "meanwhile"));
-    assert!(asks.iter().all(|id| !cluster.responses.contains_key(id)), "it is not known yet");
+    assert!(requests.iter().all(|id| !cluster.responses.contains_key(id)), "it is not known yet");
     cluster.cut = None;
     let mut done: Vec<u64> =
-        asks.iter().map(|id| revision(&answered(&mut cluster, *id)).0).collect();
+        requests.iter().map(|id| revision(&responded(&mut cluster, *id)).0).collect();
     done.sort_unstable();
     assert_eq!(done, (before.0 + 2..before.0 + 7).collect::<Vec<_>>());
     assert_eq!(revision(&cluster.put(old, "k", "last")), Revision(before.0 + 7), "done twice");
@@ -47,9 +47,9 @@ fn uncommitted_writes_of_a_partitioned_leader_are_applied_once_by_the_next() {
 #[test]
 fn a_write_that_never_reached_a_dead_leader_is_applied_once_by_the_next() {
     let (mut cluster, before, old, [at, _]) = led();
-    let id = cluster.ask(at, put("k", "after"));
+    let id = cluster.submit(at, put("k", "after"));
     cluster.kill(old);
-    assert_eq!(revision(&answered(&mut cluster, id)), Revision(before.0 + 1));
+    assert_eq!(revision(&responded(&mut cluster, id)), Revision(before.0 + 1));
     assert_eq!(revision(&cluster.put(at, "k", "last")), Revision(before.0 + 2), "done twice");
 }
 
@@ -58,7 +58,7 @@ fn a_write_that_never_reached_a_dead_leader_is_applied_once_by_the_next() {
 #[test]
 fn a_write_replicated_by_a_dead_leader_has_an_unknown_outcome_and_is_not_retried() {
     let (mut cluster, before, old, [at, other]) = led();
-    let id = cluster.ask(at, put("k", "after"));
+    let id = cluster.submit(at, put("k", "after"));
     let leader = cluster.nodes[old].as_ref().unwrap().me;
     while let Some((to, event)) = cluster.outgoing.pop_front() {
         // The other follower receives the entry, but the forwarding node receives nothing.
@@ -69,7 +69,7 @@ fn a_write_replicated_by_a_dead_leader_has_an_unknown_outcome_and_is_not_retried
     }
     cluster.kill(old);
     assert_eq!(
-        answered(&mut cluster, id),
+        responded(&mut cluster, id),
         Response::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged))
     );
     assert_eq!(revision(&cluster.put(other, "k", "last")), Revision(before.0 + 2));

@@ -102,7 +102,7 @@ fn a_truncated_file_is_rejected() {
 fn a_corrupted_file_is_rejected_or_yields_a_valid_state() {
     let good = file(&data(200, 300));
     let mut prng = Prng::new(1);
-    let mut refused = 0;
+    let mut rejected = 0;
     for _ in 0..4_000 {
         let mut file = good.clone();
         for _ in 0..prng.between(1, 3) {
@@ -117,10 +117,10 @@ fn a_corrupted_file_is_rejected_or_yields_a_valid_state() {
         }
         match read(&file) {
             Ok((machine, _)) => machine.validate(),
-            Err(_) => refused += 1,
+            Err(_) => rejected += 1,
         }
     }
-    assert!((1_000..4_000).contains(&refused), "{refused}");
+    assert!((1_000..4_000).contains(&rejected), "{rejected}");
 }
 
 #[test]

@@ -250,7 +250,7 @@ impl Importer {
         match restoring.finish(replica.contents.index)? {
             GroupMachine::Metadata(metadata) => {
                 self.had_users = metadata.users().enabled();
-                self.metadata = metadata.refounded(self.bootstrap.clone(), self.options.users);
+                self.metadata = metadata.rebootstrapped(self.bootstrap.clone(), self.options.users);
                 Ok(())
             }
             GroupMachine::Service(state) if state.revision() == revision => {
@@ -307,7 +307,7 @@ impl Importer {
         users: Users,
     ) -> Result<(), ImportError> {
         self.metadata =
-            Metadata::of_users(users).refounded(self.bootstrap.clone(), self.options.users);
+            Metadata::of_users(users).rebootstrapped(self.bootstrap.clone(), self.options.users);
         self.add_state(disk, KeyspaceId::DEFAULT, machine.into())
     }
 
@@ -332,7 +332,7 @@ impl Importer {
             shards: Vec::from([Shard::new(Vec::new(), NodeId::default())]),
         };
         self.metadata.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));
-        self.metadata = self.metadata.clone().refounded(self.bootstrap.clone(), false);
+        self.metadata = self.metadata.clone().rebootstrapped(self.bootstrap.clone(), false);
         let shard = self.metadata.keyspaces().all().find_map(|it| it.group(0));
         let shard = KeyspaceId(shard.ok_or(ImportError::Keyspace(id))?.0);
         let mut machine = zookeeper::Machine::with(shard, data);

@@ -129,7 +129,7 @@ impl ZooKeeperDatabase {
     pub(super) fn into_data_at(mut self, zxid: Revision) -> Result<Data, ZkError> {
         let mut znodes = Vec::with_capacity(self.znodes.len());
         let mut converted = BTreeMap::<RawAcl, Result<Acls, String>>::new();
-        let mut refused = BTreeMap::<String, PathSample>::new();
+        let mut rejected = BTreeMap::<String, PathSample>::new();
         while let Some((path, znode)) = self.znodes.pop_first() {
             let mode = self.mode(&znode);
             let Znode { data, acl, stat } = znode;
@@ -147,10 +147,10 @@ impl ZooKeeperDatabase {
             let stored = acls.map(|acls| StoredZnode { data, acls, mode, stat });
             match stored.and_then(|it| it.check(&path).map(|()| it).map_err(String::from)) {
                 Ok(stored) => znodes.push((path, stored)),
-                Err(why) => refused.entry(why).or_default().add(&path),
+                Err(why) => rejected.entry(why).or_default().add(&path),
             }
         }
-        if refused.is_empty() { import(zxid, znodes) } else { Err(ZkError::Znodes(refused)) }
+        if rejected.is_empty() { import(zxid, znodes) } else { Err(ZkError::Znodes(rejected)) }
     }
 }
 

@@ -6,11 +6,11 @@ mod newcomers;
 mod peers;
 
 use crate::action::{LogLevel, StartAction, StartProblem};
-use crate::config::{DEFAULT_TOKEN, MayFound, are_local, overlap};
+use crate::config::{BootstrapMode, DEFAULT_TOKEN, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
-    AclProof, Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
-    PeerReport, Question, are_valid, unpack,
+    AclProof, Announcement, CopyCheck, Credential, Introduction, MemberAddress, PeerReport,
+    QueryOutcome, QueryResponse, Question, are_valid, unpack,
 };
 use crate::record::StartState;
 use crate::view::LaneView;
@@ -24,11 +24,11 @@ use core::time::Duration;
 use metadata::token::ClusterToken;
 use model::servers::is_wildcard;
 use moving::{MoveDecision, PeerResponse, PendingMove, ProbeResult};
-pub use newcomers::admission_remedy;
+pub use newcomers::admission_hint;
 use node::event::{MemberChange, Progress};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
-pub use peers::LinkRefusal;
+pub use peers::LinkRejection;
 use peers::PeerTracker;
 use placement::tolerance::majority;
 
@@ -109,12 +109,12 @@ impl RunningMember {
         let is_usable = are_valid(urls)
             && !urls.iter().any(|url| is_wildcard(url))
             && (!are_local(urls) || cx.record.members.values().all(|it| are_local(it.urls())));
-        let is_member = !matches!(cx.record.state, StartState::Founding | StartState::Joining);
+        let is_member = !matches!(cx.record.state, StartState::Bootstrapping | StartState::Joining);
         is_member && is_usable && !overlap(urls, self.urls(cx))
     }
 
     fn begin_move(&mut self, cx: &mut StartContext, urls: Vec<String>) {
-        if self.view.is_healing {
+        if self.view.is_under_repair {
             // LSNs have started over in the new log, so they cannot be compared. This is safe
             // because the node does not vote until it has been repaired.
             cx.enter(StartState::Moving(Progress { start: self.start, lsn: Lsn(u64::MAX) }));
@@ -136,7 +136,7 @@ impl RunningMember {
     fn begin_run(&mut self, cx: &mut StartContext) {
         self.moving = None;
         cx.record.start = cx.process.wall_ms.max(cx.record.start + 1);
-        if self.view.is_healing {
+        if self.view.is_under_repair {
             cx.record.repaired_at = cx.record.start;
         }
         cx.is_dirty = true;
@@ -223,7 +223,8 @@ impl RunningMember {
     /// In that case, an unknown peer can only be a local user. At any other address, it could be a
     /// real member that this node has forgotten because its directory was wiped or restored.
     pub(crate) fn is_standalone(&self, cx: &StartContext) -> bool {
-        let may_have_lost_peers = self.view.is_healing || cx.record.state == StartState::Joining;
+        let may_have_lost_peers =
+            self.view.is_under_repair || cx.record.state == StartState::Joining;
         (cx.config.is_closed || self.view.is_closed)
             && cx.config.has_only_local_callers()
             && cx.record.members.keys().all(|id| *id == self.origin.node)
@@ -238,7 +239,7 @@ impl RunningMember {
     }
 
     /// Queries every address at which a disconnected member might be.
-    pub(crate) fn ask(&mut self, cx: &mut StartContext) {
+    pub(crate) fn query(&mut self, cx: &mut StartContext) {
         let mut urls: BTreeSet<String> = cx.contacts();
         urls.extend(
             cx.seed_urls()
@@ -264,16 +265,16 @@ impl RunningMember {
             peer_urls: self.waits_at().unwrap_or(self.urls(cx)).to_vec(),
             is_check: true,
             // Release 0.1 responds to either this field or `peer_urls`, but not both.
-            asks_if_removed: self.moving.is_none().then_some(self.origin.node.0),
+            checks_if_removed: self.moving.is_none().then_some(self.origin.node.0),
             introduction: Some(self.introduction(cx)),
             ..Question::default()
         };
         cx.out.extend(
-            urls.into_iter().map(|url| StartAction::Ask { url, question: question.clone() }),
+            urls.into_iter().map(|url| StartAction::Query { url, question: question.clone() }),
         );
     }
 
-    fn is_of_cluster(&self, cx: &StartContext, other: &Introduction) -> bool {
+    fn is_same_cluster(&self, cx: &StartContext, other: &Introduction) -> bool {
         other.announcement().is_none_or(|it| it.cluster == self.origin.cluster)
             && other.identity().zip(cx.record.identity).is_none_or(|(one, other)| one == other)
     }
@@ -294,35 +295,35 @@ impl RunningMember {
 
     /// Fills in the response to a query. Returns the membership change that the query calls for, if
     /// any.
-    pub(crate) fn answer(
+    pub(crate) fn respond(
         &mut self,
         cx: &mut StartContext,
         question: &Question,
         credential: Credential<'_>,
         token: AclProof,
-        answer: &mut Answer,
+        response: &mut QueryResponse,
     ) -> Option<MemberChange> {
-        answer.has_begun =
+        response.has_begun =
             self.view.may_vote || self.origin.has_joined || self.origin.token.is_restored();
         let caller = question.introduction.as_ref();
         let Some(announcement) = caller.and_then(Introduction::announcement) else {
-            if question.asks_if_removed.is_some() || self.moving.is_some() {
+            if question.checks_if_removed.is_some() || self.moving.is_some() {
                 return None;
             }
-            let change = newcomers::answer(cx, &self.view, question, credential, token, answer);
+            let change = newcomers::respond(cx, &self.view, question, credential, token, response);
             // Release 0.1 records whatever token it receives.
-            if (answer.id != 0 || question.asks_for_cluster)
+            if (response.id != 0 || question.requests_cluster)
                 && (self.knows_token() || caller.is_none())
             {
-                answer.token = self.origin.token.to_string();
+                response.token = self.origin.token.to_string();
             }
             return change;
         };
         let caller = caller?;
-        if !self.is_of_cluster(cx, caller) || caller.process == cx.process.nonce {
+        if !self.is_same_cluster(cx, caller) || caller.process == cx.process.nonce {
             return None;
         }
-        answer.is_removed = self.view.removed.contains(&announcement.node);
+        response.is_removed = self.view.removed.contains(&announcement.node);
         if self.is_standalone(cx) {
             // Otherwise this node would query the sender's address, and a response from there could
             // make it exit.
@@ -358,9 +359,9 @@ impl RunningMember {
         if let Some(known) =
             cx.record.members.get(&announcement.node).filter(|_| cx.config.number.is_some())
         {
-            answer.peer_url = cx.configured_for(&known.name).concat();
+            response.peer_url = cx.configured_for(&known.name).concat();
         }
-        answer.report = encode(&report);
+        response.report = encode(&report);
         None
     }
 
@@ -387,13 +388,13 @@ impl RunningMember {
         &mut self,
         cx: &mut StartContext,
         url: &String,
-        asked: Time,
-        outcome: &AskOutcome,
+        requested: Time,
+        outcome: &QueryOutcome,
         credential: Credential<'_>,
     ) {
         let mut probe = ProbeResult::OtherNode;
         match outcome {
-            AskOutcome::Silent(_) => {
+            QueryOutcome::Unresponsive(_) => {
                 if let Some(moving) = &mut self.moving
                     && moving.probes.get(url) == Some(&ProbeResult::OtherNode)
                 {
@@ -401,13 +402,13 @@ impl RunningMember {
                 }
                 return;
             }
-            AskOutcome::Rejected(_) => {
+            QueryOutcome::Rejected(_) => {
                 probe = ProbeResult::Unverified;
                 // A member may be running there, so this node must not assume that it is the last
                 // one left.
                 cx.meet(core::slice::from_ref(url));
             }
-            AskOutcome::Vacant => {
+            QueryOutcome::Vacant => {
                 probe = ProbeResult::Nothing;
                 if self.moving.is_none()
                     && self.urls(cx).contains(url)
@@ -423,13 +424,13 @@ impl RunningMember {
                 }
                 self.peers.on_probe(cx, url, None);
             }
-            AskOutcome::Answered { hello, answer } => {
+            QueryOutcome::Responded { hello, response } => {
                 self.peers.on_probe(cx, url, Some(hello.node));
-                if answer.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
+                if response.introduction.as_ref().is_some_and(|it| it.process == cx.process.nonce) {
                     probe = ProbeResult::ThisProcess;
                 } else if self.is_trusted(cx, credential) {
-                    answer.introduction.iter().for_each(|it| cx.learn(&it.contacts));
-                    self.on_answer(cx, url, asked, hello, answer, credential);
+                    response.introduction.iter().for_each(|it| cx.learn(&it.contacts));
+                    self.on_response(cx, url, requested, hello, response, credential);
                 }
             }
         }
@@ -444,21 +445,21 @@ impl RunningMember {
     }
 
     /// Handles a response from another process.
-    fn on_answer(
+    fn on_response(
         &mut self,
         cx: &mut StartContext,
         url: &String,
-        asked: Time,
+        requested: Time,
         hello: &Hello,
-        answer: &Answer,
+        response: &QueryResponse,
         credential: Credential<'_>,
     ) {
-        let announcement = answer.introduction.as_ref().and_then(Introduction::announcement);
+        let announcement = response.introduction.as_ref().and_then(Introduction::announcement);
         let has_other_disk =
             cx.record.members.get(&hello.node).is_some_and(|it| !it.has_disk(hello.incarnation));
         if hello.cluster != self.origin.cluster
             || has_other_disk
-            || answer.introduction.as_ref().is_some_and(|it| !self.is_of_cluster(cx, it))
+            || response.introduction.as_ref().is_some_and(|it| !self.is_same_cluster(cx, it))
         {
             return;
         }
@@ -473,32 +474,33 @@ impl RunningMember {
                 && !is_moving
                 && (self.moving.is_some() || self.urls(cx).contains(url));
             if mutant!(RunningOriginalIgnored, is_original, false) && self.led.is_none() {
-                cx.enter(StartState::Refused(format!("the member is already running at {url}")));
+                cx.enter(StartState::Rejected(format!("the member is already running at {url}")));
             }
             return;
         }
         // A node with an empty disk may be using the ID of the member that it is about to replace.
         self.is_removed |= is_member
-            && answer.is_removed
+            && response.is_removed
             && self.view.may_vote
             && self.leaderless_for(cx) >= NOTICE_TIME;
         cx.meet(core::slice::from_ref(url));
         let mut check = CopyCheck::Unknown;
-        if let Some((announcement, report)) = announcement.zip(unpack::<PeerReport>(&answer.report))
+        if let Some((announcement, report)) =
+            announcement.zip(unpack::<PeerReport>(&response.report))
         {
             if !is_moving {
-                let process = answer.introduction.as_ref().map_or(0, |it| it.process);
+                let process = response.introduction.as_ref().map_or(0, |it| it.process);
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
             // Only a known member may stop this node. However, the sender could be a member with a
             // certificate for a new address, so its objection still delays the move.
             let is_objection = matches!(report.check, CopyCheck::Stale | CopyCheck::Running);
             check = if is_objection && !is_member { CopyCheck::Reserved } else { report.check };
-            self.on_report(cx, url, report, answer, is_member);
-        } else if answer.introduction.is_none() {
+            self.on_report(cx, url, report, response, is_member);
+        } else if response.introduction.is_none() {
             // Release 0.1 only reveals whether `member update` has assigned the new address to this
             // member.
-            check = if answer.id == self.origin.node.0 {
+            check = if response.id == self.origin.node.0 {
                 CopyCheck::Expected
             } else {
                 CopyCheck::OldRelease
@@ -509,9 +511,9 @@ impl RunningMember {
                 hello.node,
                 PeerResponse {
                     check,
-                    asked,
+                    requested,
                     waits_at: is_moving.then(|| url.clone()),
-                    refusal: answer.refusal.clone(),
+                    rejection: response.rejection.clone(),
                 },
             );
         }
@@ -522,7 +524,7 @@ impl RunningMember {
         cx: &mut StartContext,
         url: &str,
         report: PeerReport,
-        answer: &Answer,
+        response: &QueryResponse,
         is_member: bool,
     ) {
         for (id, address) in report.addresses.iter().filter(|(id, _)| **id != self.origin.node) {
@@ -541,7 +543,7 @@ impl RunningMember {
                     report.addresses.into_values().flat_map(|it| it.urls).collect();
             }
         } else if is_member && self.led.is_none() && report.check == CopyCheck::Superseded {
-            cx.enter(StartState::Refused(format!(
+            cx.enter(StartState::Rejected(format!(
                 "{url} reports that the member has since moved to another address with a \
                  different data directory"
             )));
@@ -563,11 +565,11 @@ impl RunningMember {
                 ),
             );
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
-            && !answer.peer_url.is_empty()
-            && !is_wildcard(&answer.peer_url)
-            && !self.urls(cx).contains(&answer.peer_url)
+            && !response.peer_url.is_empty()
+            && !is_wildcard(&response.peer_url)
+            && !self.urls(cx).contains(&response.peer_url)
         {
-            self.offered_url = Some(answer.peer_url.clone());
+            self.offered_url = Some(response.peer_url.clone());
         }
     }
 
@@ -577,7 +579,7 @@ impl RunningMember {
         let urls = moving.urls.clone();
         match moving.decide(cx) {
             MoveDecision::Wait => {}
-            MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
+            MoveDecision::Reject(why) => cx.enter(StartState::Rejected(why)),
             MoveDecision::Stay => {
                 cx.log(
                     LogLevel::Info,
@@ -614,9 +616,9 @@ impl RunningMember {
         cx: &mut StartContext,
         other: &Introduction,
         is_dialled: bool,
-    ) -> Result<(), LinkRefusal> {
-        if !self.is_of_cluster(cx, other) {
-            return Err(LinkRefusal::OtherIdentity);
+    ) -> Result<(), LinkRejection> {
+        if !self.is_same_cluster(cx, other) {
+            return Err(LinkRejection::OtherIdentity);
         }
         let announcement = other.announcement();
         let takes_identity = cx.record.identity.is_none() && other.identity().is_some();
@@ -626,11 +628,11 @@ impl RunningMember {
         // A wiped peer may have bootstrapped or joined a different cluster from the one that this
         // node votes in.
         if takes_identity && self.view.may_vote && !announcement.as_ref().is_some_and(is_member) {
-            return Err(LinkRefusal::UnknownIdentity);
+            return Err(LinkRejection::UnknownIdentity);
         }
         if let Some(announcement) = announcement {
             if announcement.is_moving || announcement.node == self.origin.node {
-                return Err(LinkRefusal::Fenced);
+                return Err(LinkRejection::Fenced);
             }
             self.peers.on_link(cx, &announcement, other.process, is_dialled)?;
         }
@@ -663,7 +665,7 @@ impl RunningMember {
                     "this member is configured for {urls}, but the other members expect it at {}",
                     self.urls(cx).join(",")
                 ),
-                remedy: format!(
+                hint: format!(
                     "start it at the expected address; or, if this is its only data directory, \
                      the directory is up to date, and the other members have a quorum, run on \
                      one of them: trimaran member update {:x} --peer-urls {urls}",
@@ -679,8 +681,8 @@ impl RunningMember {
     fn too_few_configured(&self, cx: &StartContext) -> Option<StartProblem> {
         let config = &cx.config;
         let configured = match config.policy.permission {
-            MayFound::Alone => 1,
-            MayFound::Expected(count) => count,
+            BootstrapMode::Alone => 1,
+            BootstrapMode::Expected(count) => count,
             _ => config.policy.listed.len(),
         };
         let voters = cx.record.voters().len();
@@ -700,7 +702,7 @@ impl RunningMember {
                  member, convert it to a single-member cluster (which may lose the most recent \
                  writes), and start it again"
             ),
-            remedy: format!(
+            hint: format!(
                 "trimaran recover quorum {} --in-place --name {} --initial-advertise-peer-urls {}",
                 config.data_dir,
                 config.name,

@@ -20,7 +20,7 @@ use placement::tolerance::majority;
 use proto::cause::condition::AWAITS_MOVE;
 
 /// How long a response remains valid, measured from when the query was sent.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(3);
 /// How long to wait for a response from a known address.
 const SILENCE: Duration = Duration::from_secs(3);
 /// If a peer keeps receiving heartbeats for this long, the process that sends them must still be
@@ -41,12 +41,12 @@ pub(super) enum ProbeResult {
 #[derive(Clone, Debug)]
 pub(super) struct PeerResponse {
     pub(super) check: CopyCheck,
-    pub(super) asked: Time,
+    pub(super) requested: Time,
     /// The URL at which the member responded, if it has also moved and is waiting to be admitted.
     pub(super) waits_at: Option<String>,
     /// The reason why the member rejected this node's certificate without processing the query.
     /// Empty if it accepted the certificate.
-    pub(super) refusal: String,
+    pub(super) rejection: String,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -55,7 +55,7 @@ pub(super) enum MoveDecision {
     Admit,
     /// The node keeps its stored address.
     Stay,
-    Refuse(String),
+    Reject(String),
 }
 
 /// The evidence that a node at a new address has gathered so far.
@@ -95,7 +95,7 @@ impl PendingMove {
     }
 
     pub(super) fn on_response(&mut self, peer: NodeId, response: PeerResponse) {
-        if self.responses.get(&peer).is_none_or(|it| it.asked <= response.asked) {
+        if self.responses.get(&peer).is_none_or(|it| it.requested <= response.requested) {
             self.responses.insert(peer, response);
         }
     }
@@ -109,11 +109,11 @@ impl PendingMove {
     /// Returns the name of a peer that rejects this node's certificate regardless of the address,
     /// along with its reason.
     fn rejection(&self, cx: &StartContext) -> Option<(String, &str)> {
-        let (id, response) = self.responses.iter().find(|(_, it)| !it.refusal.is_empty())?;
-        Some((name_of(cx, *id), &response.refusal))
+        let (id, response) = self.responses.iter().find(|(_, it)| !it.rejection.is_empty())?;
+        Some((name_of(cx, *id), &response.rejection))
     }
 
-    fn leads_here(&self, urls: &[String]) -> bool {
+    fn reaches_this_process(&self, urls: &[String]) -> bool {
         urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::ThisProcess))
     }
 
@@ -131,7 +131,7 @@ impl PendingMove {
 
     /// Returns true if the node's TLS handshake with itself fails at the new address, in which case
     /// no peer could connect there either.
-    fn lacks_certificate(&self) -> bool {
+    fn is_missing_certificate(&self) -> bool {
         self.urls.iter().all(|url| self.probes.get(url) == Some(&ProbeResult::Unverified))
     }
 
@@ -146,25 +146,25 @@ impl PendingMove {
         let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
         // Reaching this process at the stored address justifies a restart, but not a move. On a
         // cloned machine, the member's host name resolves to the clone.
-        let may_stay = self.leads_here(stored);
+        let may_stay = self.reaches_this_process(stored);
         if may_stay
             && (!cx.config.policy.is_advertised
-                || are_tried(&self.urls) && !self.leads_here(&self.urls))
+                || are_tried(&self.urls) && !self.reaches_this_process(&self.urls))
         {
             return MoveDecision::Stay;
         }
         if let Some(peer) = self.peer_reporting(cx, CopyCheck::Stale) {
             let why = format!("{peer} has seen a more recent start or write from this member");
-            return if are_tried(stored) { MoveDecision::Refuse(why) } else { MoveDecision::Wait };
+            return if are_tried(stored) { MoveDecision::Reject(why) } else { MoveDecision::Wait };
         }
         let are_all_tried = cx.record.members.values().all(|it| are_tried(it.urls()))
             && are_tried(&Vec::from_iter(cx.contacts()))
             && (is_late
                 || cx.lookup.is_some() && are_tried(&Vec::from_iter(cx.seed_urls().cloned())));
-        self.responses.retain(|_, it| cx.now.since(it.asked) < ANSWER_AGE_MAX);
+        self.responses.retain(|_, it| cx.now.since(it.requested) < RESPONSE_AGE_MAX);
         if let Some(peer) = self.peer_reporting(cx, CopyCheck::Running) {
             if cx.now.since(*self.running_since.get_or_insert(cx.now)) >= RUNNING_MAX {
-                return MoveDecision::Refuse(format!(
+                return MoveDecision::Reject(format!(
                     "{peer} is receiving heartbeats from another process running as this member"
                 ));
             }
@@ -181,9 +181,9 @@ impl PendingMove {
             .is_some_and(|it| self.missing().is_empty() || cx.now.since(it) >= SILENCE);
         if are_all_tried
             && !self.is_taken()
-            && (!may_stay || self.leads_here(&self.urls))
+            && (!may_stay || self.reaches_this_process(&self.urls))
             && self.peer_reporting(cx, CopyCheck::Reserved).is_none()
-            && (is_proven || self.is_confirmed && !self.lacks_certificate())
+            && (is_proven || self.is_confirmed && !self.is_missing_certificate())
         {
             return MoveDecision::Admit;
         }
@@ -239,34 +239,34 @@ impl PendingMove {
             return None;
         }
         let urls = self.urls.join(",");
-        let mut remedy = format!(
+        let mut hint = format!(
             "trimaran --endpoints {} member update {:016x} --peer-urls {urls}",
             cx.config.endpoint, self.me.0
         );
         let why = if self.is_taken() {
-            remedy = "correct the address that this member advertises".into();
+            hint = "correct the address that this member advertises".into();
             "another server is responding at that address".into()
         } else if self.keeps_name(cx) {
-            remedy = format!(
+            hint = format!(
                 "make the host name resolve to this machine, or restart it with \
                  --initial-advertise-peer-urls {urls} (and use the same URL in \
                  --initial-cluster, if set)"
             );
             "the host name in its current peer URL does not resolve to this machine".into()
-        } else if self.lacks_certificate() {
-            remedy = "give it a certificate for that address".into();
+        } else if self.is_missing_certificate() {
+            hint = "give it a certificate for that address".into();
             "the TLS handshake with itself fails at that address".into()
         } else if let Some(peer) = self
             .peer_reporting(cx, CopyCheck::Running)
             .or_else(|| self.peer_reporting(cx, CopyCheck::Reserved))
         {
-            remedy = "stop one of the two processes".into();
+            hint = "stop one of the two processes".into();
             format!("{peer} reports that another process is running as this member")
-        } else if let Some((peer, refusal)) = self.rejection(cx) {
-            remedy = format!("give it a certificate that {peer} accepts");
-            format!("{peer} rejects it because {refusal}")
+        } else if let Some((peer, rejection)) = self.rejection(cx) {
+            hint = format!("give it a certificate that {peer} accepts");
+            format!("{peer} rejects it because {rejection}")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
-            remedy = format!(
+            hint = format!(
                 "run on another member: trimaran member update {:016x} --peer-urls {urls}; if \
                  the other members have no quorum, restart them with {urls} as this member's \
                  address in --initial-cluster, zoo.cfg or retry_join",
@@ -277,14 +277,14 @@ impl PendingMove {
                  old address"
             )
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::OldRelease) {
-            remedy = format!(
+            hint = format!(
                 "move it back to its old address; or, if the other members have a quorum, run \
                  on one of them: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
             );
             format!("{peer} runs release 0.1, which does not support automatic address changes")
         } else if !may_vote {
-            remedy = format!(
+            hint = format!(
                 "start the other members; if this member keeps waiting, run on one of them: \
                  trimaran member update {:x} --peer-urls {urls}; then restart this member with \
                  an empty data directory",
@@ -315,7 +315,7 @@ impl PendingMove {
         };
         Some(StartProblem {
             what: format!("{AWAITS_MOVE} {urls}, and is not serving requests yet: {why}"),
-            remedy,
+            hint,
         })
     }
 }

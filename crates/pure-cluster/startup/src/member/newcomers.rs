@@ -5,7 +5,7 @@
 use crate::action::StartProblem;
 use crate::config::{AdmittedPeers, Return, are_local, overlap};
 use crate::context::StartContext;
-use crate::message::{AclProof, Answer, Credential, Question, are_valid};
+use crate::message::{AclProof, Credential, QueryResponse, Question, are_valid};
 use crate::record::KnownMember;
 use crate::view::LaneView;
 use alloc::format;
@@ -18,19 +18,19 @@ use node::event::{Member, MemberChange};
 
 /// Fills in the response to a node without data. Returns the membership change that is needed
 /// before the node can be given an ID, if any.
-pub(super) fn answer(
+pub(super) fn respond(
     cx: &StartContext,
     view: &LaneView,
     question: &Question,
     credential: Credential<'_>,
     token: AclProof,
-    answer: &mut Answer,
+    response: &mut QueryResponse,
 ) -> Option<MemberChange> {
     let urls = &question.peer_urls;
     // Until the cluster has bootstrapped, the member list only reflects this node's own
     // configuration, and that cluster may never form.
     let wants_addition = question.number.is_some() || question.former_id.is_some();
-    if question.asks_for_cluster || wants_addition && !answer.has_begun {
+    if question.requests_cluster || wants_addition && !response.has_begun {
         return None;
     }
     let members = &cx.record.members;
@@ -38,27 +38,27 @@ pub(super) fn answer(
     let has_proven_urls = are_valid(urls) && urls.iter().all(is_own);
     let conflicts = conflicts(view, question);
     if has_proven_urls && !conflicts.is_empty() {
-        return resolve_conflicts(cx, view, question, token, &conflicts, answer);
+        return resolve_conflicts(cx, view, question, token, &conflicts, response);
     }
     // A server that used to run standalone may be registered with the same wildcard address that a
     // new server has in its own file.
-    let lacks_address = urls.iter().all(|url| is_wildcard(url));
+    let is_missing_address = urls.iter().all(|url| is_wildcard(url));
     let is_caller = |it: &KnownMember| {
-        it.urls().iter().any(is_own) && !(lacks_address && cx.config.is_called(&it.name))
+        it.urls().iter().any(is_own) && !(is_missing_address && cx.config.has_name(&it.name))
     };
     if let Some((id, caller)) = members.iter().find(|(_, it)| is_caller(it)) {
         // If this member's own URL is `localhost`, many certificates are valid for it.
-        if !cx.config.is_called(&caller.name)
+        if !cx.config.has_name(&caller.name)
             && let Some(change) = correct_own_url(cx, view, question)
         {
             return Some(change);
         }
-        answer.id = id.0;
-        answer.protocol = view.protocol.name().into();
-        answer.cluster_version = view.version.0.into();
+        response.id = id.0;
+        response.protocol = view.protocol.name().into();
+        response.cluster_version = view.version.0.into();
         for (id, it) in members {
             let name = it.name.clone();
-            answer.members.push(proto::etcdserverpb::Member {
+            response.members.push(proto::etcdserverpb::Member {
                 id: id.0,
                 name,
                 peer_urls: it.urls().to_vec(),
@@ -71,35 +71,35 @@ pub(super) fn answer(
         return Some(correct_own_url(cx, view, question).unwrap_or(change));
     }
     let list = urls.join(",");
-    let remedy = admission_remedy(urls);
+    let hint = admission_hint(urls);
     match question.number {
         // `member add` would not help here, because a server with a wildcard address in its own
         // line could not tell which member it is.
-        Some(number) if lacks_address => answer.refuse(
+        Some(number) if is_missing_address => response.reject(
             &format!("this member does not know the address of server.{number}"),
             "add its line to a member's zoo.cfg, or use `reconfig -add`".into(),
         ),
-        Some(number) if question.former_id.is_some() => answer.refuse(
+        Some(number) if question.former_id.is_some() => response.reject(
             &format!(
                 "no member has the peer URL {list}, and server.{number} was removed, so editing \
                  zoo.cfg will not add it again"
             ),
-            format!("use `reconfig -add`; or (adding --learner for an observer) {remedy}"),
+            format!("use `reconfig -add`; or (adding --learner for an observer) {hint}"),
         ),
-        Some(number) => answer.refuse(
+        Some(number) => response.reject(
             &format!("server.{number} is waiting to be admitted"),
             format!(
                 "add its line to a member's zoo.cfg; or use `reconfig -add`; or (adding \
-                 --learner for an observer) {remedy}"
+                 --learner for an observer) {hint}"
             ),
         ),
-        None if question.asks_to_join => {
-            answer.refuse("this server is waiting to be admitted", remedy)
+        None if question.wants_to_join => {
+            response.reject("this server is waiting to be admitted", hint)
         }
-        None => answer.refuse(
+        None => response.reject(
             &format!("no member has the peer URL {list}"),
             format!(
-                "to add a new member, {remedy}; to replace a member that has lost its disk, run \
+                "to add a new member, {hint}; to replace a member that has lost its disk, run \
                  trimaran member update NAME --peer-urls {list}; then start this server with an \
                  empty data directory"
             ),
@@ -112,7 +112,7 @@ pub(super) fn answer(
 /// both. A member that has both is the same server, restarted with an empty disk.
 fn conflicts<'a>(view: &'a LaneView, question: &Question) -> Vec<&'a Member> {
     let Question { name, peer_urls, .. } = question;
-    if name.is_empty() || !question.asks_to_join && question.former_id.is_none() {
+    if name.is_empty() || !question.wants_to_join && question.former_id.is_none() {
         return Vec::new();
     }
     // An initial member is listed under its address until it has published its name.
@@ -133,15 +133,15 @@ fn resolve_conflicts(
     question: &Question,
     token: AclProof,
     conflicts: &[&Member],
-    answer: &mut Answer,
+    response: &mut QueryResponse,
 ) -> Option<MemberChange> {
     let urls = &question.peer_urls;
-    let live = conflicts.iter().find(|it| !it.is_silent);
+    let live = conflicts.iter().find(|it| !it.is_unresponsive);
     let member = live.or(conflicts.first())?;
     let what = if member.name == question.name { "name" } else { "address" };
     let conflict = format!("member {:?} has the same {what} as this server", member.name);
     if live.is_some() {
-        answer.refuse(
+        response.reject(
             &format!("{conflict}, and may still be running"),
             format!(
                 "stop that member if this server replaces it; otherwise, give this server a \
@@ -156,8 +156,8 @@ fn resolve_conflicts(
     let removal = format!("on a member's machine, run trimaran member remove {:x}", member.id.0);
     if !is_admitted {
         // The old member must be removed before its address can be added again.
-        let addition = admission_remedy(urls);
-        let remedy = match conflicts.iter().find(|it| overlap(&it.peer_urls, urls)) {
+        let addition = admission_hint(urls);
+        let hint = match conflicts.iter().find(|it| overlap(&it.peer_urls, urls)) {
             Some(Member { id, .. }) => {
                 format!(
                     "if that member is permanently lost, run trimaran member remove {:x}; then, \
@@ -167,18 +167,18 @@ fn resolve_conflicts(
             }
             None => addition,
         };
-        answer.refuse(
+        response.reject(
             &format!("this server is waiting to be admitted, and the unresponsive {conflict}"),
-            remedy,
+            hint,
         );
         return None;
     }
-    answer.refuse(
+    response.reject(
         &format!("the unresponsive {conflict}, and has not been removed yet"),
         format!("if this persists, {removal}"),
     );
     // Only a cluster of Consul servers replaces members by name.
-    let may_evict = question.asks_to_join && cx.config.policy.permission.collects();
+    let may_evict = question.wants_to_join && cx.config.policy.permission.discovers_members();
     (may_evict && view.is_current && !view.gone.contains(&member.id))
         .then_some(MemberChange::Evict(member.id))
 }
@@ -193,13 +193,14 @@ fn has_credentials(cx: &StartContext, view: &LaneView, token: AclProof) -> bool 
     };
     // A token only grants access to Consul data, and a cluster that does not consist of Consul
     // servers probably stores other data too.
-    let has_token = token == AclProof::Management && cx.config.policy.permission.collects();
+    let has_token =
+        token == AclProof::Management && cx.config.policy.permission.discovers_members();
     !view.may_have_users && (is_certified || has_token)
 }
 
 /// Returns instructions for an administrator to admit the node at the given peer URLs.
 #[must_use]
-pub fn admission_remedy(peer_urls: &[String]) -> String {
+pub fn admission_hint(peer_urls: &[String]) -> String {
     format!(
         "on a member's machine, run trimaran member add NAME --waiting --peer-urls {}",
         peer_urls.join(",")
@@ -218,7 +219,7 @@ fn admission(
     let peer_urls = question.peer_urls.clone();
     let former = question.former_id.map(NodeId);
     let wants_to_join =
-        question.asks_to_join || former.is_some_and(|it| view.removed.contains(&it));
+        question.wants_to_join || former.is_some_and(|it| view.removed.contains(&it));
     if wants_to_join && has_credentials(cx, view, token) && view.is_current {
         return Some(MemberChange::Join { peer_urls });
     }
@@ -228,7 +229,7 @@ fn admission(
     }
     // A member that added itself under release 0.1 controls its own `zoo.cfg`, so that file must
     // not admit other servers.
-    if view.members.iter().any(|it| it.is_in(Unconfirmed) && cx.config.is_called(&it.name)) {
+    if view.members.iter().any(|it| it.is_in(Unconfirmed) && cx.config.has_name(&it.name)) {
         return None;
     }
     let line = cx.config.servers.iter().find(|it| Some(it.number) == question.number)?;
@@ -245,12 +246,12 @@ pub(super) fn v1_problems(view: &LaneView) -> Vec<StartProblem> {
              read and modify all data",
             member.peer_urls.join(",").escape_debug()
         );
-        let remedy = format!(
+        let hint = format!(
             "to keep it, add its line to a voter's zoo.cfg; otherwise, review the users and \
              ACLs after running trimaran member remove {:x}",
             member.id.0
         );
-        problems.push(StartProblem { what, remedy });
+        problems.push(StartProblem { what, hint });
     }
     problems
 }
@@ -276,7 +277,7 @@ fn correct_own_url(
 ) -> Option<MemberChange> {
     let started = Vec::from_iter(view.members.iter().filter(|it| it.has_started()));
     let [own] = started[..] else { return None };
-    if question.number.is_none() || cx.config.number.is_none() || !cx.config.is_called(&own.name) {
+    if question.number.is_none() || cx.config.number.is_none() || !cx.config.has_name(&own.name) {
         return None;
     }
     let is_unreachable =

@@ -28,7 +28,7 @@ const REPORT_TIME: Duration = Duration::from_secs(300);
 
 /// The reason for rejecting a peer connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LinkRefusal {
+pub enum LinkRejection {
     /// One of the two nodes has not been admitted yet.
     Fenced,
     /// The two clusters have the same ID, but were bootstrapped separately.
@@ -44,7 +44,7 @@ pub enum LinkRefusal {
     Standalone,
 }
 
-impl fmt::Display for LinkRefusal {
+impl fmt::Display for LinkRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Fenced => "one of the two members is still waiting to be admitted",
@@ -215,7 +215,7 @@ impl PeerTracker {
         announcement: &Announcement,
         process: u64,
         is_dialled: bool,
-    ) -> Result<(), LinkRefusal> {
+    ) -> Result<(), LinkRejection> {
         // Accept a member with a different incarnation. The lane will have it replaced.
         let known = cx
             .record
@@ -230,7 +230,7 @@ impl PeerTracker {
             || objection(known, announcement).is_some()
             || seen.is_reserved_against(&announcement.address.urls, process, cx.now)
         {
-            return Err(LinkRefusal::OtherProcess);
+            return Err(LinkRejection::OtherProcess);
         }
         seen.linked_at = Some(cx.now);
         if is_dialled && seen.process.replace(process) != Some(process) {
@@ -262,7 +262,7 @@ impl PeerTracker {
                         known.name,
                         urls.join(",").escape_debug()
                     ),
-                    remedy: "stop that process if it is still running, and do not use that \
+                    hint: "stop that process if it is still running, and do not use that \
                          directory again"
                         .into(),
                 });

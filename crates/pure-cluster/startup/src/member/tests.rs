@@ -36,7 +36,7 @@ fn empty_member(cx: &mut StartContext) -> RunningMember {
         may_have_acls: false,
         is_current: false,
         may_vote: false,
-        is_healing: false,
+        is_under_repair: false,
         durable: Lsn(0),
     };
     RunningMember::new(cx, origin, view)
@@ -53,7 +53,10 @@ fn first_identity_received_from_a_peer_excludes_all_others() {
     let mut cx = context();
     let mut member = empty_member(&mut cx);
     member.on_link(&mut cx, &peer_of(7), true).unwrap();
-    assert!(matches!(member.on_link(&mut cx, &peer_of(8), true), Err(LinkRefusal::OtherIdentity)));
+    assert!(matches!(
+        member.on_link(&mut cx, &peer_of(8), true),
+        Err(LinkRejection::OtherIdentity)
+    ));
     assert!(
         matches!(cx.out[..], [StartAction::Relink]),
         "existing connections must be checked again"
@@ -67,7 +70,7 @@ fn voter_does_not_adopt_the_identity_of_a_wiped_peer() {
     member.view.may_vote = true;
     assert!(matches!(
         member.on_link(&mut cx, &peer_of(7), true),
-        Err(LinkRefusal::UnknownIdentity)
+        Err(LinkRejection::UnknownIdentity)
     ));
     assert_eq!(cx.record.identity, None);
 }
@@ -95,11 +98,11 @@ fn only_a_server_matching_a_zoo_cfg_line_changes_the_membership() {
             peer_urls: vec![url.into()],
             number: Some(number),
             dialled_url: "https://a:1".into(),
-            asks_to_join: true,
+            wants_to_join: true,
             ..Question::default()
         };
-        let mut answer = Answer { has_begun: true, ..Answer::default() };
-        newcomers::answer(&cx, &view, &question, &|_| is_proven, AclProof::Missing, &mut answer)
+        let mut response = QueryResponse { has_begun: true, ..QueryResponse::default() };
+        newcomers::respond(&cx, &view, &question, &|_| is_proven, AclProof::Missing, &mut response)
     };
     assert_eq!(change(2, "https://localhost:1", true), None);
     assert_eq!(change(2, "https://c:1", true), None);
@@ -120,7 +123,7 @@ fn a_node_that_may_have_lost_its_peers_is_not_standalone() {
         member.is_standalone(&cx)
     };
     assert!(is_standalone(|_, _| {}));
-    assert!(!is_standalone(|_, view| view.is_healing = true));
+    assert!(!is_standalone(|_, view| view.is_under_repair = true));
     assert!(!is_standalone(|cx, _| cx.record.state = StartState::Joining));
     assert!(!is_standalone(|cx, _| _ = cx.record.members.entry(NodeId(2)).or_default()));
     assert!(!is_standalone(|cx, _| cx.config.peer_urls = vec!["http://a:1".into()]));
@@ -163,11 +166,11 @@ fn only_a_members_certificate_can_move_a_peer_or_stop_this_node() {
         let address = MemberAddress { urls: vec!["https://c:1".into()], since: 9 };
         let addresses = BTreeMap::from([(NodeId(2), address)]);
         let report = PeerReport { check: CopyCheck::Superseded, voters: Vec::new(), addresses };
-        let answer = Answer {
+        let response = QueryResponse {
             introduction: Some(Introduction { process: 2, ..member.introduction(&cx) }),
             report: encode(&report),
             is_removed: true,
-            ..Answer::default()
+            ..QueryResponse::default()
         };
         let hello = Hello {
             cluster: ClusterId(1),
@@ -178,12 +181,12 @@ fn only_a_members_certificate_can_move_a_peer_or_stop_this_node() {
             registered: None,
             introduces: true,
         };
-        let outcome = AskOutcome::Answered { hello, answer: answer.into() };
+        let outcome = QueryOutcome::Responded { hello, response: response.into() };
         member.on_outcome(&mut cx, &String::from(url), Time::ZERO, &outcome, &|it| it == url);
         let is_member = url == "https://b:1";
         assert_eq!(cx.record.members[&NodeId(2)].since == 9, is_member);
         assert_eq!(member.is_removed, is_member);
-        assert_eq!(matches!(cx.record.state, StartState::Refused(_)), is_member);
+        assert_eq!(matches!(cx.record.state, StartState::Rejected(_)), is_member);
     }
 }
 
@@ -198,12 +201,12 @@ fn copy_of_this_member_is_reported_only_with_a_trusted_certificate() {
         announcement.address.urls = vec![url.into()];
         let introduction = Introduction { process: 2, announcement: encode(&announcement), ..own };
         let question = Question { introduction: Some(introduction), ..Question::default() };
-        member.answer(
+        member.respond(
             &mut cx,
             &question,
             &|it| it == url,
             AclProof::Missing,
-            &mut Answer::default(),
+            &mut QueryResponse::default(),
         );
         assert_eq!(member.peers.problems(&cx).len(), usize::from(url == "https://a:1"));
     }
@@ -224,10 +227,10 @@ fn only_a_members_certificate_can_stop_a_moving_node() {
                 voters: vec![NodeId(1)],
                 addresses: BTreeMap::new(),
             };
-            let answer = Answer {
+            let response = QueryResponse {
                 introduction: Some(introduction),
                 report: encode(&report),
-                ..Answer::default()
+                ..QueryResponse::default()
             };
             let hello = Hello {
                 cluster: ClusterId(1),
@@ -238,14 +241,14 @@ fn only_a_members_certificate_can_stop_a_moving_node() {
                 registered: None,
                 introduces: true,
             };
-            let outcome = AskOutcome::Answered { hello, answer: answer.into() };
+            let outcome = QueryOutcome::Responded { hello, response: response.into() };
             cx.now = Time::ZERO + Duration::from_secs(60);
-            let asked = cx.now;
-            member.on_outcome(&mut cx, &String::from(url), asked, &outcome, &|it| it == url);
-            if !matches!(cx.record.state, StartState::Refused(_)) {
+            let requested = cx.now;
+            member.on_outcome(&mut cx, &String::from(url), requested, &outcome, &|it| it == url);
+            if !matches!(cx.record.state, StartState::Rejected(_)) {
                 member.decide(&mut cx);
             }
-            let has_ended = matches!(cx.record.state, StartState::Refused(_));
+            let has_ended = matches!(cx.record.state, StartState::Rejected(_));
             assert_eq!(has_ended, url == "https://b:1", "{url} as {claimed}");
         }
     }

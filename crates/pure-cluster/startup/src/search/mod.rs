@@ -1,13 +1,15 @@
 //! Finds a cluster for a node that is not a member yet. This implements the `Probing`, `Joining`
-//! and `Founding` states.
+//! and `Bootstrapping` states.
 
-mod founders;
+mod initial_members;
 mod place;
 
 use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
-use crate::config::{DEFAULT_TOKEN, MayFound, are_local, overlap};
+use crate::config::{BootstrapMode, DEFAULT_TOKEN, are_local, overlap};
 use crate::context::StartContext;
-use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
+use crate::message::{
+    ClusterListing, Introduction, QueryOutcome, QueryResponse, Question, SeedOutcome,
+};
 use crate::record::StartState;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,7 +17,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::{ClusterId, NodeId, Time, invariant, mutant};
 use core::time::Duration;
-use founders::Founders;
+use initial_members::InitialMembers;
 use metadata::bootstrap::Bootstrap;
 use metadata::token::ClusterToken;
 use model::servers::{address_of, is_wildcard};
@@ -32,19 +34,19 @@ const LISTEN_TIME: Duration = Duration::from_millis(1500);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node tolerates being rejected. The members may simply not have applied the entry that
 /// adds it yet.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a removed server queries only its former peers, before it also tries to join like a new
 /// server.
 const READMISSION_TIME: Duration = Duration::from_secs(10);
 
 /// The node's role before this search began.
 #[derive(Debug)]
-pub(crate) enum Past {
+pub(crate) enum PreviousRole {
     Nothing,
     /// The node was a member and has been removed. The origin lists its last known peers.
     Removed(Origin),
     /// The node is an initial member whose lane is running without a vote.
-    Founder(Origin),
+    InitialMember(Origin),
 }
 
 /// The state of a node's request to be added to the cluster that its seeds belong to.
@@ -70,7 +72,7 @@ enum Caller {
     Unanswered,
     /// The member has responded. If this node belonged to its cluster, the response would have said
     /// so.
-    Answered,
+    Responded,
 }
 
 /// A cluster whose peer port has accepted this node's certificate.
@@ -91,7 +93,7 @@ struct Rejections {
 /// The state of a node's search for its cluster.
 #[derive(Debug)]
 pub(crate) struct Search {
-    past: Past,
+    past: PreviousRole,
     began: Time,
     /// The latest outcome for each seed, by client address.
     seeds: BTreeMap<String, SeedOutcome>,
@@ -114,7 +116,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    pub(crate) fn new(past: Past, now: Time) -> Self {
+    pub(crate) fn new(past: PreviousRole, now: Time) -> Self {
         Self {
             past,
             began: now,
@@ -133,15 +135,16 @@ impl Search {
     pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {
         let mut own = cx.introduction();
         match (&self.past, cx.config.policy.permission) {
-            (Past::Founder(origin), it)
-                if it.collects() && cx.record.state == StartState::Founding =>
+            (PreviousRole::InitialMember(origin), it)
+                if it.discovers_members() && cx.record.state == StartState::Bootstrapping =>
             {
-                own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
-                own.founders.sort();
+                own.initial_members =
+                    origin.members.iter().flat_map(|it| it.urls.clone()).collect();
+                own.initial_members.sort();
             }
             // Only servers without `bootstrap_expect` pass addresses on. Otherwise, several servers
             // would build competing lists.
-            (Past::Nothing, MayFound::Invited) => own.contacts = cx.met(),
+            (PreviousRole::Nothing, BootstrapMode::Invited) => own.contacts = cx.met(),
             // Members that have moved may know only this address, and can find each other through
             // it.
             _ if self.has_callers() => own.contacts = cx.met(),
@@ -158,40 +161,42 @@ impl Search {
     /// Returns true if the node should query its seeds.
     pub(crate) fn uses_seeds(&self, now: Time) -> bool {
         match self.past {
-            Past::Nothing => true,
-            Past::Removed(_) => now.since(self.began) >= READMISSION_TIME,
-            Past::Founder(_) => self.is_left_out,
+            PreviousRole::Nothing => true,
+            PreviousRole::Removed(_) => now.since(self.began) >= READMISSION_TIME,
+            PreviousRole::InitialMember(_) => self.is_left_out,
         }
     }
 
     /// Sends a query to every known address.
-    pub(crate) fn ask(&mut self, cx: &mut StartContext) {
+    pub(crate) fn query(&mut self, cx: &mut StartContext) {
         let mut urls = cx.contacts();
-        if cx.config.policy.permission.collects() {
+        if cx.config.policy.permission.discovers_members() {
             urls.extend(cx.seed_urls().cloned());
         }
-        let own = cx.config.founders.iter().find(|it| cx.config.is_called(&it.name));
+        let own = cx.config.initial_members.iter().find(|it| cx.config.has_name(&it.name));
         let mut question = Question {
             peer_urls: own.map_or(&cx.config.peer_urls, |it| &it.peer_urls).clone(),
             is_check: true,
             number: cx.config.number,
-            asks_for_cluster: self.listing().is_some(),
+            requests_cluster: self.listing().is_some(),
             introduction: Some(self.introduction(cx)),
             ..Question::default()
         };
-        if cx.config.policy.permission.collects() {
+        if cx.config.policy.permission.discovers_members() {
             question.name.clone_from(&cx.config.name);
         }
-        if let Past::Removed(origin) | Past::Founder(origin) = &self.past {
+        if let PreviousRole::Removed(origin) | PreviousRole::InitialMember(origin) = &self.past {
             let others = origin.members.iter().filter(|it| it.id != origin.node);
             urls.extend(others.flat_map(|it| it.urls.clone()));
         }
         match &self.past {
-            Past::Removed(origin) => question.former_id = Some(origin.node.0),
-            Past::Founder(origin) if origin.token.is_restored() => question.number = None,
+            PreviousRole::Removed(origin) => question.former_id = Some(origin.node.0),
+            PreviousRole::InitialMember(origin) if origin.token.is_restored() => {
+                question.number = None
+            }
             // Omit the server number, or any cluster whose configuration lists this node would add
             // it.
-            Past::Nothing if !question.peer_urls.iter().all(|url| is_wildcard(url)) => {
+            PreviousRole::Nothing if !question.peer_urls.iter().all(|url| is_wildcard(url)) => {
                 question.number = None
             }
             _ => {}
@@ -204,9 +209,9 @@ impl Search {
             if matches!(self.admission, Admission::Evicting | Admission::Waiting)
                 && let Some((_, listing)) = self.listing()
             {
-                question.asks_to_join =
+                question.wants_to_join =
                     listing.members.iter().any(|it| it.peer_urls.contains(&url));
-                question.asks_for_cluster = !question.asks_to_join;
+                question.requests_cluster = !question.wants_to_join;
             }
             // Do not request to be added to an ensemble that is only known because it contacted
             // this node.
@@ -215,7 +220,7 @@ impl Search {
             {
                 question.number = None;
             }
-            cx.out.push(StartAction::Ask { url, question });
+            cx.out.push(StartAction::Query { url, question });
         }
     }
 
@@ -227,7 +232,7 @@ impl Search {
         })
     }
 
-    fn have_seeds_answered(&self, cx: &StartContext) -> bool {
+    fn have_seeds_responded(&self, cx: &StartContext) -> bool {
         cx.lookup.is_some() && cx.endpoints().all(|it| self.seeds.contains_key(it))
     }
 
@@ -235,17 +240,17 @@ impl Search {
     pub(crate) fn on_heard(&self, cx: &mut StartContext) {
         // A node that can never bootstrap does not need the record, and leaves its directory empty.
         // Startup scripts treat any file in it as a sign of an existing member.
-        let may_found = cx.config.policy.permission != MayFound::Never;
-        let is_needed = matches!(self.past, Past::Founder(_))
-            || matches!(self.past, Past::Nothing) && may_found;
-        if mutant!(FoundsAfterHearing, is_needed, false) {
+        let may_bootstrap = cx.config.policy.permission != BootstrapMode::Never;
+        let is_needed = matches!(self.past, PreviousRole::InitialMember(_))
+            || matches!(self.past, PreviousRole::Nothing) && may_bootstrap;
+        if mutant!(BootstrapsAfterHearing, is_needed, false) {
             cx.enter(StartState::Joining);
         }
     }
 
     /// Handles a connection from a member of `cluster` that expects a peer at this address.
     pub(crate) fn on_called_by(&self, cx: &mut StartContext, cluster: ClusterId) {
-        if matches!(self.past, Past::Nothing) && own_cluster(cx) == Some(cluster) {
+        if matches!(self.past, PreviousRole::Nothing) && own_cluster(cx) == Some(cluster) {
             self.on_heard(cx);
         }
     }
@@ -255,10 +260,12 @@ impl Search {
     fn may_belong_to(&self, cx: &StartContext, cluster: ClusterId) -> bool {
         let policy = &cx.config.policy;
         match &self.past {
-            Past::Removed(origin) => origin.cluster == cluster,
-            Past::Founder(origin) => !cx.has_other_seeds() || origin.cluster == cluster,
-            Past::Nothing if policy.permission == MayFound::Never => false,
-            Past::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
+            PreviousRole::Removed(origin) => origin.cluster == cluster,
+            PreviousRole::InitialMember(origin) => {
+                !cx.has_other_seeds() || origin.cluster == cluster
+            }
+            PreviousRole::Nothing if policy.permission == BootstrapMode::Never => false,
+            PreviousRole::Nothing => !cx.has_other_seeds() || own_cluster(cx) == Some(cluster),
         }
     }
 
@@ -273,7 +280,7 @@ impl Search {
             if !self.may_belong_to(cx, announcement.cluster) {
                 if cx.has_other_seeds()
                     && self.listing().is_none()
-                    && cx.now.since(self.began) >= REFUSAL_TIMEOUT
+                    && cx.now.since(self.began) >= REJECTION_TIMEOUT
                 {
                     cx.log(
                         LogLevel::Warning,
@@ -291,21 +298,28 @@ impl Search {
             if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
                 self.callers.entry(url.clone()).or_insert(Caller::Unanswered);
             }
-        } else if cx.config.policy.permission.collects() {
+        } else if cx.config.policy.permission.discovers_members() {
             cx.meet(urls);
         }
     }
 
-    pub(crate) fn on_outcome(&mut self, cx: &mut StartContext, url: &String, outcome: &AskOutcome) {
+    pub(crate) fn on_outcome(
+        &mut self,
+        cx: &mut StartContext,
+        url: &String,
+        outcome: &QueryOutcome,
+    ) {
         self.new_servers.remove(url);
         match outcome {
-            AskOutcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
+            QueryOutcome::Responded { hello, response } => {
+                self.on_response(cx, url, hello, response)
+            }
             // A failed handshake is not necessarily a configuration error, because a busy peer also
             // drops slow handshakes.
-            AskOutcome::Rejected(why) | AskOutcome::Silent(why) => {
+            QueryOutcome::Rejected(why) | QueryOutcome::Unresponsive(why) => {
                 self.on_failure(cx, LogLevel::Info, url, why)
             }
-            AskOutcome::Vacant => self.on_failure(cx, LogLevel::Info, url, "connection refused"),
+            QueryOutcome::Vacant => self.on_failure(cx, LogLevel::Info, url, "connection refused"),
         }
     }
 
@@ -314,13 +328,13 @@ impl Search {
             self.failure = format!("{address}: {why}");
         }
         match self.past {
-            Past::Nothing => {
+            PreviousRole::Nothing => {
                 cx.log(level, format!("cannot join the cluster yet: {address}: {why}"))
             }
-            Past::Removed(_) => {
+            PreviousRole::Removed(_) => {
                 cx.log(level, format!("cannot rejoin the cluster yet: {address}: {why}"))
             }
-            Past::Founder(_) if self.callers.get(address) == Some(&Caller::Unanswered) => cx.log(
+            PreviousRole::InitialMember(_) if self.callers.get(address) == Some(&Caller::Unanswered) => cx.log(
                 LogLevel::Warning,
                 format!(
                     "not bootstrapping a cluster, because the member at {address} is contacting \
@@ -329,17 +343,17 @@ impl Search {
                 ),
             ),
             // The lane already logs the peers that it cannot reach.
-            Past::Founder(_) => {}
+            PreviousRole::InitialMember(_) => {}
         }
     }
 
-    fn on_refusal(&mut self, cx: &mut StartContext, url: &str, why: &str) {
-        if matches!(self.past, Past::Founder(_)) {
+    fn on_rejection(&mut self, cx: &mut StartContext, url: &str, why: &str) {
+        if matches!(self.past, PreviousRole::InitialMember(_)) {
             return cx.log(LogLevel::Warning, format!("cannot join the cluster at {url}: {why}"));
         }
         // Do not log the rejection too early. Its suggested fix would be wrong for a node that is
         // about to add itself.
-        if self.have_seeds_answered(cx) || !self.uses_seeds(cx.now) {
+        if self.have_seeds_responded(cx) || !self.uses_seeds(cx.now) {
             self.on_failure(cx, LogLevel::Warning, url, why);
         }
         // A rejection is expected as long as the node has not added itself, so it does not count
@@ -351,53 +365,59 @@ impl Search {
         }
     }
 
-    fn on_answer(&mut self, cx: &mut StartContext, url: &String, hello: &Hello, answer: &Answer) {
+    fn on_response(
+        &mut self,
+        cx: &mut StartContext,
+        url: &String,
+        hello: &Hello,
+        response: &QueryResponse,
+    ) {
         if let Some(caller) = self.callers.get_mut(url) {
-            *caller = Caller::Answered;
+            *caller = Caller::Responded;
         }
-        if !answer.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
-            cx.config.peer_urls = [answer.peer_url.clone()].into();
-            cx.config.founders.retain(|it| it.name != cx.config.name);
-            if matches!(self.past, Past::Founder(_)) {
-                cx.boot(BootPlan::At(answer.peer_url.clone()));
+        if !response.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
+            cx.config.peer_urls = [response.peer_url.clone()].into();
+            cx.config.initial_members.retain(|it| it.name != cx.config.name);
+            if matches!(self.past, PreviousRole::InitialMember(_)) {
+                cx.boot(BootPlan::At(response.peer_url.clone()));
             }
             return;
         }
-        if let Past::Founder(origin) = &self.past
-            && cx.config.policy.permission.collects()
+        if let PreviousRole::InitialMember(origin) = &self.past
+            && cx.config.policy.permission.discovers_members()
             && !origin.token.is_restored()
         {
-            self.is_left_out |= answer.has_begun
+            self.is_left_out |= response.has_begun
                 && hello.cluster != origin.cluster
                 && cx.seed_urls().any(|it| it == url);
         }
-        if answer.has_begun && self.uses_seeds(cx.now) && cx.endpoints().next().is_some() {
+        if response.has_begun && self.uses_seeds(cx.now) && cx.endpoints().next().is_some() {
             self.on_heard(cx);
         }
-        if answer.has_begun && answer.refusal.is_empty() {
+        if response.has_begun && response.rejection.is_empty() {
             let earlier = self.acceptance.take().filter(|it| it.cluster == hello.cluster);
-            let token = answer.cluster_token().or(earlier.and_then(|it| it.token));
+            let token = response.cluster_token().or(earlier.and_then(|it| it.token));
             self.acceptance = Some(Acceptance { cluster: hello.cluster, token });
         }
-        if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
-            && cx.config.policy.permission != MayFound::Never
+        if let Some(other) = response.introduction.as_ref().filter(|_| !response.has_begun)
+            && cx.config.policy.permission != BootstrapMode::Never
         {
             return self.on_new_node(cx, url, hello, other);
         }
-        match answer.listing(hello.cluster) {
+        match response.listing(hello.cluster) {
             Some(listing) => {
                 self.admission_problem = None;
-                self.on_listing(cx, url, &listing, answer.cluster_token().as_ref());
+                self.on_listing(cx, url, &listing, response.cluster_token().as_ref());
             }
-            None if answer.refusal.is_empty() => {}
+            None if response.rejection.is_empty() => {}
             None => {
-                if answer.has_begun
-                    && let Some(remedy) = answer.named_remedy()
+                if response.has_begun
+                    && let Some(hint) = response.named_hint()
                 {
                     let what = format!("{AWAITS_ADMISSION} to the cluster at {url}");
-                    self.admission_problem = Some(StartProblem { what, remedy: remedy.into() });
+                    self.admission_problem = Some(StartProblem { what, hint: hint.into() });
                 }
-                self.on_refusal(cx, url, &answer.refusal);
+                self.on_rejection(cx, url, &response.rejection);
             }
         }
     }
@@ -411,19 +431,22 @@ impl Search {
         other: &Introduction,
     ) {
         let count = match cx.config.policy.permission {
-            MayFound::Expected(count) => count,
-            MayFound::Invited => other.founders.len(),
+            BootstrapMode::Expected(count) => count,
+            BootstrapMode::Invited => other.initial_members.len(),
             _ => return,
         };
         // A server only ever switches to a list that sorts lower. So if any server on a list has a
         // lower one, the list cannot have formed a cluster.
-        let own = self.introduction(cx).founders;
-        let is_lower = own.contains(url) && !other.founders.is_empty() && other.founders < own;
-        if !self.may_found(cx) && !is_lower {
+        let own = self.introduction(cx).initial_members;
+        let is_lower =
+            own.contains(url) && !other.initial_members.is_empty() && other.initial_members < own;
+        if !self.may_bootstrap(cx) && !is_lower {
             return;
         }
-        if overlap(&other.founders, &cx.config.peer_urls) && other.founders.len() == count {
-            found(cx, &other.founders);
+        if overlap(&other.initial_members, &cx.config.peer_urls)
+            && other.initial_members.len() == count
+        {
+            bootstrap_cluster(cx, &other.initial_members);
         } else if hello.cluster == ClusterId(0) {
             self.new_servers.insert(url.clone());
             cx.meet(core::slice::from_ref(url));
@@ -442,13 +465,14 @@ impl Search {
         let joining = match place::find(&cx.config, listing, "ENDPOINT") {
             Ok(Some(joining)) => joining,
             Ok(None) => return,
-            Err(why) => return self.on_refusal(cx, url, why.message()),
+            Err(why) => return self.on_rejection(cx, url, why.message()),
         };
         let is_own = self.is_own_cluster(cx, url, listing, joining.me, token);
         if is_own && self.admission != Admission::Adding {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
-        } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
+        } else if matches!(&self.past, PreviousRole::InitialMember(origin) if origin.cluster != listing.cluster)
+        {
             cx.log(
                 LogLevel::Warning,
                 format!(
@@ -473,13 +497,15 @@ impl Search {
         me: NodeId,
         token: Option<&ClusterToken>,
     ) -> bool {
-        let may_only_join = cx.config.policy.permission == MayFound::Never;
+        let may_only_join = cx.config.policy.permission == BootstrapMode::Never;
         match &self.past {
-            Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != me,
-            Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != me,
+            PreviousRole::Removed(origin) => origin.cluster == listing.cluster && origin.node != me,
+            PreviousRole::InitialMember(origin) if origin.cluster == listing.cluster => {
+                origin.node != me
+            }
             // A restored directory always starts a new cluster.
-            Past::Founder(origin) if origin.token.is_restored() => false,
-            Past::Founder(origin) => {
+            PreviousRole::InitialMember(origin) if origin.token.is_restored() => false,
+            PreviousRole::InitialMember(origin) => {
                 // If the cluster is only known because it contacted this node, and has no other
                 // peers in common, this machine may have been reassigned.
                 let is_related =
@@ -490,11 +516,11 @@ impl Search {
             }
             // Prefer a member list confirmed by a quorum at a seed over the response of a single
             // peer.
-            Past::Nothing if cx.has_other_seeds() => {
-                let has_heard = may_only_join || !self.may_found(cx);
-                has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
+            PreviousRole::Nothing if cx.has_other_seeds() => {
+                let has_heard = may_only_join || !self.may_bootstrap(cx);
+                has_heard && self.have_seeds_responded(cx) && self.listing().is_none()
             }
-            Past::Nothing => {
+            PreviousRole::Nothing => {
                 may_only_join
                     || own_cluster(cx) == Some(listing.cluster)
                     || continues(&cx.config.token, token, listing, me)
@@ -514,7 +540,7 @@ impl Search {
             return;
         }
         cx.joined_identity = listing.identity;
-        if let Some(plan) = self.late_founder_plan(cx, &joining) {
+        if let Some(plan) = self.late_initial_member_plan(cx, &joining) {
             // The lane boots as an initial member, but this state prevents it from bootstrapping a
             // cluster.
             cx.enter(StartState::Joining);
@@ -532,24 +558,26 @@ impl Search {
     ///
     /// The log does not list the initial voters, so the node must boot with that list in order to
     /// vote under its own ID.
-    fn late_founder_plan(&self, cx: &StartContext, joining: &Joining) -> Option<BootPlan> {
+    fn late_initial_member_plan(&self, cx: &StartContext, joining: &Joining) -> Option<BootPlan> {
         let Joining { cluster, me, members, .. } = joining;
         let permission = cx.config.policy.permission;
-        let has_heard = cx.record.state == StartState::Joining || permission == MayFound::Never;
+        let has_heard =
+            cx.record.state == StartState::Joining || permission == BootstrapMode::Never;
         let is_unseen = members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
-        if !matches!(self.past, Past::Nothing) || !has_heard || !is_unseen {
+        if !matches!(self.past, PreviousRole::Nothing) || !has_heard || !is_unseen {
             return None;
         }
-        let (founders, plan) = if permission.collects() {
+        let (initial_members, plan) = if permission.discovers_members() {
             let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
-            (founders::members_at(&urls), founding_plan(cx, &urls))
+            (initial_members::members_at(&urls), bootstrap_plan(cx, &urls))
         } else {
-            (cx.config.founders.clone(), BootPlan::AsConfigured)
+            (cx.config.initial_members.clone(), BootPlan::AsConfigured)
         };
-        let initial = Bootstrap::new(&cx.config.token, cx.config.protocol, &founders).ok()?;
+        let initial =
+            Bootstrap::new(&cx.config.token, cx.config.protocol, &initial_members).ok()?;
         let is_unchanged =
             members.iter().all(|it| initial.members.iter().any(|own| own.id == it.id));
-        (founders.len() > 1 && initial.cluster() == *cluster && is_unchanged).then_some(plan)
+        (initial_members.len() > 1 && initial.cluster() == *cluster && is_unchanged).then_some(plan)
     }
 
     pub(crate) fn on_seed(
@@ -577,7 +605,7 @@ impl Search {
         }
         self.seeds.insert(endpoint, outcome);
         if !had_listing && self.listing().is_some() {
-            self.ask(cx);
+            self.query(cx);
         }
     }
 
@@ -588,9 +616,11 @@ impl Search {
         outcome: SeedOutcome,
     ) {
         self.admission = Admission::Idle;
-        if matches!(outcome, SeedOutcome::Denied(_)) && cx.config.policy.permission.collects() {
+        if matches!(outcome, SeedOutcome::Denied(_))
+            && cx.config.policy.permission.discovers_members()
+        {
             self.admission = Admission::Waiting;
-            return self.ask(cx);
+            return self.query(cx);
         }
         // The member lists from other seeds may predate the addition.
         self.seeds.clear();
@@ -606,7 +636,7 @@ impl Search {
             let acceptance = self.acceptance.as_ref().filter(|it| it.cluster == listing.cluster);
             let token = acceptance.and_then(|it| it.token.as_ref());
             match place::find(&cx.config, listing, endpoint) {
-                Err(Obstacle::Conflict(_)) if cx.config.policy.permission.collects() => {
+                Err(Obstacle::Conflict(_)) if cx.config.policy.permission.discovers_members() => {
                     self.admission = Admission::Evicting;
                 }
                 Err(why) => return fail(cx, why.message()),
@@ -621,15 +651,15 @@ impl Search {
                     return;
                 }
             }
-        } else if self.may_found(cx) {
-            self.maybe_found(cx);
-        } else if matches!(self.past, Past::Removed(_))
-            && cx.config.policy.permission.collects()
+        } else if self.may_bootstrap(cx) {
+            self.maybe_bootstrap(cx);
+        } else if matches!(self.past, PreviousRole::Removed(_))
+            && cx.config.policy.permission.discovers_members()
             && !cx.config.policy.has_seeds
         {
             fail(cx, "this server's former peers have not readmitted it\n  try: -retry-join HOST");
         }
-        if matches!(self.past, Past::Nothing) && cx.is_undecided() {
+        if matches!(self.past, PreviousRole::Nothing) && cx.is_undecided() {
             self.maybe_give_up(cx);
         }
     }
@@ -637,18 +667,21 @@ impl Search {
     fn maybe_give_up(&self, cx: &mut StartContext) {
         let policy = &cx.config.policy;
         let waited = cx.now.since(self.began);
-        if policy.permission == MayFound::Never && !policy.has_seeds && cx.contacts().is_empty() {
+        if policy.permission == BootstrapMode::Never
+            && !policy.has_seeds
+            && cx.contacts().is_empty()
+        {
             let why = "--initial-cluster lists no other members\n  \
                  try: use the --initial-cluster value printed by `member add`, or --join \
                  HOST:PORT with the client address of a member";
             fail(cx, why);
-        } else if matches!(policy.permission, MayFound::Never | MayFound::OnSignal) {
+        } else if matches!(policy.permission, BootstrapMode::Never | BootstrapMode::OnSignal) {
             let is_rejected =
-                self.rejections.is_some_and(|it| it.last.since(it.first) >= REFUSAL_TIMEOUT);
+                self.rejections.is_some_and(|it| it.last.since(it.first) >= REJECTION_TIMEOUT);
             if is_rejected || waited >= JOIN_TIMEOUT {
                 fail(cx, &self.failure);
             }
-        } else if cx.record.state == StartState::Joining && waited >= REFUSAL_TIMEOUT {
+        } else if cx.record.state == StartState::Joining && waited >= REJECTION_TIMEOUT {
             cx.log(
                 LogLevel::Warning,
                 format!(
@@ -662,8 +695,8 @@ impl Search {
         }
     }
 
-    fn may_found(&self, cx: &StartContext) -> bool {
-        matches!(self.past, Past::Nothing) && cx.record.state == StartState::Probing
+    fn may_bootstrap(&self, cx: &StartContext) -> bool {
+        matches!(self.past, PreviousRole::Nothing) && cx.record.state == StartState::Probing
     }
 
     /// Returns true if a member of an earlier cluster may still contact this node, or has done so
@@ -675,19 +708,19 @@ impl Search {
 
     /// Returns true if the lane must delay bootstrapping even if all initial members are new. A
     /// cluster on loopback addresses is assumed to be for development, and starts immediately.
-    pub(crate) fn delays_founding(&self, cx: &StartContext) -> bool {
+    pub(crate) fn delays_bootstrap(&self, cx: &StartContext) -> bool {
         cx.record.identity.is_none() && self.is_listening(cx) && !are_local(&cx.config.peer_urls)
     }
 
-    fn maybe_found(&self, cx: &mut StartContext) {
+    fn maybe_bootstrap(&self, cx: &mut StartContext) {
         invariant!(I282, cx.record.state == StartState::Probing);
-        let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_answered(cx)) else {
+        let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_responded(cx)) else {
             return;
         };
         let policy = &cx.config.policy;
         let is_alone = match policy.permission {
-            MayFound::Listed | MayFound::OnSignal => cx.config.founders.len() <= 1,
-            other => matches!(other, MayFound::Alone | MayFound::Expected(1)),
+            BootstrapMode::Listed | BootstrapMode::OnSignal => cx.config.initial_members.len() <= 1,
+            other => matches!(other, BootstrapMode::Alone | BootstrapMode::Expected(1)),
         };
         // With several initial members, each listens while its lane runs without a vote. A single
         // member has to listen before it boots, because it would immediately serve an empty store.
@@ -697,8 +730,8 @@ impl Search {
             return;
         }
         match policy.permission {
-            MayFound::Listed => cx.boot(BootPlan::AsConfigured),
-            MayFound::OnSignal if lookup.is_signalled => {
+            BootstrapMode::Listed => cx.boot(BootPlan::AsConfigured),
+            BootstrapMode::OnSignal if lookup.is_signalled => {
                 cx.log(
                     LogLevel::Info,
                     "found no cluster to join and the bootstrap signal is set; starting as an \
@@ -707,38 +740,38 @@ impl Search {
                 );
                 cx.boot(BootPlan::AsConfigured);
             }
-            MayFound::Alone => found(cx, &cx.config.peer_urls.clone()),
-            MayFound::Expected(count) => {
+            BootstrapMode::Alone => bootstrap_cluster(cx, &cx.config.peer_urls.clone()),
+            BootstrapMode::Expected(count) => {
                 let new = Vec::from_iter(self.new_servers.iter().cloned());
-                match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
-                    Founders::Known(urls) => found(cx, &urls),
-                    Founders::Wait(why) => cx.log(
+                match initial_members::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
+                    InitialMembers::Known(urls) => bootstrap_cluster(cx, &urls),
+                    InitialMembers::Wait(why) => cx.log(
                         LogLevel::Info,
                         format!(
                             "no cluster is running at the join addresses; waiting to bootstrap: \
                          {why}"
                         ),
                     ),
-                    Founders::Refuse(why) => cx.end(End::NoCluster(why)),
+                    InitialMembers::Reject(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            MayFound::Invited if !policy.has_seeds => cx.log(
+            BootstrapMode::Invited if !policy.has_seeds => cx.log(
                 LogLevel::Warning,
                 "waiting to be contacted by a server with bootstrap_expect; try: -retry-join \
                  HOST to join a cluster, or -bootstrap-expect N to bootstrap one"
                     .into(),
             ),
-            MayFound::OnSignal | MayFound::Never | MayFound::Invited => {}
+            BootstrapMode::OnSignal | BootstrapMode::Never | BootstrapMode::Invited => {}
         }
     }
 }
 
 /// Returns the ID of the cluster that the node would bootstrap based on its configuration alone.
 fn own_cluster(cx: &StartContext) -> Option<ClusterId> {
-    if cx.config.policy.permission.collects() {
-        cx.config.cluster_of(&founders::members_at(&cx.config.peer_urls))
+    if cx.config.policy.permission.discovers_members() {
+        cx.config.cluster_of(&initial_members::members_at(&cx.config.peer_urls))
     } else {
-        cx.config.cluster_of(&cx.config.founders)
+        cx.config.cluster_of(&cx.config.initial_members)
     }
 }
 
@@ -768,13 +801,13 @@ fn shares_peer(origin: &Origin, url: &str, listing: &ClusterListing) -> bool {
 }
 
 /// Returns the plan for bootstrapping a cluster from the servers at the given peer URLs.
-fn founding_plan(cx: &StartContext, urls: &[String]) -> BootPlan {
+fn bootstrap_plan(cx: &StartContext, urls: &[String]) -> BootPlan {
     let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
-    BootPlan::Found { members: founders::members_at(urls), listed_as }
+    BootPlan::Bootstrap { members: initial_members::members_at(urls), listed_as }
 }
 
-fn found(cx: &mut StartContext, urls: &[String]) {
-    cx.boot(founding_plan(cx, urls));
+fn bootstrap_cluster(cx: &mut StartContext, urls: &[String]) {
+    cx.boot(bootstrap_plan(cx, urls));
 }
 
 fn fail(cx: &mut StartContext, why: &str) {

@@ -39,15 +39,15 @@ pub(super) fn find(
     let is_here = |it: &Member| {
         overlap(&it.peer_urls, &config.peer_urls)
             || config
-                .founders
+                .initial_members
                 .iter()
-                .any(|own| config.is_called(&own.name) && overlap(&own.peer_urls, &it.peer_urls))
+                .any(|own| config.has_name(&own.name) && overlap(&own.peer_urls, &it.peer_urls))
     };
     if let Some(other) = members.iter().find(|it| it.name == config.name && !is_here(it)) {
         return Err(taken(other, "name", endpoint));
     }
     if let Some(own) =
-        members.iter().find(|it| is_here(it) && (it.name.is_empty() || config.is_called(&it.name)))
+        members.iter().find(|it| is_here(it) && (it.name.is_empty() || config.has_name(&it.name)))
     {
         return Ok(Some(Joining {
             cluster: *cluster,

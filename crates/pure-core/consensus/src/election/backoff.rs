@@ -14,7 +14,7 @@ const DOUBLINGS_MAX: u32 = 3;
 
 /// How many times a lagging candidate is rejected before it is allowed to proceed. A candidate
 /// retries every one or two heartbeats, so this covers about two elections.
-const REFUSALS_MAX: u8 = 16;
+const REJECTIONS_MAX: u8 = 16;
 
 /// The longest sync that is used to estimate the peers' disk latency. A longer one indicates that
 /// the local disk hung or the process was paused, which says nothing about the peers.
@@ -30,7 +30,7 @@ pub(crate) struct ElectionBackoff {
     written: Option<Time>,
     grace: Option<GracePeriod>,
     /// How many times this replica has rejected a candidate whose log is far behind its own.
-    refusals: u8,
+    rejections: u8,
     /// True while another replica's election is in progress, which a higher ballot would disrupt.
     pub(crate) defers: bool,
     /// True if the last promise carries more entries than a slow link can deliver within an
@@ -81,15 +81,15 @@ impl ElectionBackoff {
         self.failures = 0;
         self.written = None;
         self.grace = None;
-        self.refusals = 0;
+        self.rejections = 0;
     }
 
     /// Counts a rejection of a candidate whose log is far behind, and returns true if the rejection
     /// should go ahead. Returns false after too many rejections, since this replica has not won in
     /// the meantime and may be unable to.
-    pub(crate) const fn refuse_lagging(&mut self) -> bool {
-        self.refusals = self.refusals.saturating_add(1);
-        self.refusals <= REFUSALS_MAX
+    pub(crate) const fn reject_lagging(&mut self) -> bool {
+        self.rejections = self.rejections.saturating_add(1);
+        self.rejections <= REJECTIONS_MAX
     }
 
     /// Starts a grace period for `to`, which received this replica's pre-vote, so that this replica

@@ -212,9 +212,9 @@ impl ElectionCoordinator {
             let current = heartbeat.quorum && heartbeat.ballot.round >= own.ballot.round;
             // Half of the time is allotted to the candidate's own vote. If its request has not
             // arrived by then, its disk is much slower than the local one.
-            let has_asked = heartbeat.ballot.round == own.ballot.round;
-            let syncs = if has_asked { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
-            let is_receiving = has_asked && own.is_promise_large;
+            let has_requested = heartbeat.ballot.round == own.ballot.round;
+            let syncs = if has_requested { ELECTION_SYNCS_MAX } else { ELECTION_SYNCS_MAX / 2 };
+            let is_receiving = has_requested && own.is_promise_large;
             let transfer = if is_receiving {
                 self.timing.election * LARGE_PROMISE_TIMEOUTS_MAX
             } else {
@@ -254,15 +254,16 @@ impl ElectionCoordinator {
 
     /// Computes when it is this replica's turn to campaign.
     fn plan(&mut self, now: Time, own: &LocalStatus) {
-        let silent = match (own.leader, own.heard) {
+        let unresponsive = match (own.leader, own.heard) {
             (Some(leader), _) if leader == self.me => None,
             (Some(_), Some(heard)) => Some(heard + self.timing.election),
             _ => self.leaderless_since.map(|since| since + self.timing.heartbeat),
         };
-        let open = silent.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
+        let open = unresponsive.filter(|_| !self.members.is_alone(self.me) && self.reaches(now));
         let tick = self.timing.heartbeat;
-        let due =
-            open.map(|silent| (silent + tick / 2 + self.campaign_delay(now, own)).max(self.after));
+        let due = open.map(|unresponsive| {
+            (unresponsive + tick / 2 + self.campaign_delay(now, own)).max(self.after)
+        });
         // A deadline beyond the next tick is not stored, because that tick recomputes it.
         self.due = due.filter(|due| *due <= now + tick);
     }
@@ -293,7 +294,7 @@ impl ElectionCoordinator {
     }
 
     fn reaches(&self, now: Time) -> bool {
-        self.members.are_enough(|id| id == self.me || self.is_there(now, id))
+        self.members.is_quorum(|id| id == self.me || self.is_there(now, id))
     }
 
     /// Returns true if this node has had recent two-way contact with `node`.

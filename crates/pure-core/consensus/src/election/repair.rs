@@ -153,7 +153,7 @@ impl LogRepair {
     fn is_caught_up(&self, status: &Status) -> bool {
         // A quorum that excludes this replica still intersects every past election quorum.
         let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
-        let enough = self.members.are_enough(is_voting);
+        let enough = self.members.is_quorum(is_voting);
         let all = {
             let voters = self.members.voters();
             voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))
@@ -233,12 +233,12 @@ mod tests {
     #[test]
     fn removed_replicas_term_counts_only_while_it_responds() {
         let leader = LogReport { leads: true, last: Index(7), ..report(4) };
-        let is_complete = |higher, keeps_answering| {
+        let is_complete = |higher, keeps_responding| {
             let mut repair = repair(&[(1, leader), (3, report(4)), (higher, report(5))]);
             for _ in 0..=UNANSWERED_POLLS_MAX {
                 assert!(!repair.is_complete(&status(4, 7)));
                 repair.on_poll();
-                if keeps_answering {
+                if keeps_responding {
                     repair.on_report(NodeId(higher), report(5));
                 }
             }

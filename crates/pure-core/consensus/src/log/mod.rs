@@ -209,12 +209,12 @@ impl Log {
         }
         let entry = self.entry(index)?;
         let before =
-            if entry.kind == EntryKind::NoOp { self.begun_before(index) } else { Ballot::ZERO };
+            if entry.kind == EntryKind::NoOp { self.ballot_before(index) } else { Ballot::ZERO };
         Some(entry.place(before))
     }
 
     /// Returns the ballot of the nearest entry below `index` that is not a no-op.
-    fn begun_before(&self, index: Index) -> Ballot {
+    fn ballot_before(&self, index: Index) -> Ballot {
         let below = self.offset(index).unwrap_or(0).min(self.entries.len());
         let begun = self.entries.range(..below).rev().find(|it| it.kind != EntryKind::NoOp);
         begun.map_or(self.base.ballot, |entry| entry.ballot)
@@ -253,7 +253,7 @@ impl Log {
 
     /// Returns true if the entries after `index` are too large to transfer over a slow link during
     /// an election.
-    pub(crate) fn has_much_after(&self, index: Index) -> bool {
+    pub(crate) fn has_large_suffix_after(&self, index: Index) -> bool {
         let (some, _) = self.batch(
             index.min(self.last.index).next(),
             MESSAGE_ENTRIES_MAX,
@@ -392,7 +392,7 @@ impl Log {
     }
 
     /// Renumbers the pending LSNs relative to `zero`, which must be durable.
-    pub fn count_from(&mut self, zero: Lsn) {
+    pub fn rebase_lsns(&mut self, zero: Lsn) {
         for (lsn, _) in &mut self.writes {
             *lsn = Lsn(lsn.0.saturating_sub(zero.0));
         }

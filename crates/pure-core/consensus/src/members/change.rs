@@ -182,7 +182,7 @@ impl LatestMembers<'_> {
             }
         }
         let live = |id| fitness(id).live;
-        let moves = !next.are_enough(live) || !next.settled().are_enough(live);
+        let moves = !next.is_quorum(live) || !next.settled().is_quorum(live);
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 
@@ -224,10 +224,7 @@ mod tests {
             |old, new| before.changed(Change::Replace { old: NodeId(old), new: NodeId(new) });
         let joint = replace(3, 4).unwrap();
         assert_eq!(joint, members(&[1, 2, 3], &[1, 2, 4], &[5]));
-        assert!(
-            joint.are_enough(|id| id.0 <= 2),
-            "n1 and n2 should be a quorum in both voter sets"
-        );
+        assert!(joint.is_quorum(|id| id.0 <= 2), "n1 and n2 should be a quorum in both voter sets");
         assert_eq!(joint.settled(), members(&[1, 2, 4], &[], &[5]));
         assert_eq!(replace(5, 4), Err(ChangeError::Unknown(NodeId(5))));
         assert_eq!(replace(3, 2), Err(ChangeError::Unknown(NodeId(2))));

@@ -52,12 +52,12 @@ impl Voters {
     }
 
     /// Returns true if the voters that satisfy `has` form a quorum.
-    pub fn are_enough(&self, has: impl FnMut(NodeId) -> bool) -> bool {
+    pub fn is_quorum(&self, has: impl FnMut(NodeId) -> bool) -> bool {
         self.count(has) >= self.quorum_size()
     }
 
     /// Returns true if every possible quorum includes at least one voter that satisfies `has`.
-    pub fn are_needed(&self, has: impl FnMut(NodeId) -> bool) -> bool {
+    pub fn blocks_quorum(&self, has: impl FnMut(NodeId) -> bool) -> bool {
         self.count(has) + self.quorum_size() > self.len()
     }
 
@@ -115,7 +115,7 @@ impl Tally {
     }
 
     /// Returns true if any voter rejected the request.
-    pub(crate) const fn is_refused(&self) -> bool {
+    pub(crate) const fn is_rejected(&self) -> bool {
         !self.no.is_empty()
     }
 
@@ -140,8 +140,8 @@ mod tests {
     fn a_quorum_is_a_majority_for_one_to_seven_voters() {
         for (count, size) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)] {
             let voters = Voters::majority(ids(count));
-            assert!(voters.are_enough(|id| id.0 <= size), "{size} of {count}");
-            assert!(!voters.are_enough(|id| id.0 < size), "fewer than {size} of {count}");
+            assert!(voters.is_quorum(|id| id.0 <= size), "{size} of {count}");
+            assert!(!voters.is_quorum(|id| id.0 < size), "fewer than {size} of {count}");
         }
     }
 

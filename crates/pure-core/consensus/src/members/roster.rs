@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(roster.at(Index::ZERO), &first, "the logged membership should be unchanged");
         roster.name(Index(3), both);
         assert!(!roster.votes_since(Index(3), one) && roster.newest().votes(two));
-        assert!(!roster.newest().are_enough(|id| id == one || id == two));
+        assert!(!roster.newest().is_quorum(|id| id == one || id == two));
         roster.name(Index(5), second);
         roster.name(Index(7), back);
         assert!(roster.newest().learns(one) && roster.newest().is_alone(two));

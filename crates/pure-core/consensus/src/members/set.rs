@@ -148,17 +148,17 @@ impl Members {
 
     /// Returns true if the voters that satisfy `has` form a quorum. A joint configuration requires
     /// a majority of both sets.
-    pub fn are_enough(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
-        self.voters.are_enough(&mut has)
-            && self.next.as_ref().is_none_or(|next| next.are_enough(&mut has))
+    pub fn is_quorum(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
+        self.voters.is_quorum(&mut has)
+            && self.next.as_ref().is_none_or(|next| next.is_quorum(&mut has))
     }
 
     /// Returns the outcome of an election, given the responses so far.
     #[must_use]
     pub fn vote_result(&self, tally: &Tally) -> VoteResult {
-        if self.are_enough(|id| tally.vote_of(id) == Some(true)) {
+        if self.is_quorum(|id| tally.vote_of(id) == Some(true)) {
             VoteResult::Won
-        } else if self.are_needed(|id| tally.vote_of(id) == Some(false)) {
+        } else if self.blocks_quorum(|id| tally.vote_of(id) == Some(false)) {
             VoteResult::Lost
         } else {
             VoteResult::Open
@@ -166,9 +166,9 @@ impl Members {
     }
 
     /// Returns true if every possible quorum includes at least one voter that satisfies `has`.
-    pub fn are_needed(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
-        self.voters.are_needed(&mut has)
-            || self.next.as_ref().is_some_and(|next| next.are_needed(&mut has))
+    pub fn blocks_quorum(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
+        self.voters.blocks_quorum(&mut has)
+            || self.next.as_ref().is_some_and(|next| next.blocks_quorum(&mut has))
     }
 
     /// Returns the highest `value` that a quorum of voters has reached.
@@ -199,10 +199,10 @@ pub(crate) mod tests {
     #[test]
     fn joint_configuration_needs_a_quorum_of_both_voter_sets() {
         let joint = members(&[1, 2, 3], &[3, 4, 5], &[]);
-        let enough = |ids: &[u64]| joint.are_enough(|id| ids.contains(&id.0));
+        let enough = |ids: &[u64]| joint.is_quorum(|id| ids.contains(&id.0));
         assert!(enough(&[1, 3, 4]) && enough(&[2, 3, 5]));
         assert!(!enough(&[1, 2]) && !enough(&[4, 5]) && !enough(&[1, 2, 4]));
-        assert!(joint.are_needed(|id| id.0 > 3), "every quorum should include n4 or n5");
+        assert!(joint.blocks_quorum(|id| id.0 > 3), "every quorum should include n4 or n5");
         let value = |id: NodeId| [0, 9, 9, 7, 5, 0][id.0 as usize];
         assert_eq!(joint.reached(value), 5);
         assert_eq!(joint.voters().len(), 5);

@@ -123,7 +123,7 @@ fn zab(message: &zab::Message) -> String {
         }
         Content::ReadRequest { .. } => "ReadRequest".to_owned(),
         Content::ReadResponse { index, .. } => format!("ReadResponse {index}"),
-        Content::HandOver => "HandOver".to_owned(),
+        Content::TransferLeadership => "TransferLeadership".to_owned(),
         Content::EpochOver => "EpochOver".to_owned(),
     };
     let non_voting = if message.non_voting { ", non-voting" } else { "" };

@@ -93,11 +93,11 @@ impl ProtocolMessage {
     /// are dropped and its acknowledgements are marked as non-voting. Messages that it sends as a
     /// leader are unaffected.
     #[must_use]
-    pub fn of_another(self) -> Option<Self> {
+    pub fn for_other_incarnation(self) -> Option<Self> {
         match self {
-            Self::Raft(message) => message.of_another().map(Self::Raft),
-            Self::Paxos(message) => message.of_another().map(Self::Paxos),
-            Self::Zab(message) => message.of_another().map(Self::Zab),
+            Self::Raft(message) => message.for_other_incarnation().map(Self::Raft),
+            Self::Paxos(message) => message.for_other_incarnation().map(Self::Paxos),
+            Self::Zab(message) => message.for_other_incarnation().map(Self::Zab),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::entry::encode::{
 };
 use alloc::vec::Vec;
 use base::codec::{Format, List, Read, Reader, write_list};
-use base::limits::STRETCHES_MAX;
+use base::limits::ACCEPTED_RANGES_MAX;
 use base::{Ballot, Index};
 
 /// The minimum encoded size of an accepted entry: eight one-byte fields.
@@ -139,8 +139,8 @@ pub enum Content {
 }
 
 impl Message {
-    /// See [`crate::message::ProtocolMessage::of_another`].
-    pub(crate) fn of_another(self) -> Option<Self> {
+    /// See [`crate::message::ProtocolMessage::for_other_incarnation`].
+    pub(crate) fn for_other_incarnation(self) -> Option<Self> {
         match self.content {
             Content::CanvassResponse { .. } | Content::Promise { .. } => None,
             _ => Some(Self { non_voting: self.non_voting || self.content.counts(), ..self }),
@@ -174,7 +174,7 @@ message_table! {
     4 => Promise { from: Counter, upto: Counter, last: Counter, commit: Counter, slots: Slots }
     5 => Nack {}
     6 => Accept { prev: Counter, commit: Counter; entries after prev }
-    7 => Accepted { prev: Counter, matched: Counter, after_gap: List<(Counter, Counter), STRETCHES_MAX> }
+    7 => Accepted { prev: Counter, matched: Counter, after_gap: List<(Counter, Counter), ACCEPTED_RANGES_MAX> }
     8 => Learn { commit: Counter, round: Counter }
     9 => LearnResponse { held: Counter, matched: Counter, round: Counter }
     10 => ReadRequest { ctx }

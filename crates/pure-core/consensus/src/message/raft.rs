@@ -141,8 +141,8 @@ pub enum Content {
 }
 
 impl Message {
-    /// See [`crate::message::ProtocolMessage::of_another`].
-    pub(crate) fn of_another(self) -> Option<Self> {
+    /// See [`crate::message::ProtocolMessage::for_other_incarnation`].
+    pub(crate) fn for_other_incarnation(self) -> Option<Self> {
         match self.content {
             Content::PreVoteResponse { .. } | Content::VoteResponse { .. } => None,
             _ => Some(Self { non_voting: self.non_voting || self.content.counts(), ..self }),

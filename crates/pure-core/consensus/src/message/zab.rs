@@ -172,15 +172,15 @@ pub enum Content {
     },
     /// Tells the transferee in a leadership transfer to claim the next epoch immediately. It is
     /// sent once the transferee has the leader's entire log.
-    HandOver,
+    TransferLeadership,
     /// Rejects a request because the sender has promised a later epoch, or has promised the same
     /// epoch to another node.
     EpochOver,
 }
 
 impl Message {
-    /// See [`crate::message::ProtocolMessage::of_another`].
-    pub(crate) fn of_another(self) -> Option<Self> {
+    /// See [`crate::message::ProtocolMessage::for_other_incarnation`].
+    pub(crate) fn for_other_incarnation(self) -> Option<Self> {
         match self.content {
             Content::CEpoch => None,
             _ => Some(Self { non_voting: self.non_voting || self.content.counts(), ..self }),
@@ -219,7 +219,7 @@ impl Content {
 
     /// Returns true if this message can only come from the leader of an epoch, which proves that
     /// the sender has a quorum of promises.
-    pub(crate) const fn is_leaders(&self) -> bool {
+    pub(crate) const fn is_leader_only(&self) -> bool {
         matches!(
             self,
             Self::Diff { .. }
@@ -230,7 +230,7 @@ impl Content {
                 | Self::Ping
                 | Self::UpToDate { .. }
                 | Self::ReadResponse { .. }
-                | Self::HandOver
+                | Self::TransferLeadership
         )
     }
 }
@@ -256,7 +256,7 @@ message_table! {
     17 => Pong { held: Counter, matched: Counter, round: Counter }
     18 => ReadRequest { ctx }
     19 => ReadResponse { ctx, index: Counter }
-    20 => HandOver {}
+    20 => TransferLeadership {}
     21 => EpochOver {}
 }
 

@@ -131,10 +131,10 @@ impl Paxos {
     ) {
         let alive = self.has_live_leader(now);
         if alive {
-            sometimes!(PreVoteRefused);
+            sometimes!(PreVoteRejected);
         }
-        let lacks = commit.next() < self.core.log.first();
-        if lacks && !alive {
+        let is_missing = commit.next() < self.core.log.first();
+        if is_missing && !alive {
             out.behind.push((from, commit));
         }
         // A candidate that already has this replica's promise may still win, and a new promise
@@ -142,10 +142,11 @@ impl Paxos {
         let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
         // Prefer not to elect a candidate that is far behind. The promises would have to carry all
         // of its missing entries, and the group would be unavailable in the meantime.
-        let better =
-            !self.core.isolated && self.core.may_lead() && self.core.log.has_much_after(commit);
-        let granted = !alive && !busy && !lacks && ballot > self.core.state.promised;
-        let granted = granted && !(better && self.core.backoff.refuse_lagging());
+        let better = !self.core.isolated
+            && self.core.may_lead()
+            && self.core.log.has_large_suffix_after(commit);
+        let granted = !alive && !busy && !is_missing && ballot > self.core.state.promised;
+        let granted = granted && !(better && self.core.backoff.reject_lagging());
         let about = if granted { ballot } else { self.core.state.promised };
         self.core.send_in(about, from, Content::CanvassResponse { granted }, Lsn::ZERO, out);
         if granted {

@@ -215,7 +215,7 @@ impl Replica for Paxos {
 
     fn normalize(&mut self, now: Time, zero: Lsn) {
         self.core.state.written = Lsn(self.core.state.written.0.saturating_sub(zero.0));
-        self.core.state.window.count_from(zero);
+        self.core.state.window.rebase_lsns(zero);
         match &mut self.role {
             Role::Canvasser(canvasser) => {
                 canvasser.deadline = now;

@@ -129,14 +129,14 @@ impl Paxos {
         let me = self.core.me;
         let members = proposer.members(&self.core);
         // A voter that has not been sent a `Prepare` yet has not promised anything.
-        let asked = |id| {
+        let requested = |id| {
             proposer
                 .promises
                 .get(&id)
                 .map_or(mutant!(UnaskedMemberCounts, false, own), |promise| promise.done)
         };
-        let promised = |id| if id == me { own } else { asked(id) };
-        let enough = members.are_enough(promised);
+        let promised = |id| if id == me { own } else { requested(id) };
+        let enough = members.is_quorum(promised);
         // An inherited membership entry may add voters, whose promises are needed too.
         let from = self.core.log.commit().next();
         let new_voters = members
@@ -198,7 +198,7 @@ impl Proposer {
     }
 
     /// Skips the slots before `next` in all further `Prepare` requests.
-    pub(super) fn go_on_from(&mut self, next: Index) {
+    pub(super) fn skip_before(&mut self, next: Index) {
         let open = self.promises.values_mut().filter(|promise| !promise.done);
         open.for_each(|promise| promise.next = promise.next.max(next));
     }

@@ -73,7 +73,7 @@ impl Replicate for Paxos {
         for (peer, PeerProgress { progress, .. }) in leader.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
             if out.has_capacity(*peer) {
-                while progress.ready() && (progress.next() <= last || progress.unsure()) {
+                while progress.ready() && (progress.next() <= last || progress.needs_probe()) {
                     send_accept(*peer, progress, core, out);
                 }
                 if let Some(prev) = progress.to_verify() {
@@ -126,7 +126,7 @@ impl Paxos {
         let matched = core.state.held;
         let ballot = core.state.promised;
         let after_gap = if core.state.window.end() > core.state.held {
-            core.state.window.stretches(core.state.held, ballot)
+            core.state.window.accepted_ranges(core.state.held, ballot)
         } else {
             Vec::new()
         };
@@ -258,7 +258,7 @@ impl Leader {
             peer.progress.acks().matched >= index || peer.after_gap.iter().any(within)
         };
         let has = |id| self.peers.get(&id).map_or(own >= index, has);
-        core.members().are_enough(has)
+        core.members().is_quorum(has)
     }
 }
 

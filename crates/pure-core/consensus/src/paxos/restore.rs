@@ -41,7 +41,7 @@ impl Restore for Paxos {
         if let Role::Proposer(proposer) = &mut self.role {
             // Retry phase 1 from the checkpoint. Acceptors that had evicted the earlier entries can
             // respond now.
-            proposer.go_on_from(place.index.next());
+            proposer.skip_before(place.index.next());
             return proposer.send_prepares(&self.core, |_| true, out);
         }
         let Role::Follower(follower) = &self.role else { return };

@@ -143,7 +143,7 @@ impl ProtocolState for PaxosState {
         let content = match message {
             CommonMessage::ReadRequest { ctx } => Content::ReadRequest { ctx },
             CommonMessage::ReadResponse { ctx, index } => Content::ReadResponse { ctx, index },
-            CommonMessage::HandOver => Content::TakeOver,
+            CommonMessage::TransferLeadership => Content::TakeOver,
         };
         core.send(to, content, after, out);
     }

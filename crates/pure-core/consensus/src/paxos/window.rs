@@ -14,7 +14,7 @@ use crate::entry::{Entry, EntryKind};
 use crate::members::{Members, Viewer};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use base::limits::STRETCHES_MAX;
+use base::limits::ACCEPTED_RANGES_MAX;
 use base::{Ballot, Index, Lsn};
 
 /// An accepted entry.
@@ -145,23 +145,23 @@ impl SlotWindow {
     }
 
     /// Returns the inclusive ranges of slots above `held` that were accepted under `ballot`. At
-    /// most `STRETCHES_MAX` ranges are returned.
-    pub(super) fn stretches(&self, held: Index, ballot: Ballot) -> Vec<(Index, Index)> {
-        let mut stretches: Vec<(Index, Index)> = Vec::new();
+    /// most `ACCEPTED_RANGES_MAX` ranges are returned.
+    pub(super) fn accepted_ranges(&self, held: Index, ballot: Ballot) -> Vec<(Index, Index)> {
+        let mut accepted_ranges: Vec<(Index, Index)> = Vec::new();
         for slot in self.from(held.next()).filter(|slot| slot.accepted == ballot) {
             let index = slot.entry.index;
-            let full = stretches.len() == STRETCHES_MAX;
-            match stretches.last_mut() {
+            let full = accepted_ranges.len() == ACCEPTED_RANGES_MAX;
+            match accepted_ranges.last_mut() {
                 Some((_, last)) if last.next() == index => *last = index,
                 _ if full => break,
-                _ => stretches.push((index, index)),
+                _ => accepted_ranges.push((index, index)),
             }
         }
-        stretches
+        accepted_ranges
     }
 
     /// Renumbers the LSNs relative to `zero`, which must be durable.
-    pub(super) fn count_from(&mut self, zero: Lsn) {
+    pub(super) fn rebase_lsns(&mut self, zero: Lsn) {
         for slot in self.slots.iter_mut().flatten() {
             slot.lsn = Lsn(slot.lsn.0.saturating_sub(zero.0));
         }
@@ -210,8 +210,8 @@ mod tests {
     #[test]
     fn stretches_list_contiguous_slots_accepted_under_one_ballot() {
         let window = window(&[(5, 2), (7, 2), (8, 2), (9, 1), (11, 2)]);
-        let named = window.stretches(Index(5), ballot(2));
+        let named = window.accepted_ranges(Index(5), ballot(2));
         assert_eq!(named, [(Index(7), Index(8)), (Index(11), Index(11))]);
-        assert_eq!(window.stretches(Index(11), ballot(2)), []);
+        assert_eq!(window.accepted_ranges(Index(11), ballot(2)), []);
     }
 }

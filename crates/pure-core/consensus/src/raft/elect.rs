@@ -25,7 +25,7 @@ impl Elect for Raft {
             }
             // The link may be too slow to deliver the entries within the timeout, so back off.
             Role::CatchingUp(_) => self.core.backoff.on_failure(),
-            Role::Candidate(candidate) if promising || !candidate.tally.is_refused() => {
+            Role::Candidate(candidate) if promising || !candidate.tally.is_rejected() => {
                 if !promising {
                     self.core.backoff.on_failure();
                     candidate.request_votes(&self.core, |_| true, out);
@@ -60,7 +60,7 @@ impl Elect for Raft {
                 self.campaign(now, true, out);
             }
             // The vote may be split, so start over.
-            Role::Candidate(it) if it.tally.is_refused() => self.campaign(now, false, out),
+            Role::Candidate(it) if it.tally.is_rejected() => self.campaign(now, false, out),
             _ => out.drop_message("already campaigning"),
         }
     }
@@ -181,7 +181,7 @@ impl Raft {
     ) {
         let alive = self.has_live_leader(now);
         if alive {
-            sometimes!(PreVoteRefused);
+            sometimes!(PreVoteRejected);
         }
         let mine = self.core.log.last();
         // A candidate that already has this replica's vote may still win, and a new vote would have

@@ -60,7 +60,7 @@ impl Replicate for Raft {
         for (peer, progress) in leader.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
             if out.has_capacity(*peer) {
-                while progress.ready() && (progress.next() <= last || progress.unsure()) {
+                while progress.ready() && (progress.next() <= last || progress.needs_probe()) {
                     send_append(*peer, progress, core, out);
                 }
                 if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {

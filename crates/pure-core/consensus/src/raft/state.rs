@@ -97,7 +97,7 @@ impl ProtocolState for RaftState {
         let content = match message {
             CommonMessage::ReadRequest { ctx } => Content::ReadRequest { ctx },
             CommonMessage::ReadResponse { ctx, index } => Content::ReadResponse { ctx, index },
-            CommonMessage::HandOver => Content::TimeoutNow,
+            CommonMessage::TransferLeadership => Content::TimeoutNow,
         };
         core.send(to, content, after, out);
     }

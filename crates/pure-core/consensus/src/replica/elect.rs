@@ -130,7 +130,7 @@ pub(crate) trait Elect: Roles {
                 follower.leader = None;
                 follower.heard = None;
                 follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.reads.refuse(None, out);
+                follower.reads.reject(None, out);
             }
             RoleView::Leader(leader) => leader.on_link(peer, up),
             _ => {}

@@ -144,7 +144,7 @@ impl<P: PeerState> Leader<P> {
         let barred = !self.serves(&core.log);
         let confirmed = !barred && needs_no_round(core.members(), core.me, follower);
         if mutant!(ReadWithoutQuorum, confirmed, true) {
-            return answer(reader, core.log.commit(), core, out);
+            return respond(reader, core.log.commit(), core, out);
         }
         if barred {
             sometimes!(ReadWaitedForBarrier);
@@ -179,19 +179,19 @@ impl<P: PeerState> Leader<P> {
             return;
         }
         let opening = self.opening.index;
-        self.rounds.end_answered(core.members(), &self.peers, |reader, index| {
+        self.rounds.end_responded(core.members(), &self.peers, |reader, index| {
             invariant!(
                 I26,
                 opening <= index,
                 "read index is below the leader's opening index {opening}"
             );
-            answer(reader, index, core, out);
+            respond(reader, index, core, out);
         });
     }
 
     /// Starts a leadership transfer to `to`, or to the most up-to-date live follower if `to` is
     /// `None`. Returns false if there is no suitable transferee.
-    pub(crate) fn hand_over_to(
+    pub(crate) fn transfer_leadership_to(
         &mut self,
         now: Time,
         to: Option<NodeId>,
@@ -199,7 +199,7 @@ impl<P: PeerState> Leader<P> {
     ) -> bool {
         let votes = |to: &NodeId| core.members().votes(*to);
         let able = |id: NodeId, it: &P| votes(&id) && it.is_in_sync();
-        let to = to.or_else(|| self.peers.best_placed(now, core.timing, able));
+        let to = to.or_else(|| self.peers.best_transferee(now, core.timing, able));
         let target = to.filter(votes).and_then(|to| Some((to, self.peers.get(&to)?.as_ref())));
         let able = |it: &Progress| it.may_lead(now, core.timing) && it.lag().is_short(now);
         let target = target.filter(|(_, it)| able(it));
@@ -230,7 +230,7 @@ impl<P: PeerState> Leader<P> {
         let matched = self.peers.matched(to).filter(|matched| live || *matched == last);
         let in_sync = target.is_some_and(P::is_in_sync);
         if (matched.is_none() || in_sync) && transfer.is_due(matched, last) {
-            core.send_common(to, CommonMessage::HandOver, out);
+            core.send_common(to, CommonMessage::TransferLeadership, out);
         }
     }
 
@@ -253,18 +253,18 @@ impl<P: PeerState> Leader<P> {
         }
     }
 
-    /// See `Protocol::timeless`.
-    pub(crate) fn timeless(&mut self, now: Time) {
+    /// See `Protocol::normalize_timing`.
+    pub(crate) fn normalize_timing(&mut self, now: Time) {
         self.since = now;
-        self.rounds.timeless();
+        self.rounds.normalize_timing();
         if let Some(transfer) = &mut self.transfer {
             transfer.deadline = now;
         }
-        self.peers.values_mut().for_each(|peer| peer.as_mut().timeless(now));
+        self.peers.values_mut().for_each(|peer| peer.as_mut().normalize_timing(now));
     }
 }
 
-fn answer(reader: ReadRequester, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
+fn respond(reader: ReadRequester, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
     match reader {
         ReadRequester::Local(id) => out.responses.push(InputResponse::ReadAt { id, index }),
         ReadRequester::Peer(peer, ctx) => {

@@ -39,7 +39,7 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
     /// most handlers only see messages from the current ballot.
     fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox);
 
-    /// Performs the protocol-specific part of `timeless`: normalizes the candidate state, and
+    /// Performs the protocol-specific part of `normalize_timing`: normalizes the candidate state, and
     /// renumbers LSNs relative to `zero`.
     fn normalize(&mut self, now: Time, zero: Lsn);
 
@@ -132,23 +132,23 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
         }
     }
 
-    /// See `Protocol::timeless`. Also sorts and deduplicates waiting reads and votes.
-    fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
+    /// See `Protocol::normalize_timing`. Also sorts and deduplicates waiting reads and votes.
+    fn normalize_timing(&mut self, now: Time, seed: u64) -> Lsn {
         let (role, core) = self.parts();
         match role {
             RoleView::Follower(follower) => {
                 follower.heard = follower.heard.map(|_| now);
                 follower.deadline = follower.deadline.map(|_| now);
-                follower.reads.timeless();
+                follower.reads.normalize_timing();
             }
             RoleView::Candidate(_) => {}
-            RoleView::Leader(leader) => leader.timeless(now),
+            RoleView::Leader(leader) => leader.normalize_timing(now),
         }
         core.prng = Prng::new(seed);
         core.backoff = ElectionBackoff::default();
         let zero = core::mem::take(&mut core.durable);
         core.promise_lsn = Lsn(core.promise_lsn.0.saturating_sub(zero.0));
-        core.log.count_from(zero);
+        core.log.rebase_lsns(zero);
         self.normalize(now, zero);
         zero
     }

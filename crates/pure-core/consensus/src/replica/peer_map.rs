@@ -104,7 +104,7 @@ impl<T: AsRef<Progress>> PeerMap<T> {
 
     /// Returns the best transferee: the most up-to-date peer that is responsive, is keeping up, and
     /// satisfies `able`.
-    pub(crate) fn best_placed(
+    pub(crate) fn best_transferee(
         &self,
         now: Time,
         timing: Timing,

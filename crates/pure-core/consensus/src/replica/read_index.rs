@@ -8,7 +8,7 @@
 //! network, the reads that arrive during one round share the next round. On a slow network, rounds
 //! overlap, so that a read does not have to wait for an earlier round to finish.
 
-use crate::contract::{InputResponse, Outbox, Refusal};
+use crate::contract::{InputResponse, Outbox, Rejection};
 use crate::members::Members;
 use crate::replica::peer_map::PeerMap;
 use crate::replica::progress::Progress;
@@ -29,7 +29,7 @@ const INTERVAL_DIVISOR: u32 = 16;
 /// The number of ticks without a response after which a request is first resent. Later retries back
 /// off exponentially. This is only needed on networks that drop individual messages, because
 /// `Input::Lost` reports broken connections and even a slow link responds sooner.
-const TICKS_SILENT: u32 = 16;
+const TICKS_UNRESPONSIVE: u32 = 16;
 
 /// The origin of a read that is waiting for a read index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -94,8 +94,8 @@ impl<N, R: Ord> IndexBatches<N, R> {
         running.flat_map(|batch| batch.readers).chain(core::mem::take(&mut self.waiting))
     }
 
-    /// Normalizes start times, arrival order and duplicates. See `Protocol::timeless`.
-    fn timeless(&mut self) {
+    /// Normalizes start times, arrival order and duplicates. See `Protocol::normalize_timing`.
+    fn normalize_timing(&mut self) {
         for batch in &mut self.running {
             batch.began = Time::ZERO;
         }
@@ -133,15 +133,15 @@ impl Rounds {
         self.batches.due()
     }
 
-    /// See `Protocol::timeless`.
-    pub(crate) fn timeless(&mut self) {
-        self.batches.timeless();
+    /// See `Protocol::normalize_timing`.
+    pub(crate) fn normalize_timing(&mut self) {
+        self.batches.normalize_timing();
     }
 
     /// Queues a read for the next round, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, reader: ReadRequester, out: &mut Outbox) {
         if self.batches.is_full() {
-            return refuse(reader, Refusal::Busy, out);
+            return reject(reader, Rejection::Busy, out);
         }
         self.batches.waiting.push(reader);
     }
@@ -156,21 +156,21 @@ impl Rounds {
         begun
     }
 
-    /// Completes the rounds that a quorum has confirmed, and calls `answer` for each of their reads.
-    pub(crate) fn end_answered<T: AsRef<Progress>>(
+    /// Completes the rounds that a quorum has confirmed, and calls `response` for each of their reads.
+    pub(crate) fn end_responded<T: AsRef<Progress>>(
         &mut self,
         members: &Members,
         followers: &PeerMap<T>,
-        mut answer: impl FnMut(ReadRequester, Index),
+        mut respond: impl FnMut(ReadRequester, Index),
     ) {
         if self.batches.running.is_empty() {
             return;
         }
         let own = self.number;
-        let answered = |id| followers.get(&id).map_or(own, |it| it.as_ref().acks().round);
-        let reached = members.reached(answered);
+        let responded = |id| followers.get(&id).map_or(own, |it| it.as_ref().acks().round);
+        let reached = members.reached(responded);
         while let Some((index, readers)) = self.end(reached) {
-            readers.into_iter().for_each(|reader| answer(reader, index));
+            readers.into_iter().for_each(|reader| respond(reader, index));
         }
     }
 
@@ -190,8 +190,8 @@ impl Rounds {
     }
 
     /// Rejects all reads because the leadership has ended.
-    pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
-        self.batches.drain().for_each(|reader| refuse(reader, Refusal::NotLeader(leader), out));
+    pub(crate) fn reject(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
+        self.batches.drain().for_each(|reader| reject(reader, Rejection::NotLeader(leader), out));
     }
 }
 
@@ -200,7 +200,7 @@ impl Rounds {
 pub(crate) struct ReadRequests {
     batches: IndexBatches<u64, RequestId>,
     /// The number of ticks spent waiting since the last response.
-    silent: u32,
+    unresponsive: u32,
 }
 
 impl ReadRequests {
@@ -210,15 +210,15 @@ impl ReadRequests {
         self.batches.due()
     }
 
-    /// See `Protocol::timeless`.
-    pub(crate) fn timeless(&mut self) {
-        self.batches.timeless();
+    /// See `Protocol::normalize_timing`.
+    pub(crate) fn normalize_timing(&mut self) {
+        self.batches.normalize_timing();
     }
 
     /// Queues a local read for the next request, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, id: RequestId, out: &mut Outbox) {
         if self.batches.is_full() {
-            return refuse(ReadRequester::Local(id), Refusal::Busy, out);
+            return reject(ReadRequester::Local(id), Rejection::Busy, out);
         }
         self.batches.waiting.push(id);
     }
@@ -238,25 +238,27 @@ impl ReadRequests {
     /// Counts a tick, and returns the ID of the request to resend if a response is overdue.
     pub(crate) fn on_tick(&mut self) -> Option<u64> {
         let newest = self.newest();
-        self.silent = if newest.is_some() { self.silent.saturating_add(1) } else { 0 };
-        newest.filter(|_| self.silent >= TICKS_SILENT && self.silent.is_power_of_two())
+        self.unresponsive = if newest.is_some() { self.unresponsive.saturating_add(1) } else { 0 };
+        newest.filter(|_| {
+            self.unresponsive >= TICKS_UNRESPONSIVE && self.unresponsive.is_power_of_two()
+        })
     }
 
     /// Completes the request `ctx` and all earlier requests with the read index `index`.
-    pub(crate) fn answer(&mut self, ctx: u64, index: Index, out: &mut Outbox) {
+    pub(crate) fn respond(&mut self, ctx: u64, index: Index, out: &mut Outbox) {
         let running = &mut self.batches.running;
         let Some(at) = running.iter().position(|batch| batch.name == ctx) else {
             return out.drop_message("unknown read request ID");
         };
-        self.silent = 0;
+        self.unresponsive = 0;
         let ids = running.drain(..=at).flat_map(|batch| batch.readers);
         out.responses.extend(ids.map(|id| InputResponse::ReadAt { id, index }));
     }
 
     /// Rejects all reads because the leader is gone.
-    pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
-        let why = Refusal::NotLeader(leader);
-        self.batches.drain().for_each(|id| refuse(ReadRequester::Local(id), why, out));
+    pub(crate) fn reject(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
+        let why = Rejection::NotLeader(leader);
+        self.batches.drain().for_each(|id| reject(ReadRequester::Local(id), why, out));
     }
 }
 
@@ -264,12 +266,12 @@ impl ReadRequests {
 /// a quorum by itself or together with the requesting `follower`. The follower had not supported
 /// any other leader when it sent the request, so the request counts as its confirmation.
 pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<NodeId>) -> bool {
-    members.are_enough(|id| id == me || Some(id) == follower)
+    members.is_quorum(|id| id == me || Some(id) == follower)
 }
 
 /// Rejects a read. Only local reads get an error response. A follower either retries its request or
 /// learns about the new leader.
-pub(crate) fn refuse(reader: ReadRequester, why: Refusal, out: &mut Outbox) {
+pub(crate) fn reject(reader: ReadRequester, why: Rejection, out: &mut Outbox) {
     if let ReadRequester::Local(id) = reader {
         out.responses.push(InputResponse::Error { id, why });
     }

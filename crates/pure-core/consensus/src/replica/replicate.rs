@@ -1,7 +1,7 @@
 //! The steady-state logic that is common to all protocols: proposals, acknowledgements, membership
 //! changes, linearizable reads, leadership transfer and log eviction.
 
-use crate::contract::{InputResponse, Outbox, Refusal};
+use crate::contract::{InputResponse, Outbox, Rejection};
 use crate::election::handover;
 use crate::entry::{EntryKind, Place};
 use crate::members::{Change, ChangeError, Due};
@@ -48,10 +48,10 @@ pub(crate) trait Replicate: Roles {
     ) {
         let full = body.len() > ENTRY_BYTES_MAX || ProtocolState::is_full(self.core(), body.len());
         let why = match self.leading() {
-            Some(leader) if !leader.proposes() => Refusal::NotLeader(None),
-            Some(_) if full => Refusal::Busy,
+            Some(leader) if !leader.proposes() => Rejection::NotLeader(None),
+            Some(_) if full => Rejection::Busy,
             Some(_) => return self.admit(now, id, kind, body, out),
-            None => Refusal::NotLeader(self.serving()),
+            None => Rejection::NotLeader(self.serving()),
         };
         out.responses.push(InputResponse::Error { id, why });
     }
@@ -59,14 +59,14 @@ pub(crate) trait Replicate: Roles {
     /// Handles a membership change by proposing the new membership as a log entry.
     fn change(&mut self, now: Time, id: RequestId, change: Change, out: &mut Outbox) {
         let why = match self.leading() {
-            Some(leader) if leader.transfer.is_some() => Refusal::NotLeader(None),
+            Some(leader) if leader.transfer.is_some() => Rejection::NotLeader(None),
             Some(leader) => match leader.changed(now, self.core(), change) {
                 Ok(members) => {
                     return self.admit(now, id, EntryKind::Members, members.encode(), out);
                 }
-                Err(why) => Refusal::Members(why),
+                Err(why) => Rejection::Members(why),
             },
-            None => Refusal::NotLeader(self.serving()),
+            None => Rejection::NotLeader(self.serving()),
         };
         out.responses.push(InputResponse::Error { id, why });
     }
@@ -239,7 +239,7 @@ pub(crate) trait Replicate: Roles {
                 leader.read(ReadRequester::Local(id), None, core, out)
             }
             (RoleView::Follower(it), _) if it.leader.is_some() => it.reads.wait(id, out),
-            _ => out.responses.push(InputResponse::Error { id, why: Refusal::NotLeader(None) }),
+            _ => out.responses.push(InputResponse::Error { id, why: Rejection::NotLeader(None) }),
         }
     }
 
@@ -255,7 +255,7 @@ pub(crate) trait Replicate: Roles {
 
     fn on_read_response(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {
         match self.parts().0 {
-            RoleView::Follower(it) if it.leader == Some(from) => it.reads.answer(ctx, index, out),
+            RoleView::Follower(it) if it.leader == Some(from) => it.reads.respond(ctx, index, out),
             _ => out.drop_message("sender is not the current leader"),
         }
     }
@@ -280,7 +280,7 @@ pub(crate) trait Replicate: Roles {
         if !leader.proposes() {
             return out.drop_message("leader is not ready or is already transferring leadership");
         }
-        if !leader.hand_over_to(now, to, core) {
+        if !leader.transfer_leadership_to(now, to, core) {
             out.drop_message("no suitable transferee");
         }
     }

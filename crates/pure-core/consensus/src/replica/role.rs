@@ -123,9 +123,9 @@ pub(crate) trait Roles: Sized {
     /// Rejects all pending reads before a role change, because the new role cannot complete them.
     fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         match self.parts().0 {
-            RoleView::Follower(follower) => follower.reads.refuse(leader, out),
+            RoleView::Follower(follower) => follower.reads.reject(leader, out),
             RoleView::Candidate(_) => {}
-            RoleView::Leader(old) => old.rounds.refuse(leader, out),
+            RoleView::Leader(old) => old.rounds.reject(leader, out),
         }
     }
 }

@@ -55,7 +55,7 @@ pub(crate) enum CommonMessage {
     /// The leader returns the read index.
     ReadResponse { ctx: u64, index: Index },
     /// The leader tells the transferee to campaign.
-    HandOver,
+    TransferLeadership,
 }
 
 /// The interface through which the shared code accesses protocol-specific state. The default
@@ -163,7 +163,7 @@ impl<S: ProtocolState> Core<S> {
     /// responded yet grants its vote.
     pub(crate) fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
         let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me || reaches(id));
-        self.members().are_enough(may)
+        self.members().is_quorum(may)
     }
 
     /// Returns how long to wait before campaigning after the connection to the leader `lost` has
@@ -215,10 +215,11 @@ impl<S: ProtocolState> Core<S> {
         *self.read_ctx.insert(ctx)
     }
 
-    /// Sends a common message. Only `HandOver` depends on the promise, so it is the only one that
+    /// Sends a common message. Only `TransferLeadership` depends on the promise, so it is the only one that
     /// waits for a write.
     pub(crate) fn send_common(&self, to: NodeId, message: CommonMessage, out: &mut Outbox) {
-        let after = if message == CommonMessage::HandOver { self.promise_lsn } else { Lsn::ZERO };
+        let after =
+            if message == CommonMessage::TransferLeadership { self.promise_lsn } else { Lsn::ZERO };
         S::send(self, to, message, after, out);
     }
 }

@@ -30,7 +30,7 @@ impl Elect for Zab {
         let promising = self.core.is_promising();
         match &mut self.role {
             Role::Candidate(Candidate { phase: phase @ Phase::Claiming { .. }, deadline })
-                if promising || !phase.is_refused() =>
+                if promising || !phase.is_rejected() =>
             {
                 if !promising {
                     self.core.backoff.on_failure();
@@ -59,7 +59,7 @@ impl Elect for Zab {
             }
             Role::Follower(_) => self.campaign(now, out),
             // The promises may be split between candidates, so start over.
-            Role::Candidate(candidate) if candidate.phase.is_refused() => self.campaign(now, out),
+            Role::Candidate(candidate) if candidate.phase.is_rejected() => self.campaign(now, out),
             Role::Candidate(_) | Role::Leader(_) => out.drop_message("already campaigning"),
         }
     }
@@ -116,7 +116,7 @@ impl Elect for Zab {
     fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
         let Role::Candidate(candidate) = &self.role else { return false };
         match &candidate.phase {
-            Phase::Asking { .. } => false,
+            Phase::Querying { .. } => false,
             Phase::Claiming { claimed, .. } => self.core.may_win(&claimed.tally, reaches),
             Phase::Pulling { from, .. } => reaches(*from),
         }
@@ -137,7 +137,7 @@ impl Zab {
 
     /// Claims the next epoch as the transferee of a leadership transfer. This skips the pre-vote
     /// and overrides leader stickiness.
-    pub(super) fn on_hand_over(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn on_transfer_leadership(&mut self, now: Time, out: &mut Outbox) {
         if self.core.non_voting || !self.core.in_sync() {
             return out.drop_message("this replica is non-voting or not in sync");
         }
@@ -151,7 +151,7 @@ impl Zab {
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
         let Some((tally, deadline)) = self.begin_pre_vote(now, out) else { return };
         let claimed = self.claimed().map(core::mem::take);
-        let phase = Phase::Asking { tally, highest: self.core.state.promised.round, claimed };
+        let phase = Phase::Querying { tally, highest: self.core.state.promised.round, claimed };
         self.role = Role::Candidate(Candidate { phase, deadline });
         let history = self.core.history();
         for peer in self.core.peers() {
@@ -167,7 +167,7 @@ impl Zab {
             return out.drop_message("this replica is non-voting");
         }
         if self.has_live_leader(now) {
-            sometimes!(PreVoteRefused);
+            sometimes!(PreVoteRejected);
             return out.drop_message("current leader is still active");
         }
         if self.core.is_promising() || self.core.backoff.is_bound(now, from) {
@@ -175,7 +175,7 @@ impl Zab {
             // would have to wait for that one to sync.
             return out.drop_message("already promised to another candidate");
         }
-        if self.core.is_far_ahead(&history) && self.core.backoff.refuse_lagging() {
+        if self.core.is_far_ahead(&history) && self.core.backoff.reject_lagging() {
             // The group would be unavailable while the candidate fetched its missing entries, so
             // this replica campaigns instead.
             out.drop_message("candidate is too far behind");
@@ -185,7 +185,7 @@ impl Zab {
         // If both replicas are candidates, the one with the better history goes first. Ties go to
         // the lower ID.
         let withdraws =
-            matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
+            matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Querying { .. }, .. }))
                 && (history, Reverse(from)) > (self.core.history(), Reverse(self.core.me));
         self.yield_to(now, from, withdraws, out);
     }
@@ -197,7 +197,7 @@ impl Zab {
         promised: Ballot,
         out: &mut Outbox,
     ) {
-        let Role::Candidate(Candidate { phase: Phase::Asking { tally, highest, .. }, .. }) =
+        let Role::Candidate(Candidate { phase: Phase::Querying { tally, highest, .. }, .. }) =
             &mut self.role
         else {
             return out.drop_message("no claim in progress");
@@ -213,7 +213,7 @@ impl Zab {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return None };
         match phase {
             Phase::Claiming { claimed, .. } => Some(claimed),
-            Phase::Asking { claimed, .. } => claimed.as_mut(),
+            Phase::Querying { claimed, .. } => claimed.as_mut(),
             Phase::Pulling { .. } => None,
         }
     }
@@ -223,14 +223,14 @@ impl Zab {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return };
         let vote_result = |tally: &Tally| self.core.members().vote_result(tally);
         match phase {
-            Phase::Asking { claimed: Some(claimed), .. } | Phase::Claiming { claimed, .. }
+            Phase::Querying { claimed: Some(claimed), .. } | Phase::Claiming { claimed, .. }
                 if vote_result(&claimed.tally) == VoteResult::Won =>
             {
                 let joined = core::mem::take(&mut claimed.joined);
                 self.reconcile(now, self.core.history(), joined, out);
             }
             _ if self.core.backoff.defers => {}
-            Phase::Asking { tally, highest, .. } if vote_result(tally) == VoteResult::Won => {
+            Phase::Querying { tally, highest, .. } if vote_result(tally) == VoteResult::Won => {
                 let highest = *highest;
                 self.claim(now, highest, false, out);
             }
@@ -295,7 +295,7 @@ impl Zab {
             Role::Leader(leader) => leader.join(heard, history, &self.core, out),
             Role::Candidate(Candidate {
                 phase:
-                    Phase::Claiming { claimed, .. } | Phase::Asking { claimed: Some(claimed), .. },
+                    Phase::Claiming { claimed, .. } | Phase::Querying { claimed: Some(claimed), .. },
                 ..
             }) if !heard.non_voting => {
                 claimed.tally.note(heard.from, true);
@@ -343,7 +343,7 @@ impl Zab {
     /// quorum. In that case, the replica campaigns again under that membership.
     pub(super) fn lead(&mut self, now: Time, joined: BTreeMap<NodeId, History>, out: &mut Outbox) {
         let promised = |id| id == self.core.me || joined.contains_key(&id);
-        if !self.core.members().are_enough(promised) {
+        if !self.core.members().is_quorum(promised) {
             self.follow(now, None, out);
             return self.campaign(now, out);
         }
@@ -371,8 +371,8 @@ impl Zab {
 
 impl Phase {
     /// Returns true if a peer has promised the claimed epoch, or a later one, to another node.
-    const fn is_refused(&self) -> bool {
-        matches!(self, Self::Claiming { claimed, .. } if claimed.tally.is_refused())
+    const fn is_rejected(&self) -> bool {
+        matches!(self, Self::Claiming { claimed, .. } if claimed.tally.is_rejected())
     }
 
     /// Requests promises from the selected peers that have not responded yet. The requests wait
@@ -396,7 +396,9 @@ impl Core {
         if self.isolated || !self.may_lead() || self.history() <= *other {
             return false;
         }
-        self.log.at_or_below(other.last).is_none_or(|near| self.log.has_much_after(near.index))
+        self.log
+            .at_or_below(other.last)
+            .is_none_or(|near| self.log.has_large_suffix_after(near.index))
     }
 
     /// Sends ACKEPOCH to `to`, with the local history. The message waits until both the promise and

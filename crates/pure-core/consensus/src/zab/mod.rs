@@ -176,7 +176,7 @@ impl Replica for Zab {
             }
             _ => {}
         }
-        if content.is_leaders() {
+        if content.is_leader_only() {
             if !self.on_epoch(now, from, ballot, &content, out) {
                 return;
             }
@@ -206,7 +206,7 @@ impl Replica for Zab {
             }
             Content::ReadRequest { ctx } => self.on_read_request(heard, ctx, out),
             Content::ReadResponse { ctx, index } => self.on_read_response(from, ctx, index, out),
-            Content::HandOver => self.on_hand_over(now, out),
+            Content::TransferLeadership => self.on_transfer_leadership(now, out),
             Content::Claim { .. }
             | Content::CEpoch
             | Content::NewEpoch { .. }
@@ -219,7 +219,7 @@ impl Replica for Zab {
         let Role::Candidate(candidate) = &mut self.role else { return };
         candidate.deadline = now;
         match &mut candidate.phase {
-            Phase::Asking { tally, claimed, .. } => {
+            Phase::Querying { tally, claimed, .. } => {
                 tally.order();
                 claimed.iter_mut().for_each(|claimed| claimed.tally.order());
             }

@@ -244,7 +244,7 @@ fn send_proposals(to: NodeId, peer: &mut PeerProgress, core: &Core, out: &mut Ou
     let observer = progress.is_non_voting();
     let last = if observer { commit } else { core.log.last().index };
     if out.has_capacity(to) {
-        while progress.ready() && (progress.next() <= last || progress.unsure()) {
+        while progress.ready() && (progress.next() <= last || progress.needs_probe()) {
             send_entries(to, progress, last, core, out);
         }
         if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {

@@ -63,7 +63,7 @@ pub(super) struct Candidate {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Phase {
     /// The candidate is collecting the promised epochs of its potential followers (CEPOCH).
-    Asking {
+    Querying {
         tally: Tally,
         /// The highest epoch reported so far.
         highest: u64,
@@ -152,7 +152,7 @@ impl ProtocolState for ZabState {
         let content = match message {
             CommonMessage::ReadRequest { ctx } => Content::ReadRequest { ctx },
             CommonMessage::ReadResponse { ctx, index } => Content::ReadResponse { ctx, index },
-            CommonMessage::HandOver => Content::HandOver,
+            CommonMessage::TransferLeadership => Content::TransferLeadership,
         };
         core.send(to, content, after, out);
     }

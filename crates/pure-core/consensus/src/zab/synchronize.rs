@@ -194,7 +194,7 @@ impl Leader {
     /// Returns true if a quorum has durably accepted this epoch's history, which commits all of it.
     pub(super) fn is_accepted(&self, core: &Core) -> bool {
         let has = |id| self.peers.get(&id).map_or_else(|| core.accepted_here(), |it| it.counts);
-        mutant!(ZabServesUnaccepted, core.members().are_enough(has), true)
+        mutant!(ZabServesUnaccepted, core.members().is_quorum(has), true)
     }
 
     /// Marks the leader as ready to serve. `reached` is the first commit index, which must cover
@@ -225,7 +225,7 @@ pub(super) fn send_history(
     if !out.has_capacity(to) {
         return;
     }
-    while progress.ready() && (progress.next() <= history.index || progress.unsure()) {
+    while progress.ready() && (progress.next() <= history.index || progress.needs_probe()) {
         let prev = core.log.place(progress.next().prev());
         invariant!(
             I105,

@@ -19,7 +19,7 @@ fn far(kind: ProtocolKind, round_trip: u32, rate: u64, sync: u32) -> Far {
 fn write(far: &mut Far, count: u32, bytes: usize, every: Duration) {
     let body = Bytes::from(vec![7; bytes]);
     for _ in 0..count {
-        let id = far.world.ask();
+        let id = far.world.submit();
         let body = body.clone();
         far.turn(1, Input::Propose { id, kind: EntryKind::Command, body });
         far.run(every);

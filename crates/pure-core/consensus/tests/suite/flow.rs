@@ -7,7 +7,7 @@ use base::limits::{
 };
 use base::{Index, NodeId};
 use bytes::Bytes;
-use consensus::contract::{Input, InputResponse, Refusal};
+use consensus::contract::{Input, InputResponse, Rejection};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::Content;
@@ -23,7 +23,7 @@ fn propose(world: &mut World, count: usize, size: usize) {
     let body = Bytes::from(vec![0; size]);
     let mut seen = Vec::new();
     for _ in 0..count {
-        let id = world.ask();
+        let id = world.submit();
         let body = body.clone();
         world.step(1, Input::Propose { id, kind: EntryKind::Command, body }, &mut seen);
     }
@@ -98,8 +98,9 @@ fn leader_rejects_proposals_as_busy_at_the_uncommitted_bytes_limit() {
         UNCOMMITTED_BYTES_MAX / PROTOCOL_MESSAGE_BYTES_MAX,
         PROTOCOL_MESSAGE_BYTES_MAX,
     );
-    let busy =
-        |answer: &&InputResponse| matches!(answer, InputResponse::Error { why: Refusal::Busy, .. });
+    let busy = |response: &&InputResponse| {
+        matches!(response, InputResponse::Error { why: Rejection::Busy, .. })
+    };
     assert_eq!(
         world.node(1).responses.iter().filter(busy).count(),
         1,
@@ -116,7 +117,7 @@ fn oversized_proposal_is_rejected() {
     let mut world = led();
     propose(&mut world, 1, ENTRY_BYTES_MAX + 1);
     let busy =
-        matches!(world.node(1).responses[..], [InputResponse::Error { why: Refusal::Busy, .. }]);
+        matches!(world.node(1).responses[..], [InputResponse::Error { why: Rejection::Busy, .. }]);
     assert!(busy && world.replica(1).status().last == Index(1));
 }
 

@@ -2,7 +2,7 @@
 
 use crate::world::{World, choose_mutant};
 use base::{Index, NodeId};
-use consensus::contract::{Input, InputResponse, Refusal};
+use consensus::contract::{Input, InputResponse, Rejection};
 use consensus::members::{Change, ChangeError};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
@@ -45,8 +45,8 @@ fn voters(world: &mut World, of: u64) -> Vec<u64> {
     world.replica(of).roster().newest().voters().into_iter().map(|id| id.0).collect()
 }
 
-fn refused(answer: InputResponse) -> Option<Refusal> {
-    match answer {
+fn rejected(response: InputResponse) -> Option<Rejection> {
+    match response {
         InputResponse::Error { why, .. } => Some(why),
         _ => None,
     }
@@ -56,15 +56,15 @@ fn refused(answer: InputResponse) -> Option<Refusal> {
 fn new_node_catches_up_as_learner_and_is_promoted_to_voter() {
     each(3, |mut world| {
         world.join(4);
-        assert_eq!(refused(world.change(1, Change::Add(id(4), 0))), None);
-        let early = refused(world.change(1, Change::Promote(id(4))));
-        assert_eq!(early, Some(Refusal::Members(ChangeError::UnderWay)), "{:?}", world.kind);
+        assert_eq!(rejected(world.change(1, Change::Add(id(4), 0))), None);
+        let early = rejected(world.change(1, Change::Promote(id(4))));
+        assert_eq!(early, Some(Rejection::Members(ChangeError::UnderWay)), "{:?}", world.kind);
         calm(&mut world);
         let kind = world.kind;
         assert!(world.replica(4).roster().newest().learns(id(4)), "{kind:?}");
         let all = commits(&world);
         assert!(all.iter().all(|commit| *commit == all[0]), "{kind:?}: {all:?}");
-        assert_eq!(refused(world.change(1, Change::Promote(id(4)))), None);
+        assert_eq!(rejected(world.change(1, Change::Promote(id(4)))), None);
         calm(&mut world);
         for node in 1..=4 {
             assert_eq!(voters(&mut world, node), [1, 2, 3, 4], "{kind:?}, n{node}");
@@ -84,7 +84,7 @@ fn new_node_catches_up_as_learner_and_is_promoted_to_voter() {
 fn removed_voter_no_longer_counts_for_the_quorum() {
     each(3, |mut world| {
         let kind = world.kind;
-        assert_eq!(refused(world.change(1, Change::Remove(id(3)))), None);
+        assert_eq!(rejected(world.change(1, Change::Remove(id(3)))), None);
         calm(&mut world);
         assert_eq!(voters(&mut world, 2), [1, 2], "{kind:?}");
         world.crash(3, 0);
@@ -94,7 +94,7 @@ fn removed_voter_no_longer_counts_for_the_quorum() {
         assert_eq!(commits(&world), [before.0 + 1, before.0 + 1], "{kind:?}");
         world.crash(2, 0);
         world.now += Duration::from_millis(1_100);
-        let why = refused(world.change(1, Change::Remove(id(2))));
+        let why = rejected(world.change(1, Change::Remove(id(2))));
         assert!(why.is_some(), "{kind:?}: a change that loses the quorum should be rejected");
     });
 }
@@ -103,7 +103,7 @@ fn removed_voter_no_longer_counts_for_the_quorum() {
 fn leader_that_removes_itself_transfers_leadership() {
     each(3, |mut world| {
         let kind = world.kind;
-        assert_eq!(refused(world.change(1, Change::Remove(id(1)))), None);
+        assert_eq!(rejected(world.change(1, Change::Remove(id(1)))), None);
         calm(&mut world);
         let leader = world.leader().unwrap_or_default();
         assert!([2, 3].contains(&leader), "{kind:?}: {leader}");
@@ -119,7 +119,7 @@ fn leader_that_removes_itself_transfers_leadership() {
 fn unsafe_or_invalid_membership_change_is_rejected_with_a_reason() {
     each(3, |mut world| {
         let kind = world.kind;
-        let why = |answer| refused(answer);
+        let why = |response| rejected(response);
         world.join(4);
         world.change(1, Change::Add(id(4), 0));
         world.settle_without(&[4]);
@@ -131,11 +131,14 @@ fn unsafe_or_invalid_membership_change_is_rejected_with_a_reason() {
             world.settle();
             assert!(world.replica(node).status().leader.is_some(), "{kind:?}");
         }
-        let behind = Some(Refusal::Members(ChangeError::Behind(id(4))));
+        let behind = Some(Rejection::Members(ChangeError::Behind(id(4))));
         assert_eq!(why(world.change(1, Change::Promote(id(4)))), behind, "{kind:?}");
-        let unknown = Some(Refusal::Members(ChangeError::Unknown(id(9))));
+        let unknown = Some(Rejection::Members(ChangeError::Unknown(id(9))));
         assert_eq!(why(world.change(1, Change::Remove(id(9)))), unknown, "{kind:?}");
-        assert!(matches!(why(world.change(2, Change::Remove(id(3)))), Some(Refusal::NotLeader(_))));
+        assert!(matches!(
+            why(world.change(2, Change::Remove(id(3)))),
+            Some(Rejection::NotLeader(_))
+        ));
     });
 }
 
@@ -185,7 +188,7 @@ fn candidate_with_stale_membership_cannot_win_without_the_new_quorum() {
         let kind = world.kind;
         world.join(4);
         for change in [Change::Add(id(4), 0), Change::Promote(id(4))] {
-            assert_eq!(refused(world.change(1, change)), None, "{kind:?}");
+            assert_eq!(rejected(world.change(1, change)), None, "{kind:?}");
             for _ in 0..3 {
                 world.turn(1, Input::Tick);
                 world.settle_without(&[3]);

@@ -151,7 +151,7 @@ fn decoder_rejects_oversized_entry_counts_and_lengths() {
 
 #[test]
 fn decoder_rejects_invalid_field_values() {
-    let refused: [(&[u8], &str); 11] = [
+    let rejected: [(&[u8], &str); 11] = [
         (&[4, 1, 12, 7], "message protocol"),
         (&[2, 2, 5, 7, 1], "message version"),
         (&[2, 1, 17, 7, 1], "Paxos message type"),
@@ -164,7 +164,7 @@ fn decoder_rejects_invalid_field_values() {
         (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "entry kind"),
         (&[1, 1, 12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], "counter"),
     ];
-    for (bytes, field) in refused {
+    for (bytes, field) in rejected {
         let read = ProtocolMessage::decode(Bytes::copy_from_slice(bytes));
         assert!(
             matches!(read, Err(CodecError::Invalid { what, .. }) if what == field),
@@ -177,7 +177,7 @@ fn decoder_rejects_invalid_field_values() {
 #[test]
 fn random_and_corrupted_messages_never_panic_a_replica() {
     let mut understood = 0;
-    let mut refused = 0;
+    let mut rejected = 0;
     for (seed, kind) in
         (0..400).flat_map(|seed| ProtocolKind::ALL.iter().map(move |it| (seed, *it)))
     {
@@ -201,7 +201,7 @@ fn random_and_corrupted_messages_never_panic_a_replica() {
                 1 => drop(world.turn(id, Input::Tick)),
                 2 => drop(world.propose(id, "x")),
                 3 => {
-                    let id = world.ask();
+                    let id = world.submit();
                     world.turn(prng.between(1, 3), Input::Read { id });
                 }
                 _ => {}
@@ -222,9 +222,12 @@ fn random_and_corrupted_messages_never_panic_a_replica() {
                     let from = NodeId(prng.between(1, 3));
                     world.turn(id, Input::ProtocolMessage { from, message });
                 }
-                Err(_) => refused += 1,
+                Err(_) => rejected += 1,
             }
         }
     }
-    assert!(understood > 10_000 && refused > 10_000, "{understood} understood, {refused} refused");
+    assert!(
+        understood > 10_000 && rejected > 10_000,
+        "{understood} understood, {rejected} refused"
+    );
 }

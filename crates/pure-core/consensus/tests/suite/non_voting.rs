@@ -124,7 +124,7 @@ fn non_voting_replica_does_not_count_for_commit_and_logs_converge() {
 
 fn stale_read(non_voting: bool) -> Vec<InputResponse> {
     let mut world = voted_and_forgot(non_voting);
-    let id = world.ask();
+    let id = world.submit();
     world.turn(1, Input::Read { id });
     world.settle_without(&[3]);
     world.node(1).responses.clone()
@@ -223,7 +223,7 @@ fn non_voting_replica_receives_the_log_and_serves_reads() {
     (0..4).for_each(|_| tick(&mut world, 1, &[]));
     assert_eq!(world.node(2).log(), world.node(1).log());
     assert_eq!(world.node(2).commit, Index(2));
-    let id = world.ask();
+    let id = world.submit();
     world.turn(2, Input::Read { id });
     world.settle();
     assert_eq!(world.node(2).responses, [InputResponse::ReadAt { id, index: Index(2) }]);

@@ -156,8 +156,8 @@ fn s5_2_election_timeout_increments_the_term_and_votes_for_self() {
         inject(&mut world, 2, 1, 5, Content::PreVoteResponse { granted: true, last: place(&[]) });
     let own = Ballot::new(5, NodeId(1));
     assert!(matches!(&seen[0], Output::Write(_, Write::Vote { ballot, .. }) if *ballot == own));
-    let ask = Content::Vote { last: place(&[1]) };
-    assert_eq!(messages(&seen), [(NodeId(2), 5, ask.clone()), (NodeId(3), 5, ask)]);
+    let request = Content::Vote { last: place(&[1]) };
+    assert_eq!(messages(&seen), [(NodeId(2), 5, request.clone()), (NodeId(3), 5, request)]);
 }
 
 #[test]
@@ -181,19 +181,19 @@ fn s5_2_candidate_wins_only_with_a_majority() {
 #[test]
 fn s5_2_a_server_votes_once_per_term_first_come_first_served_even_after_a_crash() {
     let mut world = cluster(3);
-    let ask = || Content::Vote { last: place(&[]) };
-    assert_eq!(votes(&inject(&mut world, 2, 1, 1, ask())), [true]);
-    assert_eq!(votes(&inject(&mut world, 3, 1, 1, ask())), [false]);
+    let query = || Content::Vote { last: place(&[]) };
+    assert_eq!(votes(&inject(&mut world, 2, 1, 1, query())), [true]);
+    assert_eq!(votes(&inject(&mut world, 3, 1, 1, query())), [false]);
     world.crash(1, 0);
     world.restart(1);
-    assert_eq!(votes(&inject(&mut world, 3, 1, 1, ask())), [false]);
+    assert_eq!(votes(&inject(&mut world, 3, 1, 1, query())), [false]);
     assert_eq!(
-        votes(&inject(&mut world, 2, 1, 1, ask())),
+        votes(&inject(&mut world, 2, 1, 1, query())),
         [true],
         "a repeated request should be granted"
     );
     assert_eq!(
-        votes(&inject(&mut world, 3, 1, 2, ask())),
+        votes(&inject(&mut world, 3, 1, 2, query())),
         [true],
         "a request in a new term should be granted"
     );
@@ -233,8 +233,8 @@ fn s5_2_split_vote_leads_to_a_new_election() {
         world.now = world.replica(1).deadline().unwrap() + Duration::from_millis(2000);
         world.turn(1, Input::Timeout);
         world.turn(1, Input::Campaign);
-        let (term_asked, content) = yes(round);
-        inject(&mut world, 2, 1, term_asked, content);
+        let (term_requested, content) = yes(round);
+        inject(&mut world, 2, 1, term_requested, content);
         assert_eq!(term(&mut world, 1), round);
         inject(&mut world, 2, 1, round, Content::VoteResponse { granted: false, last: place(&[]) });
         assert!(!world.replica(1).status().leads);
@@ -276,8 +276,8 @@ fn s5_3_leader_replicates_in_parallel_with_its_sync_and_commits_on_a_majority() 
     assert_eq!(messages(&seen).len(), 2, "appends should not wait for the leader's sync");
     let flight = world.net.remove(0);
     world.deliver(flight);
-    let answer = world.net.pop().unwrap();
-    world.deliver(answer);
+    let response = world.net.pop().unwrap();
+    world.deliver(response);
     assert_eq!(world.node(1).commit, Index(1), "one of three copies should not commit");
     world.durable(1, Lsn(u64::MAX));
     assert_eq!(world.node(1).commit, Index(2), "two of three copies should commit");
@@ -523,19 +523,19 @@ fn s6_vote_request_and_its_term_are_ignored_while_a_leader_is_active() {
 fn s6_pre_vote_is_granted_once_the_link_to_the_leader_closes() {
     let mut world = cluster(3);
     world.elect(1);
-    let ask = || Content::PreVote { last: place(&[9]) };
-    let answer = |seen: &[Output]| match messages(seen)[..] {
+    let query = || Content::PreVote { last: place(&[9]) };
+    let respond = |seen: &[Output]| match messages(seen)[..] {
         [(_, _, Content::PreVoteResponse { granted, .. })] => granted,
         _ => panic!("expected exactly one response"),
     };
-    assert!(!answer(&inject(&mut world, 2, 3, 2, ask())));
+    assert!(!respond(&inject(&mut world, 2, 3, 2, query())));
     world.turn(3, Input::Link { peer: NodeId(2), up: false });
     assert!(
-        !answer(&inject(&mut world, 2, 3, 2, ask())),
+        !respond(&inject(&mut world, 2, 3, 2, query())),
         "only the link to the leader should matter"
     );
     world.turn(3, Input::Link { peer: NodeId(1), up: false });
     let soon = world.replica(3).deadline().unwrap() - world.now;
     assert!((Duration::from_millis(10)..=Duration::from_millis(50)).contains(&soon));
-    assert!(answer(&inject(&mut world, 2, 3, 2, ask())));
+    assert!(respond(&inject(&mut world, 2, 3, 2, query())));
 }

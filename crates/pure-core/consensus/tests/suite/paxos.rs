@@ -3,7 +3,7 @@
 
 use crate::world::{Flight, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
-use consensus::contract::{Input, InputResponse, Refusal, Write};
+use consensus::contract::{Input, InputResponse, Rejection, Write};
 use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
@@ -20,7 +20,7 @@ fn led_by(leader: u64, count: u64) -> World {
 
 /// Advances time without delivering any messages, until the leader steps down and its followers
 /// forget it.
-fn in_vain(world: &mut World) {
+fn expire_leadership(world: &mut World) {
     world.now += Duration::from_secs(3);
     let leads =
         |node: &crate::world::Node| node.replica.as_ref().is_some_and(|it| it.status().leads);
@@ -32,7 +32,7 @@ fn in_vain(world: &mut World) {
 
 /// Elects node `id`, but delivers none of its messages after phase 1.
 fn lead_alone(world: &mut World, id: u64, without: &[u64]) {
-    in_vain(world);
+    expire_leadership(world);
     world.turn(id, Input::Campaign);
     while !world.replica(id).status().leads {
         let flight = world.net.remove(0);
@@ -80,7 +80,7 @@ fn replica_with_the_shortest_log_can_lead_and_reproposes_missing_entries() {
     world.settle_without(&[3]);
     assert_eq!(world.node(1).commit, Index(4));
     world.crash(1, 0);
-    in_vain(&mut world);
+    expire_leadership(&mut world);
     assert_eq!(world.replica(3).status().last, Index(1));
     world.turn(3, Input::Campaign);
     while !world.replica(3).status().leads {
@@ -143,7 +143,7 @@ fn new_leader_fills_a_gap_with_a_no_op() {
     deliver_accept(&mut world, 2, 3);
     world.crash(1, 0);
     world.net.clear();
-    in_vain(&mut world);
+    expire_leadership(&mut world);
     world.turn(3, Input::Campaign);
     world.settle();
     let own = ballot(&mut world, 3);
@@ -175,7 +175,7 @@ fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
         world.settle_without(&[1]);
     }
     assert_eq!(world.node(2).commit, Index(2), "n2 should have committed its opening entry");
-    in_vain(&mut world);
+    expire_leadership(&mut world);
     world.turn(3, Input::Campaign);
     world.settle_without(&[2]);
     let opening = at(&mut world, 3, 2);
@@ -241,8 +241,8 @@ fn slots_are_accepted_out_of_order_and_committed_in_order() {
     }
     let held = world.replica(2).entry(Index(5)).map(|entry| entry.body.clone());
     assert_eq!(held.as_deref(), Some(&b"i+3"[..]));
-    let answers = |flight: &Flight| flight.to == NodeId(1);
-    let (back, rest): (Vec<_>, Vec<_>) = world.net.drain(..).partition(answers);
+    let responses = |flight: &Flight| flight.to == NodeId(1);
+    let (back, rest): (Vec<_>, Vec<_>) = world.net.drain(..).partition(responses);
     world.net = rest;
     back.into_iter().for_each(|flight| drop(world.deliver(flight)));
     assert_eq!(world.node(1).commit, Index(1), "the commit index should stop at the gap");
@@ -258,7 +258,7 @@ fn commit_notice_does_not_commit_a_value_accepted_under_another_ballot() {
     let mut world = led_by(3, 3);
     world.propose(3, "never chosen");
     world.net.clear();
-    in_vain(&mut world);
+    expire_leadership(&mut world);
     world.turn(2, Input::Campaign);
     world.settle_without(&[3]);
     world.propose(2, "chosen");
@@ -286,14 +286,15 @@ fn commit_notice_does_not_commit_a_value_accepted_under_another_ballot() {
 fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
-    let id = world.ask();
+    let id = world.submit();
     let kind = EntryKind::Command;
     let body = bytes::Bytes::new();
     for _ in 0..base::limits::WINDOW_SLOTS_MAX {
         world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
     }
-    let busy =
-        |answer: &InputResponse| matches!(answer, InputResponse::Error { why: Refusal::Busy, .. });
+    let busy = |response: &InputResponse| {
+        matches!(response, InputResponse::Error { why: Rejection::Busy, .. })
+    };
     assert!(!world.node(1).responses.iter().any(busy));
     world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
     assert!(world.node(1).responses.last().is_some_and(busy));
@@ -311,7 +312,7 @@ fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
 fn behind_a_long_log(reaches: bool) -> World {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
-    let id = world.ask();
+    let id = world.submit();
     let kind = EntryKind::Command;
     let body = bytes::Bytes::from_static(b"x");
     for _ in 0..10_000 {
@@ -321,7 +322,7 @@ fn behind_a_long_log(reaches: bool) -> World {
     world.settle_without(&[3]);
     assert_eq!(world.node(1).commit, Index(10_001));
     world.crash(1, 0);
-    in_vain(&mut world);
+    expire_leadership(&mut world);
     world.turn(2, Input::Reach { quorum: reaches });
     world.turn(3, Input::Campaign);
     world
@@ -479,7 +480,7 @@ fn restarted_replica_recovers_its_commit_index_from_the_log() {
 fn ballot_rounds_are_assigned_to_nodes_round_robin() {
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
     for id in [2, 3, 1, 2, 1] {
-        in_vain(&mut world);
+        expire_leadership(&mut world);
         world.turn(id, Input::Campaign);
         world.settle();
         let Ballot { round, node } = ballot(&mut world, id);
@@ -493,7 +494,7 @@ fn ballot_rounds_are_assigned_to_nodes_round_robin() {
 fn prepare_is_sent_only_after_the_ballot_is_durable() {
     choose_mutant();
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
-    let asks = |flight: &Flight| {
+    let requests = |flight: &Flight| {
         matches!(
             &flight.message,
             ProtocolMessage::Paxos(Message { content: Content::Prepare { .. }, .. })
@@ -501,14 +502,14 @@ fn prepare_is_sent_only_after_the_ballot_is_durable() {
     };
     world.slow_disk(1, true);
     world.turn(1, Input::Campaign);
-    while let Some(other) = world.net.iter().position(|flight| !asks(flight)) {
+    while let Some(other) = world.net.iter().position(|flight| !requests(flight)) {
         let flight = world.net.remove(other);
         world.deliver(flight);
     }
     assert!(world.net.is_empty(), "no messages should be sent before the promise is durable");
     let all = world.node(1).lsn;
     world.durable(1, all);
-    assert_eq!(world.net.iter().filter(|flight| asks(flight)).count(), 2);
+    assert_eq!(world.net.iter().filter(|flight| requests(flight)).count(), 2);
 }
 
 /// An acceptor that forgot its promise in a crash could accept a lower ballot afterward, although

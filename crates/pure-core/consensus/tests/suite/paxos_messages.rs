@@ -26,7 +26,7 @@ fn samples() -> Vec<(bool, Content, &'static [u8])> {
         Content::Promise { from, upto: Index(12), last: Index(13), commit: Index(9), slots };
     let prev = Index(10);
     let accepted = Content::Accepted { prev, matched, after_gap: vec![(Index(11), Index(12))] };
-    let answer = Content::LearnResponse { held, matched, round };
+    let response = Content::LearnResponse { held, matched, round };
     vec![
         (false, Content::Canvass { commit }, &[2, 1, 1, 7, 1, 0xac, 2]),
         (false, Content::CanvassResponse { granted: true }, &[2, 1, 2, 7, 1, 1]),
@@ -40,12 +40,12 @@ fn samples() -> Vec<(bool, Content, &'static [u8])> {
         ),
         (false, accepted.clone(), &[2, 1, 7, 7, 1, 10, 8, 1, 11, 12]),
         (false, Content::Learn { commit, round }, &[2, 1, 8, 7, 1, 0xac, 2, 4]),
-        (false, answer.clone(), &[2, 1, 9, 7, 1, 9, 8, 4]),
+        (false, response.clone(), &[2, 1, 9, 7, 1, 9, 8, 4]),
         (false, Content::ReadRequest { ctx: 1 }, &[2, 1, 10, 7, 1, 1]),
         (false, Content::ReadResponse { ctx: 1, index: Index(9) }, &[2, 1, 11, 7, 1, 1, 9]),
         (false, Content::TakeOver, &[2, 1, 12, 7, 1]),
         (true, accepted, &[2, 1, 135, 7, 1, 10, 8, 1, 11, 12]),
-        (true, answer, &[2, 1, 137, 7, 1, 9, 8, 4]),
+        (true, response, &[2, 1, 137, 7, 1, 9, 8, 4]),
         (true, Content::ReadRequest { ctx: 1 }, &[2, 1, 138, 7, 1, 1]),
         (false, Content::Commit { commit }, &[2, 1, 13, 7, 1, 0xac, 2]),
     ]

@@ -65,8 +65,8 @@ fn candidate_persists_its_term_before_pulling_and_sends_no_acks() {
     assert_eq!(term, 2, "the term should be above any known term");
     let written = world.node(5).lsn;
     world.durable(5, written);
-    let asked = messages(&world);
-    assert!(matches!(asked.as_slice(), [(5, 2 | 3, Content::Pull { .. })]), "{asked:?}");
+    let requested = messages(&world);
+    assert!(matches!(requested.as_slice(), [(5, 2 | 3, Content::Pull { .. })]), "{requested:?}");
     world.slow_disk(5, false);
     world.net.retain(|flight| flight.from == NodeId(5));
     while let Some(flight) = world.net.pop() {

@@ -24,11 +24,11 @@ const SEEDS: u64 = 1500;
 const STEPS: u64 = 4000;
 
 /// Runs the given seeds under each protocol, and returns the total number of membership changes.
-fn run_seeds(seeds: Range<u64>, tempers: &[[u64; 17]]) -> usize {
+fn run_seeds(seeds: Range<u64>, profiles: &[[u64; 17]]) -> usize {
     let mut changes = 0;
     for kind in protocols() {
         for seed in seeds.clone() {
-            let run = std::panic::catch_unwind(|| Run::new(kind, seed, tempers).go());
+            let run = std::panic::catch_unwind(|| Run::new(kind, seed, profiles).go());
             changes += run.unwrap_or_else(|_| panic!("{} failed with seed {seed}", kind.name()));
         }
     }
@@ -37,21 +37,21 @@ fn run_seeds(seeds: Range<u64>, tempers: &[[u64; 17]]) -> usize {
 
 #[test]
 fn a_few_random_schedules_preserve_committed_entries() {
-    run_seeds(0..10, &TEMPERS);
-    assert!(run_seeds(0..10, &TURNOVER) > 0, "no membership changed");
+    run_seeds(0..10, &PROFILES);
+    assert!(run_seeds(0..10, &MEMBERSHIP_PROFILES) > 0, "no membership changed");
 }
 
 #[test]
 #[ignore = "long"]
 fn random_faults_preserve_committed_entries_and_the_cluster_recovers() {
-    run_seeds(0..SEEDS, &TEMPERS);
+    run_seeds(0..SEEDS, &PROFILES);
     // The coverage marks can only all be reached if every protocol was run.
     if protocols() != ProtocolKind::ALL {
         return;
     }
     let wanted = [
         Mark::ElectionWon,
-        Mark::PreVoteRefused,
+        Mark::PreVoteRejected,
         Mark::QuorumLost,
         Mark::LogTruncated,
         Mark::HistoryPulled,
@@ -83,7 +83,7 @@ fn random_faults_preserve_committed_entries_and_the_cluster_recovers() {
 #[ignore = "long"]
 fn random_membership_changes_preserve_committed_entries() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
-    let changed = run_seeds(first..first + SEEDS, &TURNOVER);
+    let changed = run_seeds(first..first + SEEDS, &MEMBERSHIP_PROFILES);
     println!("{changed} membership changes");
     assert!(changed > SEEDS as usize, "{changed} changes");
 }
@@ -91,14 +91,14 @@ fn random_membership_changes_preserve_committed_entries() {
 /// The relative frequency of each action in `act`, for three profiles: normal operation, frequent
 /// elections and crashes, and disks so slow that an election and a crash can happen between two
 /// entries of the same message.
-const TEMPERS: [[u64; 17]; 3] = [
+const PROFILES: [[u64; 17]; 3] = [
     [600, 150, 50, 60, 40, 50, 5, 10, 3, 20, 2, 10, 30, 10, 4, 1, 0],
     [300, 40, 20, 20, 10, 10, 20, 30, 20, 80, 2, 10, 10, 30, 4, 1, 0],
     [300, 80, 40, 15, 2, 20, 30, 20, 30, 60, 1, 10, 10, 10, 4, 1, 0],
 ];
 
-/// Like `TEMPERS`, but with membership changes and without disk loss. Each new node gets a new ID.
-const TURNOVER: [[u64; 17]; 2] = [
+/// Like `PROFILES`, but with membership changes and without disk loss. Each new node gets a new ID.
+const MEMBERSHIP_PROFILES: [[u64; 17]; 2] = [
     [600, 150, 50, 40, 20, 50, 5, 10, 3, 20, 2, 10, 20, 10, 4, 0, 12],
     [300, 40, 20, 20, 5, 10, 15, 20, 15, 60, 2, 10, 10, 20, 4, 0, 12],
 ];
@@ -125,7 +125,7 @@ struct Run {
 }
 
 impl Run {
-    fn new(kind: ProtocolKind, seed: u64, tempers: &[[u64; 17]]) -> Self {
+    fn new(kind: ProtocolKind, seed: u64, profiles: &[[u64; 17]]) -> Self {
         let mut prng = Prng::new(seed);
         let count = *prng.pick(&[1, 3, 3, 3, 5]).unwrap();
         let mut world = World::new(kind, count, seed);
@@ -133,7 +133,7 @@ impl Run {
         let pinned_bytes = *prng.pick(&[0, 1_000, 1 << 20]).unwrap();
         world.retain(Retention { entries, pinned_bytes, ..Retention::default() });
         world.nodes.values_mut().for_each(|node| node.slow_disk = true);
-        let weights = *prng.pick(tempers).unwrap();
+        let weights = *prng.pick(profiles).unwrap();
         Self {
             world,
             prng,
@@ -237,16 +237,16 @@ impl Run {
 
     fn propose(&mut self, id: u64) {
         let id = self.world.leader().filter(|_| self.prng.chance(7, 8)).unwrap_or(id);
-        let ask = self.world.ask();
-        let body = format!("{ask} {}", "x".repeat(self.prng.below(20) as usize)).into();
+        let request = self.world.submit();
+        let body = format!("{request} {}", "x".repeat(self.prng.below(20) as usize)).into();
         let kind = consensus::entry::EntryKind::Command;
-        self.feed(id, Input::Propose { id: ask, kind, body });
+        self.feed(id, Input::Propose { id: request, kind, body });
     }
 
     fn read(&mut self, id: u64) {
-        let ask = self.world.ask();
-        self.reads.insert(ask.0, self.committed.len());
-        self.feed(id, Input::Read { id: ask });
+        let request = self.world.submit();
+        self.reads.insert(request.0, self.committed.len());
+        self.feed(id, Input::Read { id: request });
     }
 
     fn link(&mut self, id: u64) {
@@ -299,7 +299,7 @@ impl Run {
                 }
             }
         };
-        let id = self.world.ask();
+        let id = self.world.submit();
         self.feed(leader, Input::Change { id, change });
     }
 
@@ -464,7 +464,7 @@ impl Run {
         let named = named.filter(|entry| entry.kind == EntryKind::Members);
         let named = named.map(|entry| Members::decode(&entry.body).unwrap());
         let mut counted = [replica.roster().at(entry.index).clone()].into_iter().chain(named);
-        let enough = |members: Members| members.are_enough(|id| copies.contains(&id));
+        let enough = |members: Members| members.is_quorum(|id| copies.contains(&id));
         assert!(counted.any(enough), "{entry:?} is only on {copies:?}");
     }
 

@@ -6,7 +6,7 @@ use crate::world::{Flight, World};
 use base::limits::READS_WAITING_MAX;
 use base::prng::Prng;
 use base::{Index, NodeId, RequestId, Time};
-use consensus::contract::{Input, InputResponse, Refusal};
+use consensus::contract::{Input, InputResponse, Rejection};
 use consensus::message::raft::Content;
 use consensus::message::{ProtocolMessage, paxos, zab};
 use consensus::protocol::ProtocolKind;
@@ -20,20 +20,20 @@ fn led(count: u64) -> World {
 }
 
 fn read(world: &mut World, id: u64) -> RequestId {
-    let ask = world.ask();
-    world.turn(id, Input::Read { id: ask });
-    ask
+    let request = world.submit();
+    world.turn(id, Input::Read { id: request });
+    request
 }
 
-fn is_ask(flight: &Flight) -> bool {
+fn is_query(flight: &Flight) -> bool {
     let ProtocolMessage::Raft(message) = &flight.message else {
         unreachable!("expected a Raft message")
     };
     matches!(message.content, Content::ReadRequest { .. })
 }
 
-fn refused(id: RequestId, leader: Option<u64>) -> InputResponse {
-    InputResponse::Error { id, why: Refusal::NotLeader(leader.map(NodeId)) }
+fn rejected(id: RequestId, leader: Option<u64>) -> InputResponse {
+    InputResponse::Error { id, why: Rejection::NotLeader(leader.map(NodeId)) }
 }
 
 #[test]
@@ -45,8 +45,8 @@ fn read_is_not_confirmed_by_a_round_that_started_before_it() {
     for flight in round {
         world.deliver(flight);
     }
-    let answers: Vec<Flight> = world.net.drain(..).collect();
-    for flight in answers {
+    let responses: Vec<Flight> = world.net.drain(..).collect();
+    for flight in responses {
         world.deliver(flight);
     }
     assert_eq!(world.node(1).responses, [InputResponse::ReadAt { id: first, index: Index(1) }]);
@@ -62,35 +62,35 @@ fn duplicate_response_does_not_confirm_a_later_read_round() {
     read(&mut world, 1);
     let question = world.net.remove(0);
     world.deliver(question);
-    let answer = world.net.pop().unwrap();
+    let response = world.net.pop().unwrap();
     world.net.clear();
-    world.deliver(answer.clone());
+    world.deliver(response.clone());
     assert_eq!(world.node(1).responses.len(), 1);
     read(&mut world, 1);
     world.net.clear();
-    world.deliver(answer);
+    world.deliver(response);
     assert_eq!(world.node(1).responses.len(), 1, "the second round should not be confirmed yet");
 }
 
 #[test]
 fn leader_that_loses_its_quorum_fails_pending_reads() {
     let mut world = led(3);
-    let ask = read(&mut world, 1);
+    let request = read(&mut world, 1);
     world.now += Duration::from_secs(1);
     world.turn(1, Input::Timeout);
-    assert_eq!(world.node(1).responses, [refused(ask, None)]);
+    assert_eq!(world.node(1).responses, [rejected(request, None)]);
 }
 
 #[test]
 fn follower_batches_reads_of_one_turn_into_one_read_index_request() {
     let mut world = led(3);
-    let ids: Vec<RequestId> = (0..3).map(|_| world.ask()).collect();
+    let ids: Vec<RequestId> = (0..3).map(|_| world.submit()).collect();
     let mut seen = Vec::new();
     for id in &ids {
         world.step(2, Input::Read { id: *id }, &mut seen);
     }
     world.end_turn(2, &mut seen);
-    assert_eq!(world.net.iter().filter(|flight| is_ask(flight)).count(), 1);
+    assert_eq!(world.net.iter().filter(|flight| is_query(flight)).count(), 1);
     world.settle();
     let expected: Vec<InputResponse> =
         ids.iter().map(|id| InputResponse::ReadAt { id: *id, index: Index(1) }).collect();
@@ -98,7 +98,7 @@ fn follower_batches_reads_of_one_turn_into_one_read_index_request() {
 }
 
 /// Returns the IDs of the read index requests in flight.
-fn asks(world: &World) -> Vec<u64> {
+fn requests(world: &World) -> Vec<u64> {
     let name = |flight: &Flight| match &flight.message {
         ProtocolMessage::Raft(message) => match message.content {
             Content::ReadRequest { ctx } => Some(ctx),
@@ -126,19 +126,19 @@ fn read_index_request_is_resent_unchanged_after_a_connection_loss() {
         let mut ids = vec![read(&mut world, 2)];
         world.now += Duration::from_millis(10);
         ids.push(read(&mut world, 2));
-        let sent = asks(&world);
+        let sent = requests(&world);
         assert_eq!(sent.len(), 2, "{kind:?}: the second request should not wait for the first");
         world.net.clear();
         for lost in [(NodeId(1), true), (NodeId(3), false)] {
             world.turn(2, Input::Lost { peer: lost.0, bulk: lost.1 });
-            assert!(asks(&world).is_empty(), "{kind:?}: {lost:?} should not cause a resend");
+            assert!(requests(&world).is_empty(), "{kind:?}: {lost:?} should not cause a resend");
         }
         world.turn(2, Input::Lost { peer: NodeId(1), bulk: false });
-        assert_eq!(asks(&world), sent[1..], "{kind:?}");
+        assert_eq!(requests(&world), sent[1..], "{kind:?}");
         world.settle();
-        let answered = |answer: &InputResponse| matches!(answer, InputResponse::ReadAt { id, .. } if ids.contains(id));
-        let answers = &world.node(2).responses;
-        assert!(answers.len() == 2 && answers.iter().all(answered), "{kind:?}: {answers:?}");
+        let responded = |response: &InputResponse| matches!(response, InputResponse::ReadAt { id, .. } if ids.contains(id));
+        let responses = &world.node(2).responses;
+        assert!(responses.len() == 2 && responses.iter().all(responded), "{kind:?}: {responses:?}");
     }
 }
 
@@ -149,14 +149,14 @@ fn unanswered_read_index_request_is_resent_with_backoff() {
     for kind in ProtocolKind::ALL {
         let mut world = World::new(*kind, 3, 3);
         world.elect(1);
-        let ask = read(&mut world, 2);
-        let first = asks(&world);
+        let request = read(&mut world, 2);
+        let first = requests(&world);
         let question = world.net.remove(0);
         let mut again = Vec::new();
         for tick in 1..=100 {
             world.turn(2, Input::Tick);
-            if !asks(&world).is_empty() {
-                assert_eq!(asks(&world), first, "{kind:?}: the same request should be resent");
+            if !requests(&world).is_empty() {
+                assert_eq!(requests(&world), first, "{kind:?}: the same request should be resent");
                 again.push(tick);
             }
             world.net.clear();
@@ -164,10 +164,10 @@ fn unanswered_read_index_request_is_resent_with_backoff() {
         assert_eq!(again, [16, 32, 64], "{kind:?}");
         world.deliver(question);
         world.settle();
-        let answers = &world.node(2).responses;
+        let responses = &world.node(2).responses;
         assert!(
-            matches!(answers[..], [InputResponse::ReadAt { id, .. }] if id == ask),
-            "{kind:?}: the response to the original request should count: {answers:?}"
+            matches!(responses[..], [InputResponse::ReadAt { id, .. }] if id == request),
+            "{kind:?}: the response to the original request should count: {responses:?}"
         );
     }
 }
@@ -190,29 +190,29 @@ fn reads_at_a_new_leader_complete_when_its_first_entry_commits() {
             }
         }
         assert!(!world.replica(1).status().serves, "{kind:?}");
-        let ask = read(&mut world, 1);
+        let request = read(&mut world, 1);
         while !world.replica(1).status().serves {
             let flight = world.net.remove(0);
             world.deliver(flight);
         }
         let index = world.replica(1).status().commit;
-        let answers = &world.node(1).responses;
-        assert_eq!(answers[..], [InputResponse::ReadAt { id: ask, index }], "{kind:?}");
+        let responses = &world.node(1).responses;
+        assert_eq!(responses[..], [InputResponse::ReadAt { id: request, index }], "{kind:?}");
     }
 }
 
 #[test]
 fn follower_fails_pending_reads_when_it_loses_the_leader() {
     let mut world = led(3);
-    let ask = read(&mut world, 2);
+    let request = read(&mut world, 2);
     world.turn(2, Input::Link { peer: NodeId(1), up: false });
-    assert_eq!(world.node(2).responses, [refused(ask, None)]);
-    let ask = read(&mut world, 3);
+    assert_eq!(world.node(2).responses, [rejected(request, None)]);
+    let request = read(&mut world, 3);
     world.net.clear();
     world.crash(1, 0);
     world.now += Duration::from_secs(1);
     world.elect(2);
-    assert_eq!(world.node(3).responses.first(), Some(&refused(ask, None)));
+    assert_eq!(world.node(3).responses.first(), Some(&rejected(request, None)));
 }
 
 /// A follower restarts with the same term and seed. A response to a request from before the restart
@@ -252,11 +252,11 @@ fn too_many_pending_reads_are_rejected_as_busy() {
         let mut world = led(3);
         let mut seen = Vec::new();
         for _ in 0..=READS_WAITING_MAX {
-            let ask = world.ask();
-            world.step(id, Input::Read { id: ask }, &mut seen);
+            let request = world.submit();
+            world.step(id, Input::Read { id: request }, &mut seen);
         }
-        let ask = RequestId(world.asks);
-        let busy = InputResponse::Error { id: ask, why: Refusal::Busy };
+        let request = RequestId(world.requests);
+        let busy = InputResponse::Error { id: request, why: Rejection::Busy };
         assert_eq!(world.node(id).responses, [busy]);
     }
 }
@@ -289,8 +289,8 @@ fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
         let more = net.next(next);
         let now = net.world.now;
         let mut free = 0;
-        for answer in std::mem::take(&mut net.world.node(node).responses) {
-            let InputResponse::ReadAt { id, .. } = answer else { panic!("{answer:?}") };
+        for response in std::mem::take(&mut net.world.node(node).responses) {
+            let InputResponse::ReadAt { id, .. } = response else { panic!("{response:?}") };
             let start: Time = began.remove(&id).expect("the read should be pending");
             seen.took.push(now.since(start));
             free += 1;
@@ -347,13 +347,16 @@ fn read_at_a_non_voting_follower_needs_confirmation_by_another_voter() {
         world.restart(2);
         world.turn(1, Input::Tick);
         world.settle();
-        let ask = read(&mut world, 2);
+        let request = read(&mut world, 2);
         world.settle_without(&[3]);
         assert!(world.node(2).responses.is_empty(), "{kind:?}: {:?}", world.node(2).responses);
         world.turn(1, Input::Tick);
         world.settle();
-        let answers = &world.node(2).responses;
-        assert!(matches!(answers[..], [InputResponse::ReadAt { id, .. }] if id == ask), "{kind:?}");
+        let responses = &world.node(2).responses;
+        assert!(
+            matches!(responses[..], [InputResponse::ReadAt { id, .. }] if id == request),
+            "{kind:?}"
+        );
     }
 }
 

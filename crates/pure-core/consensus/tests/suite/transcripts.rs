@@ -124,8 +124,8 @@ fn command(world: &mut Option<World>, kind: ProtocolKind, line: &str) -> Vec<Str
             turn(world, id, Input::Link { peer, up: up == "up" })
         }
         ["read", id] => {
-            let ask = world.ask();
-            turn(world, id, Input::Read { id: ask })
+            let request = world.submit();
+            turn(world, id, Input::Read { id: request })
         }
         ["checkpoint", id] => {
             let seen = world.checkpoint(node(id));
@@ -205,10 +205,10 @@ fn turn(world: &mut World, id: &str, input: Input) -> Vec<String> {
 fn propose(world: &mut World, id: u64, bodies: &[&str]) -> Vec<String> {
     let mut seen = Vec::new();
     for body in bodies {
-        let ask = world.ask();
+        let request = world.submit();
         let kind = consensus::entry::EntryKind::Command;
         let body = body.as_bytes().to_vec().into();
-        world.step(id, Input::Propose { id: ask, kind, body }, &mut seen);
+        world.step(id, Input::Propose { id: request, kind, body }, &mut seen);
     }
     world.end_turn(id, &mut seen);
     describe(world, id, &seen)

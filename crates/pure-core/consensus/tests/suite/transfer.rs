@@ -2,7 +2,7 @@
 
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
-use consensus::contract::{Input, InputResponse, Refusal};
+use consensus::contract::{Input, InputResponse, Rejection};
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::{Content, Message};
@@ -130,7 +130,7 @@ fn proposals_are_rejected_during_a_transfer() {
     transfer(&mut world, 1, Some(3));
     let last = world.replica(1).status().last;
     world.propose(1, "x");
-    let why = Refusal::NotLeader(None);
+    let why = Rejection::NotLeader(None);
     assert!(
         matches!(world.node(1).responses[..], [InputResponse::Error { why: it, .. }] if it == why)
     );
@@ -245,10 +245,10 @@ fn old_leader_rejects_reads_once_the_new_leader_has_committed() {
         world.net.retain(|it| it.to != NodeId(1));
     }
     assert_eq!(world.node(3).commit, Index(3));
-    let id = world.ask();
+    let id = world.submit();
     world.turn(1, Input::Read { id });
     world.settle();
-    let why = Refusal::NotLeader(None);
+    let why = Rejection::NotLeader(None);
     assert!(
         matches!(world.node(1).responses[..], [InputResponse::Error { why: it, .. }] if it == why)
     );
@@ -260,7 +260,7 @@ fn leader_serves_reads_during_a_transfer() {
     let mut world = led(3);
     world.crash(3, 0);
     transfer(&mut world, 1, Some(3));
-    let id = world.ask();
+    let id = world.submit();
     world.turn(1, Input::Read { id });
     world.settle();
     assert_eq!(world.node(1).responses, [InputResponse::ReadAt { id, index: Index(1) }]);

@@ -4,7 +4,7 @@
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use base::{Ballot, Index, Lsn, NodeId};
-use consensus::contract::{Input, InputResponse, Refusal, Write};
+use consensus::contract::{Input, InputResponse, Rejection, Write};
 use consensus::entry::Entry;
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
@@ -53,7 +53,7 @@ fn inject(world: &mut World, from: u64, to: u64, ballot: Ballot, content: Conten
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
 
-fn answered(seen: &[Output]) -> Vec<&Content> {
+fn responded(seen: &[Output]) -> Vec<&Content> {
     let mut sent = Vec::new();
     for output in seen {
         if let Output::ProtocolMessage { message: ProtocolMessage::Zab(message), .. } = output {
@@ -162,12 +162,12 @@ fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
     assert_eq!(commands(&mut world, 4), ["a", "b", "c"]);
     assert_eq!((held.len(), world.node(2).commit), (2, Index(0)));
     assert!(!world.replica(2).status().leads, "the leader should not be established yet");
-    let ask = world.ask();
+    let request = world.submit();
     let body = bytes::Bytes::from_static(b"early");
     let kind = consensus::entry::EntryKind::Command;
-    world.turn(2, Input::Propose { id: ask, kind, body });
-    let refused = InputResponse::Error { id: ask, why: Refusal::NotLeader(None) };
-    assert_eq!(world.node(2).responses.last(), Some(&refused));
+    world.turn(2, Input::Propose { id: request, kind, body });
+    let rejected = InputResponse::Error { id: request, why: Rejection::NotLeader(None) };
+    assert_eq!(world.node(2).responses.last(), Some(&rejected));
     world.deliver(held.remove(0));
     assert_eq!(world.node(2).commit, Index(0), "two of five replicas should not commit");
     let seen = world.deliver(held.remove(0));
@@ -270,21 +270,21 @@ fn lower_epoch_or_equal_epoch_of_another_leader_is_rejected() {
     let mut world = cluster(3);
     let claimed = Ballot::new(5, NodeId(2));
     let seen = inject(&mut world, 2, 1, claimed, Content::NewEpoch { forced: false });
-    assert!(matches!(answered(&seen)[..], [Content::AckEpoch { .. }]), "{seen:?}");
+    assert!(matches!(responded(&seen)[..], [Content::AckEpoch { .. }]), "{seen:?}");
     for (ballot, from) in [(Ballot::new(4, NodeId(3)), 3), (Ballot::new(5, NodeId(3)), 3)] {
         let seen = inject(&mut world, from, 1, ballot, Content::NewEpoch { forced: false });
-        assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "{seen:?}");
+        assert!(matches!(responded(&seen)[..], [Content::EpochOver]), "{seen:?}");
         assert!(writes(&seen).is_empty(), "the promise should not change");
     }
     let history = consensus::entry::Place::default();
     let seen = inject(&mut world, 3, 1, Ballot::new(4, NodeId(3)), Content::NewLeader { history });
-    assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "{seen:?}");
+    assert!(matches!(responded(&seen)[..], [Content::EpochOver]), "{seen:?}");
     world.crash(1, 0);
     world.restart(1);
     let seen =
         inject(&mut world, 3, 1, Ballot::new(5, NodeId(3)), Content::NewEpoch { forced: false });
     assert!(
-        matches!(answered(&seen)[..], [Content::EpochOver]),
+        matches!(responded(&seen)[..], [Content::EpochOver]),
         "the promise should survive a crash: {seen:?}"
     );
 }
@@ -296,10 +296,10 @@ fn losing_candidate_follows_the_winner_of_the_same_epoch() {
     let mut world = cluster(3);
     world.turn(1, Input::Campaign);
     world.turn(2, Input::Campaign);
-    let answers = |flight: &Flight| flight.to == NodeId(3) || flight.from == NodeId(3);
+    let responses = |flight: &Flight| flight.to == NodeId(3) || flight.from == NodeId(3);
     for _ in 0..4 {
         let (now, later): (Vec<Flight>, Vec<Flight>) =
-            std::mem::take(&mut world.net).into_iter().partition(answers);
+            std::mem::take(&mut world.net).into_iter().partition(responses);
         world.net = later;
         for flight in now {
             world.deliver(flight);
@@ -376,7 +376,7 @@ fn follower_accepts_proposals_only_in_the_leaders_order() {
     let mut later: Vec<Flight> = world.net.drain(..).filter(|it| it.to == NodeId(2)).collect();
     assert_eq!(later.len(), 2);
     let seen = world.deliver(later.remove(1));
-    assert!(matches!(answered(&seen)[..], [Content::Reject { .. }]), "{seen:?}");
+    assert!(matches!(responded(&seen)[..], [Content::Reject { .. }]), "{seen:?}");
     assert_eq!(commands(&mut world, 2), [""; 0]);
     world.deliver(later.remove(0));
     world.settle();

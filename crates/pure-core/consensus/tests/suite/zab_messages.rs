@@ -54,7 +54,7 @@ fn samples() -> Vec<(Content, &'static [u8])> {
         (Content::Pong { held, matched: Index(8), round }, &[3, 1, 17, 7, 1, 9, 8, 4]),
         (Content::ReadRequest { ctx: 1 }, &[3, 1, 18, 7, 1, 1]),
         (Content::ReadResponse { ctx: 1, index }, &[3, 1, 19, 7, 1, 1, 9]),
-        (Content::HandOver, &[3, 1, 20, 7, 1]),
+        (Content::TransferLeadership, &[3, 1, 20, 7, 1]),
         (Content::EpochOver, &[3, 1, 21, 7, 1]),
     ]
 }

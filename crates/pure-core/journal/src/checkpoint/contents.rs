@@ -82,7 +82,7 @@ impl Contents {
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u16()?;
-        refuse("format of contents", u64::from(format), format != FORMAT)?;
+        reject("format of contents", u64::from(format), format != FORMAT)?;
         let group = GroupId(reader.u64()?);
         let index = Index(reader.u64()?);
         let ballot = Fixed::take(&mut reader)?;
@@ -97,7 +97,7 @@ impl Contents {
         } else {
             Vec::new()
         };
-        refuse("count of chunks of values", 0, has_values && values.is_empty())?;
+        reject("count of chunks of values", 0, has_values && values.is_empty())?;
         reader.finish()?;
         Ok(Self { group, index, ballot, log_time, chunks, values, service, protocol, members })
     }
@@ -130,7 +130,7 @@ base::record!(Chunk { id, bytes });
 
 fn take_list(reader: &mut Reader, count_max: usize) -> Result<Vec<Chunk>, CodecError> {
     let count = reader.varint()?;
-    refuse("count of chunks", count, count > count_max as u64)?;
+    reject("count of chunks", count, count > count_max as u64)?;
     let wanted = count as usize * LISTED_BYTES;
     if wanted > reader.left() {
         return Err(CodecError::Short { wanted, left: reader.left() });
@@ -140,11 +140,11 @@ fn take_list(reader: &mut Reader, count_max: usize) -> Result<Vec<Chunk>, CodecE
 
 fn listed(reader: &mut Reader) -> Result<Chunk, CodecError> {
     let chunk = Chunk::take(reader)?;
-    refuse("chunk length", chunk.bytes.into(), chunk.bytes as usize > CHUNK_BYTES_MAX)?;
+    reject("chunk length", chunk.bytes.into(), chunk.bytes as usize > CHUNK_BYTES_MAX)?;
     Ok(chunk)
 }
 
-fn refuse(what: &'static str, got: u64, bad: bool) -> Result<(), CodecError> {
+fn reject(what: &'static str, got: u64, bad: bool) -> Result<(), CodecError> {
     if bad { Err(CodecError::Invalid { what, got }) } else { Ok(()) }
 }
 

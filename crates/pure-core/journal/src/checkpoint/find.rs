@@ -225,15 +225,18 @@ pub fn find(
     for (group, all) in &mut found {
         // A node can start with large values missing and fetch them from its peers. It only does so
         // if no complete checkpoint is available.
-        let lacks = |one: &FoundCheckpoint| match one {
+        let is_missing = |one: &FoundCheckpoint| match one {
             FoundCheckpoint::Good { slot, contents, .. } => {
                 contents.values.iter().any(|it| !values.has(&files, *group, *it)).then_some(*slot)
             }
             FoundCheckpoint::Damaged { .. } => None,
         };
-        if all.iter().any(|it| matches!(it, FoundCheckpoint::Good { .. }) && lacks(it).is_none()) {
+        if all
+            .iter()
+            .any(|it| matches!(it, FoundCheckpoint::Good { .. }) && is_missing(it).is_none())
+        {
             for one in all.iter_mut() {
-                if let Some(slot) = lacks(one) {
+                if let Some(slot) = is_missing(one) {
                     *one = FoundCheckpoint::Damaged {
                         slot,
                         file: manifest_name(*group, slot),

@@ -6,7 +6,7 @@
 //! master key is missing or wrong, or the key file is missing or unusable, loading fails and the
 //! directory is left unchanged.
 
-use crate::directory::{lost, names};
+use crate::directory::{names, quarantine};
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::REJOIN;
 use crate::format::keyring::{Decoded, FILE, FILE_BYTES, Keyring};
@@ -85,7 +85,7 @@ fn find(disk: &mut dyn Disk, master: Option<&MasterKeys>) -> Result<Option<Decod
     if files.iter().any(|(name, _)| name == FILE) {
         return decode(&disk.read(FILE, FILE_BYTES as u64)?, master).map(Some);
     }
-    for (name, _) in files.into_iter().filter(|(name, _)| lost::is_log(name)) {
+    for (name, _) in files.into_iter().filter(|(name, _)| quarantine::is_log(name)) {
         if segment::decode(&disk.read(&name, HEAD_BYTES as u64)?)
             .is_ok_and(|it| it.key != KeyId::PLAIN)
         {

@@ -5,6 +5,6 @@
 
 pub mod identity;
 pub mod keys;
-pub mod lost;
 pub mod names;
+pub mod quarantine;
 pub mod survey;

@@ -2,7 +2,7 @@
 //! other file.
 
 use crate::checkpoint;
-use crate::directory::{identity, lost};
+use crate::directory::{identity, quarantine};
 use crate::disk::{Disk, DiskError, DiskOp, RESERVE_FILE};
 use crate::format::keyring;
 
@@ -22,14 +22,17 @@ pub const IMPORTED_FILE: &str = "node.imported";
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
-        || [lost::MARK_FILE, lost::DIVERGED_FILE, BOOTSTRAPPED_FILE, IMPORTED_FILE].contains(&name)
+        || [quarantine::MARK_FILE, quarantine::DIVERGED_FILE, BOOTSTRAPPED_FILE, IMPORTED_FILE]
+            .contains(&name)
         || name == RESERVE_FILE
         || has_data(name)
 }
 
 /// Returns true if `name` is a log file or a checkpoint file.
 pub(crate) fn has_data(name: &str) -> bool {
-    lost::is_log(name) || lost::is_quarantined(name) || checkpoint::group_of(name).is_some()
+    quarantine::is_log(name)
+        || quarantine::is_quarantined(name)
+        || checkpoint::group_of(name).is_some()
 }
 
 /// Removes all of the node's files, except for the identity files, the key file and the non-voting

@@ -6,7 +6,7 @@
 //! own files.
 
 use crate::checkpoint::{Slot, chunk_of, group_of_values, key_of_chunk, manifest_of};
-use crate::directory::{lost, names};
+use crate::directory::{names, quarantine};
 use crate::disk::DiskOp;
 use crate::format::reserved::{OWNER_HEADER_BYTES, key_in};
 use alloc::collections::BTreeSet;
@@ -58,7 +58,7 @@ impl Survey {
     pub fn on_listed(&mut self, mut files: Vec<(String, u64)>) {
         for (name, bytes) in files.iter().filter(|(name, _)| names::has_data(name)) {
             self.findings.total_bytes += bytes;
-            if lost::is_quarantined(name) {
+            if quarantine::is_quarantined(name) {
                 self.findings.quarantined_bytes += bytes.max(&1);
             } else if key_of_chunk(name) != Some(self.current) {
                 self.add(chunk_of(name), *bytes);

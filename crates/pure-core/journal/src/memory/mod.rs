@@ -55,7 +55,7 @@ pub struct MemoryDisk {
     /// Unsynced operations, oldest first.
     unsynced: Vec<(OpId, DiskOp)>,
     /// Operations that did not fit on the disk when they were started.
-    refused: Vec<(OpId, DiskOp)>,
+    rejected: Vec<(OpId, DiskOp)>,
     /// The limit on the total size of all files.
     capacity: Option<u64>,
     last_op_id: u64,
@@ -76,7 +76,7 @@ impl MemoryDisk {
             keep(&mut self.seen, &op);
             self.unsynced.push((op_id, op));
         } else {
-            self.refused.push((op_id, op));
+            self.rejected.push((op_id, op));
         }
         op_id
     }
@@ -126,7 +126,7 @@ impl MemoryDisk {
     /// Completes an operation and syncs its file, which also makes earlier operations on that file
     /// durable. Fails if the operation was started before a crash.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
-        if let Some((_, op)) = self.refused.extract_if(.., |(it, _)| *it == op_id).next() {
+        if let Some((_, op)) = self.rejected.extract_if(.., |(it, _)| *it == op_id).next() {
             let what = describe(&op);
             let why = "the disk is full".into();
             return DiskDone::Failed(DiskError { what, why, full: true });
@@ -172,12 +172,12 @@ impl MemoryDisk {
         }
         // Share the buffers, because the new process is about to read its log.
         self.seen.values_mut().for_each(FileContent::share);
-        self.refused.clear();
+        self.rejected.clear();
     }
 
     /// Fails an operation. Its data stays unsynced, so a crash may keep or lose it.
     pub fn fail(&mut self, op_id: OpId, why: &str) -> DiskDone {
-        let begun = self.unsynced.iter().chain(&self.refused);
+        let begun = self.unsynced.iter().chain(&self.rejected);
         let what = match begun.rev().find(|(other, _)| *other == op_id) {
             Some((_, op)) => describe(op),
             None => return lost_op_id(),
@@ -205,15 +205,15 @@ impl MemoryDisk {
             let fate = modes
                 .last()
                 .map_or(SectorFate::Lost, |(_, torn_write)| torn_write.fate(sector, prng));
-            if let Some(Some((has, lacks))) = sectors.get_mut(op) {
-                *if fate == SectorFate::Kept { has } else { lacks } += 1;
+            if let Some(Some((has, is_missing))) = sectors.get_mut(op) {
+                *if fate == SectorFate::Kept { has } else { is_missing } += 1;
             }
             fate
         });
         let writes = sectors.into_iter().flatten();
-        writes.fold(CrashLosses::default(), |losses, (has, lacks)| CrashLosses {
-            lost: losses.lost + u64::from(has == 0 && lacks > 0),
-            torn: losses.torn + u64::from(has > 0 && lacks > 0),
+        writes.fold(CrashLosses::default(), |losses, (has, is_missing)| CrashLosses {
+            lost: losses.lost + u64::from(has == 0 && is_missing > 0),
+            torn: losses.torn + u64::from(has > 0 && is_missing > 0),
         })
     }
 
@@ -229,7 +229,7 @@ impl MemoryDisk {
             apply(&mut self.stable, op, &mut |sector| fate(place, sector));
         }
         unsynced.iter().for_each(|(_, op)| align(&mut self.seen, &mut self.stable, op));
-        self.refused.clear();
+        self.rejected.clear();
     }
 
     /// Simulates a misdirected write by durably overwriting `to` with the contents of `from`.

@@ -11,7 +11,7 @@
 //! later one that follows a record that really was written, and erases the rest again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::record::{ALIGN, HEADER_BYTES, Seal, is_zero, looks_begun};
+use crate::format::record::{ALIGN, HEADER_BYTES, Seal, is_zero, starts_like_header};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -46,7 +46,8 @@ pub(crate) fn cut(
 /// header is incomplete.
 fn end_of_torn(rest: &[u8], seal: &Seal) -> usize {
     let places = (0..rest.len().min(DISK_OP_BYTES_MAX)).step_by(ALIGN).rev();
-    let mut begun = places.filter(|at| rest.get(*at..).is_some_and(|it| looks_begun(it, seal)));
+    let mut begun =
+        places.filter(|at| rest.get(*at..).is_some_and(|it| starts_like_header(it, seal)));
     begun.next().map_or(0, |at| rest.len().min(at + HEADER_BYTES))
 }
 

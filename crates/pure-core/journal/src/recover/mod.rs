@@ -43,7 +43,7 @@
 //! Suppose instead that record 4 is invalid. Records 6 and 7 prove that everything up to LSN 5 was
 //! durable. [`recover()`] leaves the files unchanged and returns [`RecoverError::Damage`] for
 //! records 4 to 5. The node then quarantines the log and is repaired from its peers, as described
-//! in [`crate::lost`].
+//! in [`crate::quarantine`].
 //!
 //! # Limits
 //!

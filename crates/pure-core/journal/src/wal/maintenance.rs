@@ -128,8 +128,8 @@ impl Maintenance {
             self.next = None;
             self.stale.extend(self.spare.take());
         }
-        let lacks = self.next.is_none_or(|size| size < needed);
-        if lacks && !self.disk_full {
+        let is_missing = self.next.is_none_or(|size| size < needed);
+        if is_missing && !self.disk_full {
             return Some(vec![self.prepare(options, number, needed)]);
         }
         if self.disk_full && !self.stale.is_empty() {
@@ -148,7 +148,7 @@ impl Maintenance {
             self.task = Some(MaintenanceTask::Position);
             return Some(vec![self.position.write(options)]);
         }
-        lacks.then(|| vec![self.prepare(options, number, needed)])
+        is_missing.then(|| vec![self.prepare(options, number, needed)])
     }
 
     /// Removes all obsolete files with a single sync, to minimize the delay before the next segment

@@ -339,8 +339,8 @@ impl Wal {
     /// [`RecordKind::Restore`](crate::format::record::RecordKind::Restore) record for that
     /// checkpoint determines whether the remaining entries are valid, so the entry at `index` is
     /// kept until the record is durable.
-    pub fn release_behind(&mut self, group: GroupId, index: Index) {
-        self.segment_index.release_behind(group, index, self.last);
+    pub fn release_when_durable(&mut self, group: GroupId, index: Index) {
+        self.segment_index.release_when_durable(group, index, self.last);
     }
 
     /// Returns true if unreleased entries of `group` prevent a full segment from being retired.

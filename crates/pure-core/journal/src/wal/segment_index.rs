@@ -152,7 +152,7 @@ impl SegmentIndex {
     }
 
     /// Like [`Self::release`], but takes effect once the log is durable up to `last`.
-    pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
+    pub(crate) fn release_when_durable(&mut self, group: GroupId, index: Index, last: Lsn) {
         self.releasing.entry(group).or_default().push(PendingRelease { last, index });
     }
 
@@ -224,7 +224,7 @@ impl SegmentIndex {
                     self.release(group, index);
                     self.settled = false;
                 } else {
-                    self.release_behind(group, index, last);
+                    self.release_when_durable(group, index, last);
                 }
             }
         }

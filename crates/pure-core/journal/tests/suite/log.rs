@@ -419,14 +419,14 @@ fn log_waits_on_a_full_disk_and_resumes_when_space_is_free() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     disk.limit(Some(disk.used()));
-    let refused = |wal: &mut journal::wal::Wal, disk: &mut MemoryDisk| {
+    let rejected = |wal: &mut journal::wal::Wal, disk: &mut MemoryDisk| {
         let ops = wal.next_maintenance().unwrap();
         let DiskDone::Failed(error) = disk.perform(ops[0].clone()) else { panic!("{ops:?}") };
         assert!(error.full, "{error}");
         wal.on_maintenance(Err(error));
         ops
     };
-    let first = refused(&mut wal, &mut disk);
+    let first = rejected(&mut wal, &mut disk);
     assert_eq!((wal.failed(), wal.free_bytes()), (None, 12 << 10));
     wal.append(entry(1, 1, false, &[1; 9000]));
     let op = wal.next_op(Time(1)).unwrap();
@@ -439,7 +439,7 @@ fn log_waits_on_a_full_disk_and_resumes_when_space_is_free() {
         1,
         "updating the durable position needs no free space"
     );
-    assert_eq!(refused(&mut wal, &mut disk), first);
+    assert_eq!(rejected(&mut wal, &mut disk), first);
     assert_eq!(
         start(&mut disk.clone()).groups[&GroupId(1)].entries.len(),
         1,
@@ -458,14 +458,14 @@ fn segment_creation_that_fails_on_a_full_disk_is_retried() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(maintenance(&mut wal, &mut disk).len(), 1);
-    let room = wal.free_bytes();
+    let capacity = wal.free_bytes();
     wal.append(entry(1, 1, false, &[7; 40_000]));
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment()), (None, true));
     disk.limit(Some(disk.used() + 100));
     let ops = wal.next_maintenance().unwrap();
     let DiskDone::Failed(error) = disk.perform(ops[0].clone()) else { panic!("{ops:?}") };
     wal.on_maintenance(Err(error));
-    assert_eq!((wal.free_bytes(), room), (0, (12 << 10) + (12 << 10)));
+    assert_eq!((wal.free_bytes(), capacity), (0, (12 << 10) + (12 << 10)));
     assert_eq!(wal.next_maintenance(), Some(ops), "the same operations should be retried");
 }
 

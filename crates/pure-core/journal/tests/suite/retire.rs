@@ -78,7 +78,7 @@ fn log_start_advances_only_after_the_restore_record_is_durable() {
     let mut wal = begin(&mut disk);
     write(&mut wal, &mut disk, 1, 11);
     wal.append(restore(1, 9, false));
-    wal.release_behind(ONE, Index(9));
+    wal.release_when_durable(ONE, Index(9));
     maintenance(&mut wal, &mut disk);
     assert_eq!(disk.content(FLOOR), None, "the restore record is not durable yet");
     drain(&mut wal, &mut disk, Time(1));
@@ -93,7 +93,7 @@ fn no_release_discards_the_entry_at_an_installed_checkpoint_before_the_restore_r
         let mut wal = begin(&mut disk);
         write(&mut wal, &mut disk, 1, 11);
         wal.append(restore(1, index, false));
-        wal.release_behind(ONE, Index(index));
+        wal.release_when_durable(ONE, Index(index));
         wal.release(ONE, Index(index));
         maintenance(&mut wal, &mut disk);
         assert!(start(&mut disk).groups[&ONE].entries.contains_key(&Index(index)), "{index}");
@@ -108,10 +108,10 @@ fn a_second_install_keeps_the_entry_at_the_first_until_its_restore_record_is_dur
         let mut wal = begin(&mut disk);
         write(&mut wal, &mut disk, 1, 11);
         wal.append(restore(1, index, false));
-        wal.release_behind(ONE, Index(index));
+        wal.release_when_durable(ONE, Index(index));
         wal.release(ONE, Index(index));
         wal.append(restore(1, 20, false));
-        wal.release_behind(ONE, Index(20));
+        wal.release_when_durable(ONE, Index(20));
         maintenance(&mut wal, &mut disk);
         assert!(
             start(&mut disk.clone()).groups[&ONE].entries.contains_key(&Index(index)),

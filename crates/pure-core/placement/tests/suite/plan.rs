@@ -23,7 +23,7 @@ fn new(shards: usize) -> Vec<Placed> {
 
 /// Returns the maximum number of replicas or leaders that `node` may hold, out of `all`, at an
 /// excess of `per_mille`.
-fn room(nodes: &[Node], node: &Node, all: usize, shards: usize, per_mille: u32) -> usize {
+fn capacity(nodes: &[Node], node: &Node, all: usize, shards: usize, per_mille: u32) -> usize {
     let stays = nodes.iter().filter(|node| node.stays);
     let whole: u64 = stays.map(|node| u64::from(node.weight)).sum();
     let share = u64::from(per_mille) * all as u64 * u64::from(node.weight);
@@ -65,10 +65,10 @@ fn check(nodes: &[Node], before: &[Placed], replicas: usize, plan: &Plan) {
             [(&held, shards * replicas, plan.replicas), (&led, shards, plan.leaders)]
         {
             let has = has.get(&node.id).copied();
-            let room = room(nodes, node, all, shards, excess.0);
+            let capacity = capacity(nodes, node, all, shards, excess.0);
             assert!(
-                has.unwrap_or(0) <= room,
-                "{node:?} has {has:?}, but its limit is {room} at excess {excess}"
+                has.unwrap_or(0) <= capacity,
+                "{node:?} has {has:?}, but its limit is {capacity} at excess {excess}"
             );
         }
     }
@@ -90,8 +90,8 @@ fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) ->
     let owned: Vec<Node> = nodes.iter().map(|node| **node).collect();
     let all = before.len() * replicas;
     let most = together(&owned, replicas);
-    let rooms: Vec<usize> =
-        nodes.iter().map(|it| room(&owned, it, all, before.len(), per_mille)).collect();
+    let capacities: Vec<usize> =
+        nodes.iter().map(|it| capacity(&owned, it, all, before.len(), per_mille)).collect();
     let sets: Vec<u32> = (0_u32..1 << nodes.len())
         .filter(|set| set.count_ones() as usize == replicas)
         .filter(|set| {
@@ -112,7 +112,7 @@ fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) ->
             for set in &sets {
                 let full: Vec<usize> =
                     (0..).zip(full).map(|(at, full)| full + (set >> at & 1) as usize).collect();
-                if full.iter().zip(&rooms).any(|(full, room)| full > room) {
+                if full.iter().zip(&capacities).any(|(full, capacity)| full > capacity) {
                     continue;
                 }
                 let cost = cost + (set & !has).count_ones() as usize;
@@ -122,15 +122,15 @@ fn fewest(nodes: &[Node], before: &[Placed], replicas: usize, per_mille: u32) ->
         }
         states = next;
     }
-    let lacks = |(full, cost): (Vec<usize>, usize)| (lacking(&nodes, &full, all), cost);
+    let is_missing = |(full, cost): (Vec<usize>, usize)| (missing(&nodes, &full, all), cost);
     states
         .into_iter()
-        .map(lacks)
+        .map(is_missing)
         .min()
         .expect("a placement should exist, since the planner found one")
 }
 
-fn lacking(nodes: &[&Node], full: &[usize], all: usize) -> usize {
+fn missing(nodes: &[&Node], full: &[usize], all: usize) -> usize {
     let whole: u64 = nodes.iter().map(|node| u64::from(node.weight)).sum();
     let few = nodes.iter().map(|it| 950 * all as u64 * u64::from(it.weight) / (1_000 * whole));
     few.zip(full).map(|(few, full)| (few as usize).saturating_sub(*full)).sum()
@@ -163,8 +163,8 @@ fn a_plan_copies_as_few_replicas_as_an_exhaustive_search() {
                 two.shards.iter().filter(|shard| shard.replicas.contains(&node.id)).count()
             };
             let full: Vec<usize> = stay.iter().map(held).collect();
-            let lacks = lacking(&stay, &full, shards * 3);
-            assert_eq!((lacks, two.copies.len()), fewest, "{nodes:?}");
+            let is_missing = missing(&stay, &full, shards * 3);
+            assert_eq!((is_missing, two.copies.len()), fewest, "{nodes:?}");
         }
     }
 }

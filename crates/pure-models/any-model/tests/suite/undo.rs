@@ -7,7 +7,7 @@ use base::limits::TXN_READ_BYTES;
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
 use bytes::Bytes;
-use consul::{Health, Refusal, Target, Verb};
+use consul::{Health, Rejection, Target, Verb};
 use model::Meter;
 use model::contract::{DataModel, Response};
 use model::machine::Machine;
@@ -105,14 +105,14 @@ fn transactions(prng: &mut Prng, count: u64) {
         undone.extend(response.failures.into_iter().filter(|it| it.op > 0).map(|it| it.why));
     }
     for why in [
-        Refusal::Exists,
-        Refusal::Locked,
-        Refusal::LockDelay,
-        Refusal::Missing,
-        Refusal::NotHolder,
-        Refusal::Stale,
-        Refusal::TooCostly,
-        Refusal::UnknownSession,
+        Rejection::Exists,
+        Rejection::Locked,
+        Rejection::LockDelay,
+        Rejection::Missing,
+        Rejection::NotHolder,
+        Rejection::Stale,
+        Rejection::TooCostly,
+        Rejection::UnknownSession,
     ] {
         assert!(undone.contains(&why), "{why:?}");
     }

@@ -126,7 +126,7 @@ pub(super) fn register(request: &Request) -> Checked<Call> {
     request.require_datacenter(&fields.text("Datacenter")?)?;
     let node = definition::node(&fields, "NodeMeta")?;
     let known = "ID Node Address Datacenter TaggedAddresses NodeMeta Service Check Checks SkipNodeUpdate Token WriteRequest";
-    fields.refuse_unknown(&Vec::from_iter(known.split(' ')), "the registration")?;
+    fields.reject_unknown(&Vec::from_iter(known.split(' ')), "the registration")?;
     let keeps_node = fields.flag("SkipNodeUpdate")?;
     if node.address.is_empty() && !keeps_node {
         return Err(bad("Must provide address if SkipNodeUpdate is not set"));

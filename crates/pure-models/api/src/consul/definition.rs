@@ -1,7 +1,7 @@
 //! Parses node, service and check definitions.
 
 use super::input::{Fields, checked_meta, checked_name, required};
-use super::reply::{Checked, bad, left_out};
+use super::reply::{Checked, bad, not_supported};
 use alloc::format;
 use alloc::string::{String, ToString};
 use consul::{Check, Endpoint, Health, Monitor, Node, Service, Uuid};
@@ -38,12 +38,12 @@ pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
 /// Parses a service. `is_whole` is true if it will be stored, and false if it only identifies an
 /// existing service.
 pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Service> {
-    fields.refuse(&["Kind", "Proxy", "Connect"], "the service mesh")?;
+    fields.reject(&["Kind", "Proxy", "Connect"], "the service mesh")?;
     if !fields.object("Connect")?.get("SidecarService").is_null() {
-        return Err(left_out("the service mesh (SidecarService)"));
+        return Err(not_supported("the service mesh (SidecarService)"));
     }
-    fields.refuse(&["SocketPath", "Ports"], "this service field")?;
-    fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
+    fields.reject(&["SocketPath", "Ports"], "this service field")?;
+    fields.reject(&["Namespace", "Partition"], "namespaces and partitions")?;
     let name = fields.name(&["Name", "Service"])?;
     let weights = fields.object("Weights")?;
     let weights = if weights.is_empty() {
@@ -103,7 +103,7 @@ pub(super) fn status(text: &str) -> Checked<Health> {
 
 /// Rejects reserved maintenance check IDs. Write access to one service must not allow ending or
 /// hiding the maintenance mode of another service or of the node.
-pub(super) fn refuse_reserved(id: &str, service_id: &str) -> Checked<()> {
+pub(super) fn reject_reserved(id: &str, service_id: &str) -> Checked<()> {
     let is_reserved = id == NODE_MAINTENANCE
         || id.strip_prefix(SERVICE_MAINTENANCE).is_some_and(|of| of != service_id);
     if is_reserved && !service_id.is_empty() {
@@ -115,7 +115,7 @@ pub(super) fn refuse_reserved(id: &str, service_id: &str) -> Checked<()> {
 /// Parses the fields common to all checks. The initial status defaults to critical.
 pub(super) fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
     let service_id = fields.name(&["ServiceID"])?;
-    refuse_reserved(&id, &service_id)?;
+    reject_reserved(&id, &service_id)?;
     Ok(Check {
         node,
         id,

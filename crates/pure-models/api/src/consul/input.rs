@@ -2,7 +2,7 @@
 //! field names are matched as leniently as in Consul.
 
 use super::call::{Blocking, Call, Context};
-use super::reply::{Checked, Reply, bad, left_out};
+use super::reply::{Checked, Reply, bad, not_supported};
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -147,16 +147,16 @@ impl Request<'_> {
 
     /// Rejects a `filter` parameter that the endpoint does not support, so that clients do not
     /// mistake an unfiltered result for a filtered one.
-    pub(super) fn refuse_unused_filter(&self) -> Checked<()> {
+    pub(super) fn reject_unused_filter(&self) -> Checked<()> {
         let is_unused = !self.takes_filter.get() && self.filters().next().is_some();
-        if is_unused { Err(left_out("filter expressions on this endpoint")) } else { Ok(()) }
+        if is_unused { Err(not_supported("filter expressions on this endpoint")) } else { Ok(()) }
     }
 
     /// Rejects parameters for unsupported features.
-    pub(super) fn refuse_unsupported(&self) -> Checked<()> {
+    pub(super) fn reject_unsupported(&self) -> Checked<()> {
         let is_set = |name| self.params.get(name).is_some_and(|it| it != "default");
         if ["ns", "partition", "peer", "sameness-group"].into_iter().any(is_set) {
-            return Err(left_out("namespaces, partitions and peers"));
+            return Err(not_supported("namespaces, partitions and peers"));
         }
         self.require_datacenter(self.params.get("dc").unwrap_or_default())
     }
@@ -198,7 +198,7 @@ impl Request<'_> {
 
     /// Returns true if the caller may be told that ACLs filtered the result. As in Consul,
     /// anonymous callers are not told.
-    pub(super) fn may_know_of_more(&self) -> bool {
+    pub(super) fn may_see_filter_notice(&self) -> bool {
         !matches!(self.context.secret.as_deref(), Some("" | "anonymous"))
     }
 
@@ -246,14 +246,14 @@ impl Request<'_> {
     ) -> Checked<Call> {
         let known =
             self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
-        let may_know_of_more = self.may_know_of_more();
+        let may_see_filter_notice = self.may_see_filter_notice();
         let render = move |response: &Response| {
-            let mut reply = unless_refused(response, &render);
+            let mut reply = unless_rejected(response, &render);
             if matches!(reply.status, 200 | 404) {
                 let index = reply.tag.unwrap_or(response.index.0);
                 reply = reply.with_header("x-consul-index", index);
             }
-            reply.with_filter_notice(response.is_filtered && may_know_of_more)
+            reply.with_filter_notice(response.is_filtered && may_see_filter_notice)
         };
         Ok(Call::Read {
             query: self.query(read),
@@ -269,7 +269,7 @@ impl Request<'_> {
         action: Action,
         render: impl Fn(&Response) -> Reply + Send + Sync + 'static,
     ) -> Checked<Call> {
-        let render = Box::new(move |response: &Response| unless_refused(response, &render));
+        let render = Box::new(move |response: &Response| unless_rejected(response, &render));
         Ok(Call::Write { command: self.command(action), render })
     }
 
@@ -298,8 +298,8 @@ fn parsed_bytes(json: &[u8]) -> usize {
     bytes
 }
 
-fn unless_refused(response: &Response, render: impl FnOnce(&Response) -> Reply) -> Reply {
-    response.refusal().map_or_else(|| render(response), |why| why.clone().into())
+fn unless_rejected(response: &Response, render: impl FnOnce(&Response) -> Reply) -> Reply {
+    response.rejection().map_or_else(|| render(response), |why| why.clone().into())
 }
 
 pub(super) fn all_or_nothing(ops: impl Into<Vec<Op>>) -> Action {
@@ -370,24 +370,24 @@ impl<'a> Fields<'a> {
     }
 
     /// Rejects the request if any of the given fields is set.
-    pub(super) fn refuse(&self, names: &[&str], what: &str) -> Checked<()> {
+    pub(super) fn reject(&self, names: &[&str], what: &str) -> Checked<()> {
         let found = names.iter().find(|name| self.is_set(name) && self.get(name) != "default");
-        found.map_or(Ok(()), |name| Err(left_out(&format!("{what} ({name})"))))
+        found.map_or(Ok(()), |name| Err(not_supported(&format!("{what} ({name})"))))
     }
 
     /// Rejects the request if this object has a non-null field that is not in `known`. `what`
     /// describes the object in the error message.
     pub(super) fn allow_only(&self, known: &[&str], what: &str) -> Checked<()> {
-        self.refuse_others(known, what, Json::is_null)
+        self.reject_others(known, what, Json::is_null)
     }
 
     /// Like `allow_only`, but accepts unknown fields with zero values, because many client
     /// libraries send every field they know about.
-    pub(super) fn refuse_unknown(&self, known: &[&str], what: &str) -> Checked<()> {
-        self.refuse_others(known, what, is_zero)
+    pub(super) fn reject_unknown(&self, known: &[&str], what: &str) -> Checked<()> {
+        self.reject_others(known, what, is_zero)
     }
 
-    fn refuse_others(
+    fn reject_others(
         &self,
         known: &[&str],
         what: &str,

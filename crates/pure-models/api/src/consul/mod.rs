@@ -43,7 +43,7 @@ use input::{Params, Request};
 use kv::session;
 use proto::access::RouteClass;
 pub use reply::Reply;
-use reply::{Checked, left_out};
+use reply::{Checked, not_supported};
 
 /// The header in which an agent passes its node name when forwarding a request. It does not grant
 /// any permissions.
@@ -142,7 +142,7 @@ const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
 
 /// The path prefixes of unsupported endpoints, each with a description of the feature for the error
 /// message.
-const LEFT_OUT: &[(&[&str], &str)] = &[
+const UNSUPPORTED_PATHS: &[(&[&str], &str)] = &[
     (
         &[
             "connect",
@@ -251,12 +251,15 @@ fn dispatch<T>(
     let Some((_, name, endpoint)) = matching().find(|(wanted, ..)| *wanted == method) else {
         let allowed: Vec<&str> = matching().map(|(method, ..)| method).collect();
         return Err(
-            match LEFT_OUT.iter().find(|(paths, _)| paths.iter().any(|it| path.starts_with(it))) {
+            match UNSUPPORTED_PATHS
+                .iter()
+                .find(|(paths, _)| paths.iter().any(|it| path.starts_with(it)))
+            {
                 _ if !allowed.is_empty() => {
                     Reply::error(405, format!("method {method} not allowed"))
                         .with_header("allow", allowed.join(","))
                 }
-                Some((_, what)) => left_out(what),
+                Some((_, what)) => not_supported(what),
                 None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
             },
         );
@@ -272,9 +275,9 @@ fn dispatch<T>(
         json: OnceCell::new(),
         takes_filter: Cell::new(false),
     };
-    request.refuse_unsupported()?;
+    request.reject_unsupported()?;
     let call = endpoint(&request)?;
-    request.refuse_unused_filter()?;
+    request.reject_unused_filter()?;
     Ok(if request.params.has("pretty") { pretty(call) } else { call })
 }
 
@@ -297,7 +300,7 @@ pub fn secret_in<'a>(query: Option<&str>, header: impl Fn(&str) -> Option<&'a st
 /// a token may be sufficient for this request. This allows rejecting a request without reading its
 /// body or writing to the log.
 #[must_use]
-pub fn refusal_without_write_right(method: &str, path: &str) -> Option<fn() -> Reply> {
+pub fn rejection_without_write_right(method: &str, path: &str) -> Option<fn() -> Reply> {
     match (method, path.strip_prefix(PREFIX)?) {
         // A transaction may be read-only.
         ("PUT", "txn") => None,
@@ -305,7 +308,7 @@ pub fn refusal_without_write_right(method: &str, path: &str) -> Option<fn() -> R
         _ if path == link::PATH => None,
         // A token without write permissions can only exist if ACLs are already bootstrapped.
         ("PUT", "acl/bootstrap") => Some(acl::already_bootstrapped),
-        ("PUT" | "DELETE", _) => Some(|| consul::Refusal::Denied.into()),
+        ("PUT" | "DELETE", _) => Some(|| consul::Rejection::Denied.into()),
         _ => None,
     }
 }

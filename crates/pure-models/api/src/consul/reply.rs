@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use consul::{DefaultPolicy, Refusal};
+use consul::{DefaultPolicy, Rejection};
 use core::fmt::{self, Write};
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use proto::cause::Cause;
@@ -45,7 +45,7 @@ pub(super) fn bad(text: impl Into<String>) -> Reply {
     Reply::error(400, text)
 }
 
-pub(super) fn left_out(what: &str) -> Reply {
+pub(super) fn not_supported(what: &str) -> Reply {
     Reply::error(501, format!("Trimaran does not support {what}"))
 }
 
@@ -119,7 +119,7 @@ impl Reply {
         let mut out = JsonWriter::default();
         write(&mut out);
         if out.is_full {
-            Refusal::TooLarge.into()
+            Rejection::TooLarge.into()
         } else {
             Self { content_type: JSON, ..Self::text(out.bytes) }
         }
@@ -178,8 +178,8 @@ impl JsonWriter {
         self.is_full |= end as u64 > TXN_READ_BYTES;
         if !self.is_full {
             self.bytes.resize(end, 0);
-            let (_, room) = self.bytes.split_at_mut(start);
-            self.is_full = BASE64_STANDARD.encode_slice(bytes, room).is_err();
+            let (_, capacity) = self.bytes.split_at_mut(start);
+            self.is_full = BASE64_STANDARD.encode_slice(bytes, capacity).is_err();
         }
         self.raw("\"");
     }
@@ -231,29 +231,29 @@ impl Write for JsonWriter {
     }
 }
 
-impl From<Refusal> for Reply {
-    fn from(why: Refusal) -> Self {
+impl From<Rejection> for Reply {
+    fn from(why: Rejection) -> Self {
         match why {
-            Refusal::Denied => Self::error(403, "Permission denied"),
-            Refusal::UnknownToken => Self::error(403, "ACL not found"),
-            Refusal::AclDisabled => Self::error(401, "ACL support disabled"),
-            Refusal::NoSpace => Self::error(
+            Rejection::Denied => Self::error(403, "Permission denied"),
+            Rejection::UnknownToken => Self::error(403, "ACL not found"),
+            Rejection::AclDisabled => Self::error(401, "ACL support disabled"),
+            Rejection::NoSpace => Self::error(
                 507,
                 "Out of space: the keyspace has reached its quota or a disk is full",
             ),
-            Refusal::TooLarge => Self::error(
+            Rejection::TooLarge => Self::error(
                 413,
                 format!("The response is too large, max size: {TXN_READ_BYTES} bytes"),
             ),
-            Refusal::TooCostly => Self::error(413, "The request reads or writes too many rows"),
-            Refusal::Missing => Self::error(404, "Not found"),
-            Refusal::UnknownSession => Self::error(500, "invalid session"),
-            Refusal::Conflict(text) => Self::error(500, text),
-            Refusal::Stale => Self::error(409, "index is stale"),
-            Refusal::Exists => Self::error(409, "the entry already exists"),
-            Refusal::Locked => Self::error(409, "lock is already held"),
-            Refusal::LockDelay => Self::error(409, "lock delay is still in effect"),
-            Refusal::NotHolder => {
+            Rejection::TooCostly => Self::error(413, "The request reads or writes too many rows"),
+            Rejection::Missing => Self::error(404, "Not found"),
+            Rejection::UnknownSession => Self::error(500, "invalid session"),
+            Rejection::Conflict(text) => Self::error(500, text),
+            Rejection::Stale => Self::error(409, "index is stale"),
+            Rejection::Exists => Self::error(409, "the entry already exists"),
+            Rejection::Locked => Self::error(409, "lock is already held"),
+            Rejection::LockDelay => Self::error(409, "lock delay is still in effect"),
+            Rejection::NotHolder => {
                 Self::error(409, "lock isn't held, or is held by another session")
             }
         }
@@ -272,12 +272,12 @@ impl From<RequestError> for Reply {
                 .with_header("x-consul-reason", "unknown-outcome")
         };
         match why {
-            RequestError::Forbidden(Forbidden::TokenInvalid) => Refusal::UnknownToken.into(),
-            RequestError::Forbidden(_) => Refusal::Denied.into(),
+            RequestError::Forbidden(Forbidden::TokenInvalid) => Rejection::UnknownToken.into(),
+            RequestError::Forbidden(_) => Rejection::Denied.into(),
             RequestError::Unavailable(Unavailable::TooManyRequests) => {
                 unavailable(429, "Too many requests")
             }
-            RequestError::Unavailable(Unavailable::NoSpace) => Refusal::NoSpace.into(),
+            RequestError::Unavailable(Unavailable::NoSpace) => Rejection::NoSpace.into(),
             RequestError::Unavailable(Unavailable::Rebuilding) => unavailable(
                 500,
                 "Request not executed: the store is being rebuilt; try again later",

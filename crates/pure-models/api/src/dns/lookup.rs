@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use consul::{Read, Refusal, Response, Row};
+use consul::{Read, Rejection, Response, Row};
 use core::net::IpAddr;
 use model::{BadRequest, RequestError};
 
@@ -128,9 +128,9 @@ pub(super) fn address_in(row: &Row) -> Option<&str> {
 
 fn response_in(result: Result<Response, RequestError>) -> Result<Response, LookupError> {
     match result {
-        Ok(response) => match response.refusal() {
+        Ok(response) => match response.rejection() {
             None => Ok(response),
-            Some(Refusal::Denied | Refusal::UnknownToken) => Err(LookupError::Refused),
+            Some(Rejection::Denied | Rejection::UnknownToken) => Err(LookupError::Refused),
             Some(_) => Err(LookupError::Unknown),
         },
         Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Ok(Response::default()),

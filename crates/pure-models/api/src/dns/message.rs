@@ -137,7 +137,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the error code for a query that is unsupported regardless of its name.
-    pub(super) fn refusal(&self) -> Option<RCODE> {
+    pub(super) fn rejection(&self) -> Option<RCODE> {
         match (self.question.qclass, self.question.qtype) {
             _ if self.edns_version.is_some_and(|it| it > 0) => Some(RCODE::BADVERS),
             (_, QTYPE::AXFR | QTYPE::IXFR) => Some(RCODE::NotImplemented),
@@ -173,9 +173,9 @@ impl<'a> Query<'a> {
         packet.name_servers.extend(answer.authority);
         packet.additional_records = answer.additional;
         let mut bytes = packet.build_bytes_vec_compressed().ok()?;
-        let room = self.bytes_max - self.edns_version.map_or(0, |_| OPT_BYTES);
-        if bytes.len() > room {
-            cut(&mut bytes, counts, room)?;
+        let capacity = self.bytes_max - self.edns_version.map_or(0, |_| OPT_BYTES);
+        if bytes.len() > capacity {
+            cut(&mut bytes, counts, capacity)?;
         }
         if self.edns_version.is_some() {
             append_opt(&mut bytes, answer.code)?;
@@ -215,12 +215,12 @@ pub(super) fn name_bytes(name: &Name<'_>) -> usize {
     name.as_bytes().map(|label| 1 + label.len()).sum::<usize>() + 1
 }
 
-/// Truncates a response to the records that fit in `room` bytes. This is safe because compression
+/// Truncates a response to the records that fit in `capacity` bytes. This is safe because compression
 /// pointers only point backwards.
-fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
+fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], capacity: usize) -> Option<()> {
     let mut end = end_of_name(bytes, HEADER_BYTES)? + 4;
     let mut kept = 0;
-    while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= room) {
+    while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= capacity) {
         end = next;
         kept += 1;
     }

@@ -41,7 +41,7 @@ impl<'a> Resolution<'a> {
         settings: &'a Settings,
     ) -> Result<Self, Outcome> {
         let query = Query::parse(packet, transport)?;
-        if let Some(code) = query.refusal() {
+        if let Some(code) = query.rejection() {
             return Err(query.respond(code.into()));
         }
         let subject = Subject::of(&query.question.qname, settings);

@@ -63,7 +63,7 @@ type Section<'a> = Vec<ResourceRecord<'a>>;
 impl<'a> Records<'a> {
     /// Builds the answer to the question, whose name refers to `subject`.
     pub(super) fn answer(self, subject: &Subject) -> Answer<'a> {
-        self.with_ttl_of(subject).try_answer(subject).unwrap_or_else(|why| match why {
+        self.with_ttl_of(subject).try_respond(subject).unwrap_or_else(|why| match why {
             LookupError::Refused => RCODE::Refused.into(),
             LookupError::Unknown => RCODE::ServerFailure.into(),
         })
@@ -80,7 +80,7 @@ impl<'a> Records<'a> {
         Self { ttl, ..self }
     }
 
-    fn try_answer(self, subject: &Subject) -> Result<Answer<'a>, LookupError> {
+    fn try_respond(self, subject: &Subject) -> Result<Answer<'a>, LookupError> {
         let question = &self.query.question;
         Ok(match subject {
             Subject::Apex => self.apex(self.rows(subject)?),
@@ -242,8 +242,9 @@ impl<'a> Records<'a> {
             None => self.name_below(&row.service()?.name, "service"),
         });
         let Some(name) = name else { return RCODE::NameError.into() };
-        let is_asked = matches!(self.query.question.qtype, QTYPE::TYPE(TYPE::PTR) | QTYPE::ANY);
-        let records = is_asked.then(|| self.record(RData::PTR(PTR(name)))).into_iter().collect();
+        let is_requested = matches!(self.query.question.qtype, QTYPE::TYPE(TYPE::PTR) | QTYPE::ANY);
+        let records =
+            is_requested.then(|| self.record(RData::PTR(PTR(name)))).into_iter().collect();
         Answer { records, ..RCODE::NoError.into() }
     }
 

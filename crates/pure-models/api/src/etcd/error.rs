@@ -77,7 +77,7 @@ statuses! {
     /// A transaction is too large or too deeply nested.
     TOO_MANY_OPS = InvalidArgument as TooManyOperations, "too many operations in txn request";
     /// A transaction would read or copy more data than is allowed for one log entry. Not in etcd.
-    TXN_TOO_COSTLY = InvalidArgument, "txn request reads too much data, split it into smaller ones";
+    TXN_TOO_EXPENSIVE = InvalidArgument, "txn request reads too much data, split it into smaller ones";
     /// A range that cannot be streamed contains more than 512 MiB of large values. Not in etcd.
     RANGE_TOO_LARGE = InvalidArgument, "range request reads too much data at once, use a limit or a smaller range";
     /// A transaction branch writes the same key twice, or both writes and deletes it.
@@ -186,7 +186,7 @@ statuses! {
         "too few members would remain to hold all shard replicas: add a member first, or reduce \
          the number of replicas";
     /// The member's drain was cancelled. Not in etcd.
-    REMOVAL_CALLED_OFF = FailedPrecondition, "the drain or removal was cancelled, so the member can hold shards again";
+    REMOVAL_CANCELLED = FailedPrecondition, "the drain or removal was cancelled, so the member can hold shards again";
     /// A shard has no quorum without the unreachable member. Not in etcd.
     NO_MAJORITY = FailedPrecondition,
         "member is unreachable, and a shard has no majority without it: restart the member";
@@ -334,7 +334,7 @@ statuses! {
     /// The caller lost its position in the election queue. etcd reports success in this case.
     CAMPAIGN_LOST = Unknown, "election: session is expired";
     /// The election has no leader.
-    NOBODY_ELECTED = Unknown, "election: no leader";
+    NO_ELECTION_LEADER = Unknown, "election: no leader";
     /// The caller is not the election's current leader.
     NOT_ELECTED = Unknown, "election: not leader";
     /// The request has no leader key.
@@ -367,7 +367,7 @@ impl Status {
 /// but the message.
 impl From<SeveralShards> for Status {
     fn from(shards: SeveralShards) -> Self {
-        let way_out = match shards {
+        let hint = match shards {
             SeveralShards::Keys { .. } => {
                 "send a separate request to each shard, or keep related keys in one shard with \
                  `trimaran keyspace create --partition`"
@@ -382,13 +382,13 @@ impl From<SeveralShards> for Status {
                  history automatically, and `trimaran shard list` shows their state"
             }
         };
-        Self::of_shards(shards, way_out)
+        Self::of_shards(shards, hint)
     }
 }
 
 impl Status {
     /// Creates the error for a request that spans several shards. Not in etcd.
-    pub(crate) fn of_shards(shards: SeveralShards, way_out: &str) -> Self {
+    pub(crate) fn of_shards(shards: SeveralShards, hint: &str) -> Self {
         let named = match shards {
             SeveralShards::Keys { count, lowest } => {
                 let lowest = lowest.iter().take(count.into()).map(ToString::to_string);
@@ -405,7 +405,7 @@ impl Status {
         };
         let text = format!(
             "etcdserver: keys are in several shards of this keyspace (shards {named}), and \
-             operations are not ordered across shards: {way_out}"
+             operations are not ordered across shards: {hint}"
         );
         Self { code: Code::FailedPrecondition, cause: Cause::SeveralShards, text: text.into() }
     }
@@ -418,7 +418,7 @@ impl From<KvError> for Status {
             KvError::KeyNotFound => Self::KEY_NOT_FOUND,
             KvError::LeaseNotFound => Self::LEASE_NOT_FOUND,
             KvError::TooManyOps => Self::TOO_MANY_OPS,
-            KvError::TxnTooCostly => Self::TXN_TOO_COSTLY,
+            KvError::TxnTooExpensive => Self::TXN_TOO_EXPENSIVE,
             KvError::RangeTooLarge => Self::RANGE_TOO_LARGE,
             KvError::DuplicateKey => Self::DUPLICATE_KEY,
             KvError::Compacted { .. } => Self::COMPACTED,
@@ -601,7 +601,7 @@ mod tests {
     #[test]
     fn cross_shard_error_names_the_shards_and_a_workaround() {
         let keys = |count| SeveralShards::Keys { count, lowest: [1, 3, 7, 9] };
-        for (shards, named, way_out) in [
+        for (shards, named, hint) in [
             (keys(2), "(shards 1 and 3)", "--partition"),
             (keys(4), "(shards 1, 3, 7 and 9)", "--partition"),
             (keys(6), "(shards 1, 3, 7, 9 and 2 more)", "--partition"),
@@ -609,7 +609,7 @@ mod tests {
             (SeveralShards::Keyspace(2), "(shards 0 to 1)", "a keyspace with a single shard"),
         ] {
             let (code, text) = seen(RequestError::from(shards));
-            assert!(code == 9 && text.contains(named) && text.contains(way_out), "{text}");
+            assert!(code == 9 && text.contains(named) && text.contains(hint), "{text}");
         }
     }
 

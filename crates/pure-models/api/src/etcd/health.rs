@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn unknown_service_is_not_found_for_check_and_service_unknown_for_watch() {
-        let refused = check("etcdserverpb.KV", true).unwrap_err();
-        assert_eq!((refused.code, refused.text.as_ref()), (Code::NotFound, "unknown service"));
+        let rejected = check("etcdserverpb.KV", true).unwrap_err();
+        assert_eq!((rejected.code, rejected.text.as_ref()), (Code::NotFound, "unknown service"));
         assert_eq!(watch("etcdserverpb.KV", true).status, 3);
     }
 }

@@ -83,14 +83,18 @@ pub(super) fn challenge(nonce: &str) -> String {
 }
 
 /// Returns the user name in a client's SASL response.
-pub(super) fn claimed_user(answer: &[u8]) -> Option<String> {
-    directives(str::from_utf8(answer).ok()?)?.remove("username")
+pub(super) fn claimed_user(response: &[u8]) -> Option<String> {
+    directives(str::from_utf8(response).ok()?)?.remove("username")
 }
 
 /// Verifies the client's response to [`challenge`] (RFC 2831, section 2.1.2). Returns the user name
 /// and the server's proof.
-pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<(String, String)> {
-    let fields = directives(str::from_utf8(answer).ok()?)?;
+pub(super) fn verify(
+    settings: &Settings,
+    nonce: &str,
+    response: &[u8],
+) -> Option<(String, String)> {
+    let fields = directives(str::from_utf8(response).ok()?)?;
     let field = |name: &str| fields.get(name).map(String::as_str);
     let user = field("username")?;
     let cnonce = field("cnonce")?;
@@ -157,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_example_of_rfc_2831_passes_and_a_wrong_password_does_not() {
-        let answer = concat!(
+        let response = concat!(
             r#"charset=utf-8,username="chris",realm="elwood.innosoft.com",nonce="OA6MG9tEQGm2hh",nc=00000001,"#,
             r#"cnonce="OA6MHXh6VqTrRk",digest-uri="imap/elwood.innosoft.com","#,
             "response=d388dad90d4bbd760a152321f2143af7,qop=auth"
@@ -167,7 +171,7 @@ mod tests {
                 sasl_users: [("chris".into(), password.into())].into(),
                 ..Settings::default()
             };
-            verify(&settings, nonce, answer.as_bytes()).map(|(_, proof)| proof)
+            verify(&settings, nonce, response.as_bytes()).map(|(_, proof)| proof)
         };
         assert_eq!(
             check("secret", "OA6MG9tEQGm2hh").unwrap(),

@@ -80,7 +80,7 @@ impl Settings {
 
     /// Returns true if the four-letter word is in the whitelist.
     #[must_use]
-    pub fn answers(&self, word: &str) -> bool {
+    pub fn responds(&self, word: &str) -> bool {
         self.words.iter().any(|it| it == word)
     }
 }

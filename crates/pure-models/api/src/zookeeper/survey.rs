@@ -28,7 +28,7 @@ enum Finding {
     LongList,
     ListBeyondResponses,
     DeepPath,
-    RefusedAcl,
+    RejectedAcl,
     SaslAcl,
     CertificateAcl,
     LastSequenceNumber,
@@ -128,7 +128,7 @@ impl Survey {
                 "Some znodes cannot be recreated if deleted, because new paths are limited to \
                  {DEPTH_MAX} components."
             ),
-            Finding::RefusedAcl => format!(
+            Finding::RejectedAcl => format!(
                 "Some ACLs will be enforced but cannot be set again. New ACLs are limited to \
                  {ACL_ENTRIES_MAX} entries, {ACL_ADDRESSES_MAX} `ip` entries and \
                  {ACL_ID_BYTES_MAX} bytes of IDs, and must not contain malformed IDs."
@@ -161,10 +161,10 @@ fn of_acl(acls: &[Acl]) -> Vec<Finding> {
         let scheme = Bytes::from_static(auth::name_of(it.identity.scheme));
         (it.permissions, scheme, it.identity.id.clone())
     };
-    let is_refused = auth::resolve(acls.iter().map(as_sent).collect(), &[]).is_err();
+    let is_rejected = auth::resolve(acls.iter().map(as_sent).collect(), &[]).is_err();
     let names = |scheme| acls.iter().any(|it| it.identity.scheme == scheme);
     let findings = [
-        is_refused.then_some(Finding::RefusedAcl),
+        is_rejected.then_some(Finding::RejectedAcl),
         names(Scheme::Sasl).then_some(Finding::SaslAcl),
         names(Scheme::X509).then_some(Finding::CertificateAcl),
     ];

@@ -238,8 +238,8 @@ fn sessions_are_throttled_per_ipv4_address_or_ipv6_network() {
         let mut connection = Connection::new(Arc::default(), peer);
         let (step, _) = connection.on_frame(connect(0).into(), 0).unwrap();
         let Step::Write(Command::Connect { source, .. }) = step else { panic!() };
-        let refusal = Response::of(base::Revision(1), vec![Code::Throttled.into()]);
-        let result = connection.on_response(Ok(refusal), &mut Vec::new());
+        let rejection = Response::of(base::Revision(1), vec![Code::Throttled.into()]);
+        let result = connection.on_response(Ok(rejection), &mut Vec::new());
         assert_eq!(result, Err(Disconnect::TOO_MANY_SESSIONS));
         source
     };

@@ -223,7 +223,7 @@ proptest! {
         let mut keys = 0_u64;
         let mut waiting = Vec::new();
         let mut creations = 0;
-        let mut answers = 0;
+        let mut responses = 0;
         for (request, event) in steps {
             creations += usize::from(matches!(
                 request.request_union, Some(RequestUnion::CreateRequest(_))
@@ -234,7 +234,7 @@ proptest! {
                     StreamOut::Open { key, .. } => waiting.push(key),
                     StreamOut::Close { key } => waiting.retain(|waits| *waits != key),
                     StreamOut::Progress { .. } => {}
-                    StreamOut::Send(response) => answers += usize::from(response.created),
+                    StreamOut::Send(response) => responses += usize::from(response.created),
                 }
             }
             let event = match event {
@@ -245,13 +245,13 @@ proptest! {
             };
             for key in waiting.drain(..) {
                 let said = stream.on_event(key, event.clone(), HEADER);
-                answers += said.iter().filter(|response| response.created).count();
+                responses += said.iter().filter(|response| response.created).count();
             }
         }
         for key in waiting {
             let said = stream.on_event(key, WatchEvent::Ended(Status::KEYSPACE_NOT_FOUND), HEADER);
-            answers += said.iter().filter(|response| response.created).count();
+            responses += said.iter().filter(|response| response.created).count();
         }
-        prop_assert_eq!(answers, creations);
+        prop_assert_eq!(responses, creations);
     }
 }

@@ -199,6 +199,6 @@ fn lock_errors_use_etcd_messages_or_name_a_workaround() {
 fn oversized_campaign_is_rejected() {
     let value = Bytes::from(vec![0; 2 << 20]);
     let request = proto::v3electionpb::CampaignRequest { value, ..Default::default() };
-    let refused = election::campaign(&request).unwrap_err();
-    assert_eq!(refused.text, "etcdserver: request is too large");
+    let rejected = election::campaign(&request).unwrap_err();
+    assert_eq!(rejected.text, "etcdserver: request is too large");
 }

@@ -116,5 +116,5 @@ fn non_leader_proclaim_fails_and_non_leader_resign_is_a_no_op() {
         assert_eq!(missing.unwrap_err().text, "\"leader\" field must be provided");
     }
     let nobody = reply(9, true, vec![OpResult::Range(RangeResult::default())]);
-    assert_eq!(election::leads(nobody, HEADER), Err(Status::NOBODY_ELECTED));
+    assert_eq!(election::leads(nobody, HEADER), Err(Status::NO_ELECTION_LEADER));
 }

@@ -54,15 +54,15 @@ fn query_of(key: &'static str) -> RangeQuery {
     RangeQuery::of(one(key))
 }
 
-fn written(ask: Result<KvRequest, Status>) -> Command {
-    match ask {
+fn written(request: Result<KvRequest, Status>) -> Command {
+    match request {
         Ok(KvRequest::Write(command)) => command,
         other => panic!("not a write: {other:?}"),
     }
 }
 
-fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Consistency) {
-    match ask {
+fn read_txn(request: Result<KvRequest, Status>) -> (Txn, Consistency) {
+    match request {
         Ok(KvRequest::Read { query: Query::Txn(txn), level }) => (txn, level),
         other => panic!("not a transaction that reads: {other:?}"),
     }
@@ -70,10 +70,10 @@ fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Consistency) {
 
 #[test]
 fn range_is_linearizable_unless_serializable_is_set() {
-    let ask = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
-    assert_eq!(kv::range(range_of("k")), Ok(ask(Consistency::LINEARIZABLE)));
+    let send_query = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
+    assert_eq!(kv::range(range_of("k")), Ok(send_query(Consistency::LINEARIZABLE)));
     let serializable = RangeRequest { serializable: true, ..range_of("k") };
-    assert_eq!(kv::range(serializable), Ok(ask(Consistency::EVENTUAL)));
+    assert_eq!(kv::range(serializable), Ok(send_query(Consistency::EVENTUAL)));
 }
 
 #[test]
@@ -99,8 +99,9 @@ fn a_range_carries_every_field() {
         create: (3, 4),
         ..RangeQuery::of(KeyRange::Span { start: bytes("k"), end: bytes("z") })
     };
-    let ask = KvRequest::Read { query: Query::Range(query), level: Consistency::LINEARIZABLE };
-    assert_eq!(kv::range(request), Ok(ask));
+    let kv_request =
+        KvRequest::Read { query: Query::Range(query), level: Consistency::LINEARIZABLE };
+    assert_eq!(kv::range(request), Ok(kv_request));
 }
 
 #[test]
@@ -242,8 +243,8 @@ fn txn_is_serializable_only_with_serializable_ranges_and_no_compares() {
 
 #[test]
 fn negative_revision_in_a_txn_becomes_revision_zero() {
-    let asked = RangeRequest { revision: -1, ..range_of("k") };
-    let (txn, _) = read_txn(kv::txn(txn_of(vec![op(Request::RequestRange(asked))]), LIMITS));
+    let requested = RangeRequest { revision: -1, ..range_of("k") };
+    let (txn, _) = read_txn(kv::txn(txn_of(vec![op(Request::RequestRange(requested))]), LIMITS));
     let query = RangeQuery { revision: Some(Revision::ZERO), ..query_of("k") };
     assert_eq!(txn.success, [TxnOp::Range(query)]);
 }

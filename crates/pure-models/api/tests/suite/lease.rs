@@ -16,7 +16,7 @@ fn reply(result: Result<OpResult, KvError>) -> etcd::Response {
     etcd::Response { revision: Revision(11), result }
 }
 
-fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
+fn requested(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
     match lease::grant(LeaseGrantRequest { ttl, id })? {
         KvRequest::Write(Command::LeaseGrant(grant)) => Ok(grant),
         other => panic!("{other:?}"),
@@ -26,17 +26,17 @@ fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
 #[test]
 fn ttl_below_the_minimum_is_raised_to_it() {
     for ttl in [i64::MIN, -1, 0, 1] {
-        assert_eq!(asked(ttl, 5), Ok(LeaseGrant { id: 5, ttl_s: 1 }));
+        assert_eq!(requested(ttl, 5), Ok(LeaseGrant { id: 5, ttl_s: 1 }));
     }
-    assert_eq!(asked(3, 5), Ok(LeaseGrant { id: 5, ttl_s: 3 }));
+    assert_eq!(requested(3, 5), Ok(LeaseGrant { id: 5, ttl_s: 3 }));
 }
 
 #[test]
 fn ttl_above_the_etcd_maximum_is_rejected() {
-    assert_eq!(asked(9_000_000_000, 5), Ok(LeaseGrant { id: 5, ttl_s: 9_000_000_000 }));
+    assert_eq!(requested(9_000_000_000, 5), Ok(LeaseGrant { id: 5, ttl_s: 9_000_000_000 }));
     for ttl in [9_000_000_001, i64::MAX] {
-        let refused = asked(ttl, 5).unwrap_err();
-        let seen = (refused.code as u8, refused.text.as_ref());
+        let rejected = requested(ttl, 5).unwrap_err();
+        let seen = (rejected.code as u8, rejected.text.as_ref());
         assert_eq!(seen, (11, "etcdserver: too large lease TTL"));
     }
 }
@@ -44,7 +44,7 @@ fn ttl_above_the_etcd_maximum_is_rejected() {
 #[test]
 fn lease_id_is_passed_through_unchanged() {
     for id in [0, 1, -1, i64::MAX, i64::MIN] {
-        assert_eq!(asked(60, id).unwrap().id, id);
+        assert_eq!(requested(60, id).unwrap().id, id);
     }
 }
 
@@ -58,8 +58,8 @@ fn grant_response_carries_the_granted_id_and_ttl() {
 
 #[test]
 fn revoke_response_carries_the_revision_of_the_revocation() {
-    let ask = lease::revoke(LeaseRevokeRequest { id: -4 });
-    assert_eq!(ask, KvRequest::Write(Command::LeaseRevoke { id: -4 }));
+    let request = lease::revoke(LeaseRevokeRequest { id: -4 });
+    assert_eq!(request, KvRequest::Write(Command::LeaseRevoke { id: -4 }));
     let response = lease::revoked(reply(Ok(OpResult::LeaseRevoke)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
 }

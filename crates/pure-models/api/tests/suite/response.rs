@@ -130,8 +130,8 @@ fn nested_txn_has_an_empty_header_but_its_operations_have_revisions() {
 
 #[test]
 fn kv_error_is_returned_as_its_etcd_status() {
-    let refused = etcd::Response { revision: Revision(9), result: Err(KvError::FutureRevision) };
-    assert_eq!(response::range(refused, HEADER), Err(Status::FUTURE_REVISION));
+    let rejected = etcd::Response { revision: Revision(9), result: Err(KvError::FutureRevision) };
+    assert_eq!(response::range(rejected, HEADER), Err(Status::FUTURE_REVISION));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn reply(result: Result<OpResult, KvError>) -> etcd::Response {
     etcd::Response { revision: Revision(11), result }
 }
 
-fn asked(action: i32, alarm: i32) -> AlarmOperation {
+fn requested(action: i32, alarm: i32) -> AlarmOperation {
     alarm::alarm(AlarmRequest { action, member_id: 4, alarm })
 }
 
@@ -35,9 +35,9 @@ fn shown(response: &AlarmResponse) -> Vec<(u64, i32)> {
 
 #[test]
 fn alarm_list_filters_by_type_and_covers_all_members() {
-    assert_eq!(asked(GET, 0), AlarmOperation::List(None));
-    assert_eq!(asked(GET, 1), AlarmOperation::List(Some(AlarmKind::NoSpace)));
-    assert_eq!(asked(GET, 2), AlarmOperation::List(Some(AlarmKind::Corrupt)));
+    assert_eq!(requested(GET, 0), AlarmOperation::List(None));
+    assert_eq!(requested(GET, 1), AlarmOperation::List(Some(AlarmKind::NoSpace)));
+    assert_eq!(requested(GET, 2), AlarmOperation::List(Some(AlarmKind::Corrupt)));
     let alarms = [FULL, DAMAGED];
     assert_eq!(shown(&alarm::listed(&alarms, None, HEADER)), [(4, 1), (3, 2)]);
     let corrupt = alarm::listed(&alarms, Some(AlarmKind::Corrupt), HEADER);
@@ -48,15 +48,15 @@ fn alarm_list_filters_by_type_and_covers_all_members() {
 #[test]
 fn alarm_is_activated_and_deactivated_for_the_given_member() {
     let change = |raise| AlarmOperation::Change(AlarmChange { alarm: FULL, raise });
-    assert_eq!(asked(ACTIVATE, 1), change(true));
-    assert_eq!(asked(DEACTIVATE, 1), change(false));
+    assert_eq!(requested(ACTIVATE, 1), change(true));
+    assert_eq!(requested(DEACTIVATE, 1), change(false));
 }
 
 #[test]
 fn unknown_alarm_action_or_type_is_a_no_op() {
     let pairs = [(ACTIVATE, 0), (DEACTIVATE, 0), (ACTIVATE, 3), (GET, -1), (3, 1), (-1, 0)];
     for (action, kind) in pairs {
-        assert_eq!(asked(action, kind), AlarmOperation::Nothing, "{action} {kind}");
+        assert_eq!(requested(action, kind), AlarmOperation::Nothing, "{action} {kind}");
     }
 }
 
@@ -74,17 +74,17 @@ fn alarm_response_lists_the_changed_alarms() {
 #[test]
 fn compaction_request_carries_revision_and_physical_flag() {
     for (revision, physical) in [(0, false), (7, true), (i64::MAX, false)] {
-        let ask = words::compact(CompactionRequest { revision, physical }).unwrap();
+        let request = words::compact(CompactionRequest { revision, physical }).unwrap();
         let revision = Revision(revision as u64);
-        assert_eq!(ask, KvRequest::Write(Command::Compact(Compact { revision, physical })));
+        assert_eq!(request, KvRequest::Write(Command::Compact(Compact { revision, physical })));
     }
 }
 
 #[test]
 fn compaction_at_a_negative_revision_fails_as_compacted() {
     for revision in [-1, i64::MIN] {
-        let refused = words::compact(CompactionRequest { revision, physical: false });
-        assert_eq!(refused, Err(Status::COMPACTED));
+        let rejected = words::compact(CompactionRequest { revision, physical: false });
+        assert_eq!(rejected, Err(Status::COMPACTED));
     }
 }
 

@@ -29,7 +29,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn ask(&mut self, union: RequestUnion) -> Vec<StreamOut> {
+    fn query(&mut self, union: RequestUnion) -> Vec<StreamOut> {
         let request = WatchRequest { request_union: Some(union) };
         let keys = &mut self.keys;
         let out = self.stream.on_request(request, HEADER, || {
@@ -46,11 +46,11 @@ impl Bench {
     }
 
     fn create(&mut self, create: WatchCreateRequest) -> Vec<StreamOut> {
-        self.ask(RequestUnion::CreateRequest(create))
+        self.query(RequestUnion::CreateRequest(create))
     }
 
     fn cancel(&mut self, watch_id: i64) -> Vec<StreamOut> {
-        self.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
+        self.query(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
     }
 
     fn tell(&mut self, key: u64, event: WatchEvent) -> Vec<WatchResponse> {
@@ -92,8 +92,8 @@ impl Bench {
         self.tell(key, WatchEvent::Changes { revision: Revision(store), encoded })
     }
 
-    fn ask_progress(&mut self) -> Vec<StreamOut> {
-        self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+    fn request_progress(&mut self) -> Vec<StreamOut> {
+        self.query(RequestUnion::ProgressRequest(WatchProgressRequest {}))
     }
 
     /// Reports a watch's progress from the node. Returns the (ID, revision) of each response that
@@ -170,7 +170,7 @@ fn shape(responses: &[WatchResponse]) -> Vec<(i64, usize)> {
 }
 
 #[track_caller]
-fn refused(response: &WatchResponse, reason: &str) {
+fn rejected(response: &WatchResponse, reason: &str) {
     assert!(response.created && response.canceled);
     assert_eq!((response.watch_id, response.cancel_reason.as_str()), (-1, reason));
 }
@@ -245,7 +245,7 @@ fn duplicate_watch_id_is_rejected_until_it_is_cancelled() {
     let mut bench = Bench::opened(five());
     let out = said(bench.create(five()));
     assert_eq!(out.len(), 1);
-    refused(&out[0], DUPLICATE);
+    rejected(&out[0], DUPLICATE);
     bench.cancel(5);
     bench.create(five());
     assert_eq!(bench.open(2).remove(0).watch_id, 5);
@@ -256,7 +256,7 @@ fn empty_watch_range_is_rejected() {
     for end in ["k", "a"] {
         let create = WatchCreateRequest { range_end: end.into(), ..on("k") };
         let out = said(Bench::default().create(create));
-        refused(&out[0], "mvcc: watcher range is empty");
+        rejected(&out[0], "mvcc: watcher range is empty");
     }
 }
 
@@ -264,7 +264,7 @@ fn empty_watch_range_is_rejected() {
 fn negative_start_revision_is_reported_before_an_empty_range() {
     let create = WatchCreateRequest { range_end: "a".into(), ..from(-1) };
     let out = said(Bench::default().create(create));
-    refused(&out[0], "etcdserver: mvcc: required revision has been compacted");
+    rejected(&out[0], "etcdserver: mvcc: required revision has been compacted");
     assert_eq!(out[0].compact_revision, 0);
 }
 
@@ -276,7 +276,7 @@ fn rejection_is_sent_after_responses_to_earlier_create_requests() {
     let out = bench.open(1);
     assert_eq!(out.len(), 2);
     assert!(out[0].created && !out[0].canceled);
-    refused(&out[1], DUPLICATE);
+    rejected(&out[1], DUPLICATE);
 }
 
 #[test]
@@ -456,7 +456,7 @@ fn a_compacted_watch_keeps_its_id_until_the_client_cancels() {
     bench.tell(1, WatchEvent::Compacted { oldest: Revision(8) });
     assert_eq!(bench.stream.keys().count(), 0);
     assert_eq!(bench.changes(13, vec![(13, vec![put(13)])]), []);
-    refused(&said(bench.create(five()))[0], DUPLICATE);
+    rejected(&said(bench.create(five()))[0], DUPLICATE);
     let out = bench.cancel(5);
     assert_eq!(out.len(), 1, "the node has closed it already");
     assert!(said(out)[0].canceled);
@@ -479,7 +479,7 @@ fn watch_that_fails_to_open_is_rejected() {
     bench.create(on("k"));
     let out = bench.tell(1, WatchEvent::Ended(Status::KEYSPACE_NOT_FOUND));
     assert_eq!(out.len(), 1);
-    refused(&out[0], "etcdserver: requested keyspace not found");
+    rejected(&out[0], "etcdserver: requested keyspace not found");
 }
 
 #[test]
@@ -509,7 +509,7 @@ fn progress_request_gets_a_response_once_all_watches_have_reported() {
     bench.create(on("l"));
     bench.open(2);
     let keys = vec![WatchKey(1), WatchKey(2)];
-    assert_eq!(bench.ask_progress(), [StreamOut::Progress { keys }]);
+    assert_eq!(bench.request_progress(), [StreamOut::Progress { keys }]);
     assert_eq!(bench.progress(2, 15), [(1, 15)], "one is not all");
     assert_eq!(bench.progress_of(&[1, 2], 16), [(-1, 16)]);
     assert_eq!(bench.progress_of(&[1, 2], 16), [], "it was answered");
@@ -524,7 +524,7 @@ fn watches_in_several_shards_each_get_their_own_progress_once_they_are_open() {
     bench.open(2);
     bench.open(3);
     bench.changes_of(2, 90, vec![(90, vec![put(90)])]);
-    bench.ask_progress();
+    bench.request_progress();
     assert_eq!(bench.progress(2, 90), [(1, 90)]);
     assert_eq!(bench.progress_of(&[1, 3, 4], 12), [(0, 12), (2, 12)]);
     assert_eq!(bench.progress_of(&[1, 3, 4], 12), [], "it was answered");
@@ -532,17 +532,17 @@ fn watches_in_several_shards_each_get_their_own_progress_once_they_are_open() {
     // Events of a cancelled watch in another shard used to suppress every later bookmark.
     bench.open(4);
     bench.cancel(1);
-    bench.ask_progress();
+    bench.request_progress();
     assert_eq!(bench.progress_of(&[1, 3, 4], 12), [(-1, 12)]);
 }
 
 #[test]
 fn without_watches_a_progress_request_is_dropped() {
     let mut bench = Bench::default();
-    assert_eq!(bench.ask_progress(), []);
+    assert_eq!(bench.request_progress(), []);
     bench.create(on("k"));
     bench.tell(1, WatchEvent::Compacted { oldest: Revision(5) });
-    assert_eq!(bench.ask_progress(), [], "one that has ended is none");
+    assert_eq!(bench.request_progress(), [], "one that has ended is none");
 }
 
 #[test]
@@ -551,13 +551,13 @@ fn a_progress_request_is_dropped_when_the_watches_change_meanwhile() {
         let mut bench = Bench::opened(on("k"));
         bench.create(on("l"));
         bench.open(2);
-        bench.ask_progress();
+        bench.request_progress();
         bench
     };
     let mut bench = begun();
     bench.create(from(3));
     assert_eq!(bench.progress_of(&[1, 2], 14), [], "the new one may have history to read");
-    bench.ask_progress();
+    bench.request_progress();
     assert_eq!(bench.progress_of(&[1, 2], 14), [(0, 14), (1, 14)], "not for the whole stream");
     assert_eq!(bench.progress_of(&[1, 2, 3], 14), [(-1, 14)]);
     let mut bench = begun();
@@ -573,10 +573,10 @@ fn stream_progress_is_never_below_a_sent_event() {
     let mut bench = Bench::opened(on("k"));
     bench.create(on("l"));
     bench.open(2);
-    bench.ask_progress();
+    bench.request_progress();
     bench.changes_of(1, 15, vec![(15, vec![put(15)])]);
     assert_eq!(bench.progress_of(&[1, 2], 14), []);
-    bench.ask_progress();
+    bench.request_progress();
     assert_eq!(bench.progress_of(&[1, 2], 15), [(-1, 15)]);
 }
 
@@ -633,6 +633,6 @@ fn watch_from_a_future_revision_gets_no_early_progress_notification() {
 fn one_progress_report_serves_a_notification_and_a_progress_request() {
     let mut bench = Bench::opened(notified());
     assert_eq!(bench.stream.notify_due(), [WatchKey(1)]);
-    bench.ask_progress();
+    bench.request_progress();
     assert_eq!(bench.progress(1, 14), [(0, 14), (-1, 14)]);
 }

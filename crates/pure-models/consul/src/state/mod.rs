@@ -22,7 +22,7 @@ pub(crate) mod validate;
 use crate::acl::Resource;
 use crate::key::{self, Topic};
 use crate::request::{Action, Command};
-use crate::response::{Failure, Refusal, Response};
+use crate::response::{Failure, Rejection, Response};
 use crate::row::{Event, Row, Value};
 use acl::{Permit, allow};
 use alloc::sync::Arc;
@@ -197,7 +197,7 @@ fn expire(table: &mut Table, changed_nodes: &mut ChangedNodes, timer: i64) {
     }
 }
 
-fn fire(table: &mut Table, permit: &Permit, event: &Event) -> Result<Vec<Arc<Row>>, Refusal> {
+fn fire(table: &mut Table, permit: &Permit, event: &Event) -> Result<Vec<Arc<Row>>, Rejection> {
     allow(permit.rights().writes(Resource::Event, &event.name))?;
     let oldest = table.scan(key::EVENTS).next().map(|row| row.key.clone());
     if let Some(oldest) = oldest.filter(|_| table.count(key::EVENTS) >= EVENTS_MAX as u64) {

@@ -5,7 +5,7 @@ use super::table::Table;
 use crate::acl::{Resource, Rights};
 use crate::key;
 use crate::request::{Op, Target, Verb};
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Pair, Row, Value};
 use crate::uuid::Uuid;
 use alloc::format;
@@ -40,10 +40,10 @@ pub(super) fn is_allowed(rights: &Rights, verb: Verb, name: &str) -> bool {
     }
 }
 
-pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
+pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Rejection> {
     let Op { verb, index, target: Target::Pair { key: ref name, ref value, flags, session } } = *op
     else {
-        return Err(Refusal::Missing);
+        return Err(Rejection::Missing);
     };
     allow(is_allowed(rights, verb, name))?;
     let key = key::pair(name);
@@ -54,15 +54,15 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
     let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == index;
     match verb {
         Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => {
-            return Err(Refusal::Missing);
+            return Err(Rejection::Missing);
         }
-        Verb::Cas | Verb::CheckIndex if !is_expected => return Err(Refusal::Stale),
-        Verb::DeleteCas if old.is_some() && !is_expected => return Err(Refusal::Stale),
-        Verb::CheckSession if holder != session => return Err(Refusal::NotHolder),
+        Verb::Cas | Verb::CheckIndex if !is_expected => return Err(Rejection::Stale),
+        Verb::DeleteCas if old.is_some() && !is_expected => return Err(Rejection::Stale),
+        Verb::CheckSession if holder != session => return Err(Rejection::NotHolder),
         Verb::Unlock if holder.is_none() || holder != session => {
-            return Err(Refusal::NotHolder);
+            return Err(Rejection::NotHolder);
         }
-        Verb::CheckNotExists if old.is_some() => return Err(Refusal::Exists),
+        Verb::CheckNotExists if old.is_some() => return Err(Rejection::Exists),
         Verb::GetOrEmpty if old.is_none() => {
             let zero = Revision::ZERO;
             let value = Value::Pair(Pair::default());
@@ -110,7 +110,7 @@ fn acquire(
     key: &Bytes,
     holder: Option<Uuid>,
     session: Option<Uuid>,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     // Check the timer itself, because the entry that removes a delay is applied slightly after the
     // delay ends.
     if let Some(Value::Delay { timer }) =
@@ -118,15 +118,15 @@ fn acquire(
         && base::mutant!(LockDelayIgnored, !table.is_over(*timer), false)
     {
         base::sometimes!(LockDelayed);
-        return Err(Refusal::LockDelay);
+        return Err(Rejection::LockDelay);
     }
     let session = session.filter(|id| table.get(&key::of(key::SESSIONS, id)).is_some());
-    let held = key::held_by(session.ok_or(Refusal::UnknownSession)?);
+    let held = key::held_by(session.ok_or(Rejection::UnknownSession)?);
     if holder.is_some() {
-        return Err(Refusal::Locked);
+        return Err(Rejection::Locked);
     }
     if table.count(&held) >= LOCKS_PER_SESSION_MAX {
-        return Err(Refusal::Conflict(format!(
+        return Err(Rejection::Conflict(format!(
             "a session can hold at most {LOCKS_PER_SESSION_MAX} locks"
         )));
     }
@@ -138,5 +138,5 @@ fn delete(table: &mut Table, row: &Row) {
     if let Some(id) = row.pair().and_then(|pair| pair.session) {
         table.unlink(&key::held_by(id), &row.key);
     }
-    table.bury(&row.key);
+    table.delete_with_tombstone(&row.key);
 }

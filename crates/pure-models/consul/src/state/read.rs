@@ -8,7 +8,7 @@ use crate::acl::{Resource, Rights};
 use crate::catalog::NODE_CHECK;
 use crate::key::{self, Topic};
 use crate::request::{Query, Read};
-use crate::response::{Failure, Refusal, Response, charge_rows};
+use crate::response::{Failure, Rejection, Response, charge_rows};
 use crate::row::{Row, Value};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -73,7 +73,7 @@ impl Read {
     }
 }
 
-pub(crate) fn answer(table: &Table, Query { token, read }: &Query, meter: &mut Meter) -> Response {
+pub(crate) fn respond(table: &Table, Query { token, read }: &Query, meter: &mut Meter) -> Response {
     let permit = acl::permit(table, *token);
     meter.charge(permit.as_ref().map_or(0, Permit::work));
     let rights = permit.as_ref().map(Permit::rights);
@@ -105,7 +105,7 @@ pub(crate) fn answer(table: &Table, Query { token, read }: &Query, meter: &mut M
 fn fill(
     table: &Table,
     response: &mut Response,
-    permit: Result<Permit, Refusal>,
+    permit: Result<Permit, Rejection>,
     read: &Read,
     meter: &mut Meter,
 ) -> Result<(), Vec<Failure>> {
@@ -121,10 +121,10 @@ fn fill(
             response.rows = rows?;
         }
         _ if (*read == Read::OwnToken || read.lists_acls()) && !acl::is_enabled(table) => {
-            return Err(Refusal::AclDisabled.into());
+            return Err(Rejection::AclDisabled.into());
         }
         _ if read.lists_acls() && !rights.reads(Resource::Acl, "") => {
-            return Err(Refusal::Denied.into());
+            return Err(Rejection::Denied.into());
         }
         _ if hides_all(&rights, read) => response.is_filtered = true,
         Read::InstancesUnless(_, known) if *known == response.index => {}
@@ -141,7 +141,7 @@ fn fill(
             meter.charge(rights.work() * response.rows.len() as u64);
             meter.restore(allowance);
 
-            meter.check().map_err(Refusal::from)?;
+            meter.check().map_err(Rejection::from)?;
             response.is_filtered = restrict(&rights, read, &mut response.rows)?;
             if matches!(read, Read::Keys(_)) {
                 response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
@@ -306,7 +306,7 @@ fn hides_all(rights: &Rights, read: &Read) -> bool {
 
 /// Applies ACLs to a read, by either rejecting it or removing the rows that the caller may not see.
 /// Returns true if rows may have been omitted.
-fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bool, Refusal> {
+fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bool, Rejection> {
     let writes = |row: &Arc<Row>| rights.writes(guard(&row.value).0, guard(&row.value).1);
     let count = rows.len();
     match read {

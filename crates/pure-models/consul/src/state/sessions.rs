@@ -6,7 +6,7 @@ use super::table::Table;
 use crate::acl::Resource;
 use crate::catalog::Health;
 use crate::key::{self, Topic};
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Pair, Row, Session, Value};
 use crate::uuid::Uuid;
 use alloc::format;
@@ -17,18 +17,18 @@ pub(super) fn create(
     table: &mut Table,
     permit: &Permit,
     session: &Session,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     allow(permit.rights().writes(Resource::Session, &session.node))?;
     let key = key::of(key::SESSIONS, session.id);
     if table.get(&key).is_some() {
-        return Err(Refusal::Exists);
+        return Err(Rejection::Exists);
     }
     lookup::require_node(table, &session.node)?;
     for id in session.checks() {
         let check = lookup::check(table, &session.node, id)
-            .ok_or_else(|| Refusal::Conflict(format!("Missing check '{id}' registration")))?;
+            .ok_or_else(|| Rejection::Conflict(format!("Missing check '{id}' registration")))?;
         if check.status == Health::Critical {
-            return Err(Refusal::Conflict(format!("Check '{id}' is in critical state")));
+            return Err(Rejection::Conflict(format!("Check '{id}' is in critical state")));
         }
     }
     let life_ms =
@@ -43,7 +43,7 @@ pub(super) fn create(
     Ok(table.cloned(&key))
 }
 
-pub(super) fn destroy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Refusal> {
+pub(super) fn destroy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Rejection> {
     if let Some(session) =
         table.get(&key::of(key::SESSIONS, id)).and_then(|row| row.session()).cloned()
     {
@@ -71,7 +71,7 @@ pub(super) fn end(table: &mut Table, session: &Session) {
             Some(pair) => {
                 _ = table.set(row.key.clone(), Value::Pair(Pair { session: None, ..pair.clone() }))
             }
-            None => table.bury(&row.key),
+            None => table.delete_with_tombstone(&row.key),
         }
         delay_lock(table, row.pair_key(), session.lock_delay_ns.div_ceil(1_000_000), &mut delay);
     }

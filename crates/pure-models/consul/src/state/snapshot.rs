@@ -11,7 +11,7 @@ use base::Revision;
 use base::checksum::hash64;
 use base::codec::{Codec, Reader, decode};
 use bytes::Bytes;
-use model::chunk::{self, FIRST_KIND, SnapshotError, refuse_if};
+use model::chunk::{self, FIRST_KIND, SnapshotError, reject_if};
 use model::contract::{Checkpoint, DataModel, Transfer};
 use model::history::History;
 use model::session::SessionTime;
@@ -71,7 +71,7 @@ impl Checkpoint for Data {
     fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
         let counters = Counters::take(head)?;
         let highest = counters.revision.0.max(counters.last_timer.cast_unsigned());
-        refuse_if(highest > i64::MAX as u64 / 4 * 3, "a counter is too high")?;
+        reject_if(highest > i64::MAX as u64 / 4 * 3, "a counter is too high")?;
         Ok(Self { history: History::after(counters.revision), table: Table::new(counters) })
     }
 
@@ -85,14 +85,14 @@ impl Checkpoint for Data {
                 TIMERS => {
                     let time = SessionTime::take(&mut items)?;
 
-                    refuse_if(
+                    reject_if(
                         !is_valid_timer(table, time) || !table.timers_mut().restore(time),
                         "a timer is invalid or duplicated",
                     )?;
                 }
                 ROWS => {
                     let row = detach(Row::take(&mut items)?);
-                    refuse_if(table.store(row).is_some(), "a row is duplicated")?;
+                    reject_if(table.store(row).is_some(), "a row is duplicated")?;
                 }
                 got => return Err(SnapshotError::Kind { got }),
             }
@@ -136,7 +136,7 @@ impl Transfer for Data {
             ItemHome::Session(LAST_TIMER) => self.table.skip_timers_to(decode(&item.body)?),
             ItemHome::Session(_) => {
                 let time = decode(&item.body)?;
-                refuse_if(!is_valid_timer(&self.table, time), "a timer is invalid")?;
+                reject_if(!is_valid_timer(&self.table, time), "a timer is invalid")?;
                 self.table.timers_mut().import(time);
             }
             ItemHome::Key(_) | ItemHome::EveryShard { .. } => {

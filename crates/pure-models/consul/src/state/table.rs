@@ -353,9 +353,9 @@ impl Table {
     ) -> Updated {
         self.meter.visit(key.len());
         let modified = self.revision().next();
-        let mut buried_at = None;
+        let mut deleted_at = None;
         let updated = self.alter(key, |mut old| {
-            buried_at = old.take_if(|it| it.value == Value::Deleted).map(|it| it.modified);
+            deleted_at = old.take_if(|it| it.value == Value::Deleted).map(|it| it.modified);
             let value = value_after(old.map(Arc::as_ref));
             if let Some(old) = old
                 && old.value == value
@@ -368,7 +368,7 @@ impl Table {
             let row = Arc::new(Row { key, created, modified, value });
             (Edit::Set(Arc::clone(&row)), Updated { row, is_written: true })
         });
-        if let Some(revision) = buried_at {
+        if let Some(revision) = deleted_at {
             self.unlink(&key::tombstones(revision.0), key);
         }
         let is_watched =
@@ -395,7 +395,7 @@ impl Table {
     }
 
     /// Deletes a pair or topic, leaving a tombstone.
-    pub(super) fn bury(&mut self, key: &Bytes) {
+    pub(super) fn delete_with_tombstone(&mut self, key: &Bytes) {
         if self.get(key).is_some() {
             self.set(key.clone(), Value::Deleted);
             self.link(&key::tombstones(self.revision().next().0), key);

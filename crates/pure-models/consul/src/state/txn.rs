@@ -7,7 +7,7 @@ use super::pairs;
 use super::table::Table;
 use crate::acl::Rights;
 use crate::request::{Op, Target, Verb};
-use crate::response::{Failure, Refusal, charge_rows};
+use crate::response::{Failure, Rejection, charge_rows};
 use crate::row::Row;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -43,7 +43,7 @@ pub(super) fn run(
             _ => Catalog { table, changed_nodes }.run(&rights, op),
         };
         if table.is_over_limit() {
-            return Err([failure(Refusal::TooCostly)].into());
+            return Err([failure(Rejection::TooCostly)].into());
         }
         match result {
             Ok(mut rows) if wants_rows => {

@@ -86,7 +86,7 @@ impl<'a> TxnBudget<'a> {
     }
 
     /// Returns true if a large value was not in memory.
-    pub(crate) const fn lacks_values(&self) -> bool {
+    pub(crate) const fn has_missing_values(&self) -> bool {
         !self.meter.needs.is_met()
     }
 
@@ -117,7 +117,7 @@ impl<'a> TxnBudget<'a> {
             // for those keys, since this only interrupts it and never causes a rejection.
             let page = store.range_within(range, at, 0, self.meter.visits_to_interrupt());
             self.meter.charge(Meter::VISIT * page.visited);
-            refuse_if(self.meter.is_interrupted())?;
+            reject_if(self.meter.is_interrupted())?;
         }
         if range::sorts_by_value(query) && store.large_values().bytes > 0 {
             // Load all values, because an earlier deletion could bring any of them within the
@@ -150,17 +150,17 @@ impl<'a> TxnBudget<'a> {
 
 fn visit(meter: &mut Meter, bytes: usize) -> Result<(), KvError> {
     meter.visit(bytes);
-    refuse_if(meter.check().is_err())
+    reject_if(meter.check().is_err())
 }
 
 fn spend(left: &mut u64, cost: u64) -> Result<(), KvError> {
-    refuse_if(cost > *left)?;
+    reject_if(cost > *left)?;
     *left = left.saturating_sub(cost);
     Ok(())
 }
 
-fn refuse_if(is_over: bool) -> Result<(), KvError> {
-    if base::mutant!(TxnUnbounded, is_over, false) { Err(KvError::TxnTooCostly) } else { Ok(()) }
+fn reject_if(is_over: bool) -> Result<(), KvError> {
+    if base::mutant!(TxnUnbounded, is_over, false) { Err(KvError::TxnTooExpensive) } else { Ok(()) }
 }
 
 /// Counts the pairs in a response, and truncates the response if it is large and no client of this
@@ -178,7 +178,7 @@ pub(crate) struct ResponseBudget<'a> {
     /// The bytes of large values to read even if no client is waiting.
     cached_bytes: u64,
     /// Whether any large values were omitted.
-    lacks_values: bool,
+    has_missing_values: bool,
 }
 
 impl<'a> ResponseBudget<'a> {
@@ -191,27 +191,27 @@ impl<'a> ResponseBudget<'a> {
             awaited: None,
             needs: ValueNeeds::NONE,
             cached_bytes,
-            lacks_values: false,
+            has_missing_values: false,
         }
     }
 
     /// Converts pairs for the response, omitting those that are not needed.
     pub(crate) fn admit(&mut self, mut pairs: Vec<Pair>, keys_only: bool) -> Vec<KeyValue> {
-        let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
+        let capacity = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
         self.pairs += pairs.len();
         if self.is_cut() {
-            pairs.truncate(base::mutant!(TruncatedResponseCached, room, 0));
+            pairs.truncate(base::mutant!(TruncatedResponseCached, capacity, 0));
         }
-        pairs.into_iter().map(|kv| self.answer(kv, keys_only)).collect()
+        pairs.into_iter().map(|kv| self.respond(kv, keys_only)).collect()
     }
 
     /// Converts a single pair. Large values are read until the response is too large to be cached.
     /// After that, they are only read if a client is waiting.
-    pub(crate) fn answer(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
+    pub(crate) fn respond(&mut self, kv: Pair, keys_only: bool) -> KeyValue {
         let is_large = !keys_only && kv.large().is_some();
         let is_skipped = is_large && self.needs.bytes() >= self.cached_bytes && !self.is_awaited();
-        let kv = range::answer(kv, keys_only || is_skipped, &mut self.needs);
-        self.lacks_values |= is_skipped || self.needs.is_too_large();
+        let kv = range::respond(kv, keys_only || is_skipped, &mut self.needs);
+        self.has_missing_values |= is_skipped || self.needs.is_too_large();
         kv
     }
 
@@ -226,6 +226,6 @@ impl<'a> ResponseBudget<'a> {
 
     /// Returns true if the response will be discarded.
     pub(crate) fn is_dropped(&mut self) -> bool {
-        self.lacks_values || self.pairs > PAIRS_SMALL && !self.is_awaited()
+        self.has_missing_values || self.pairs > PAIRS_SMALL && !self.is_awaited()
     }
 }

@@ -108,9 +108,9 @@ pub(crate) fn run_txn(
 ) -> Result<OpResult, KvError> {
     let mut budget = TxnBudget::new(meter);
     let plan = txn::plan(state, txn, &mut budget)?;
-    if budget.lacks_values() {
+    if budget.has_missing_values() {
         // The plan is invalid without the missing values. The caller discards this response.
-        return Err(KvError::TxnTooCostly);
+        return Err(KvError::TxnTooExpensive);
     }
     let mut draft = RevisionDraft::begin(state);
     let result = txn::run(&mut draft, &plan, response);

@@ -148,7 +148,7 @@ pub(crate) fn run_put(
     response: &mut ResponseBudget<'_>,
 ) -> OpResult {
     let previous = draft.put(put).filter(|_| put.want_previous);
-    OpResult::Put { previous: previous.map(|kv| response.answer(kv, false)) }
+    OpResult::Put { previous: previous.map(|kv| response.respond(kv, false)) }
 }
 
 /// Executes a deletion, which cannot fail.

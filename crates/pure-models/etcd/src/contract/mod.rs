@@ -110,7 +110,7 @@ impl DataModel for Data {
             _ => 0,
         });
         let response = self.respond(match query {
-            _ if meter.is_interrupted() => Err(KvError::TxnTooCostly),
+            _ if meter.is_interrupted() => Err(KvError::TxnTooExpensive),
             Query::Range(query) => self.range(query, meter),
             Query::Txn(txn) => {
                 base::invariant!(I60, txn.is_read());
@@ -265,7 +265,7 @@ impl Data {
     /// Reads a range, or starts a scan if it is large and the caller can read it in parts.
     fn range(&self, query: &RangeQuery, meter: &mut Meter) -> Result<OpResult, KvError> {
         check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
-        let result = scan::answer_or_scan(&self.store, query, meter);
+        let result = scan::respond_or_scan(&self.store, query, meter);
         if meter.needs.is_too_large() {
             meter.needs = ValueNeeds::NONE;
             return Err(KvError::RangeTooLarge);
@@ -279,7 +279,7 @@ impl Data {
         let mut budget = ResponseBudget::new(&|| true, meter);
         let result = run_txn(&mut self.clone(), txn, &mut budget, meter);
         if budget.is_dropped() {
-            return Err(KvError::TxnTooCostly);
+            return Err(KvError::TxnTooExpensive);
         }
         meter.needs.add(budget.needs);
         result

@@ -14,7 +14,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
 use model::session::{ALL_SESSIONS, SessionStatus, marked_id};
-use model::{Access, BadRequest, KeyRange, LogRoom, Need, Route, SeveralShards, Shards, Version};
+use model::{Access, BadRequest, KeyRange, LogSpace, Need, Route, SeveralShards, Shards, Version};
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
@@ -104,14 +104,14 @@ impl contract::Command for Command {
         }
     }
 
-    fn needed_room(&self) -> LogRoom {
+    fn needed_space(&self) -> LogSpace {
         match self {
-            _ if cost(self) > 0 => LogRoom::Writes,
-            Self::Compact(_) => LogRoom::Compactions,
+            _ if cost(self) > 0 => LogSpace::Writes,
+            Self::Compact(_) => LogSpace::Compactions,
             Self::DeleteRange(delete) if !matches!(delete.range, KeyRange::One(_)) => {
-                LogRoom::BulkDeletions
+                LogSpace::BulkDeletions
             }
-            _ => LogRoom::Deletions,
+            _ => LogSpace::Deletions,
         }
     }
 
@@ -202,7 +202,7 @@ impl Operation for Query {
             Self::Range(query) => match shards.of_range(&query.range) {
                 Some(shard) => Ok(Route::One(shard)),
                 None if query.can_be_merged() => Ok(Route::Many((0..shards.count).collect())),
-                None => Err(shards.refuse_range()),
+                None => Err(shards.reject_range()),
             },
             Self::Txn(txn) => {
                 let mut ranges = Vec::new();
@@ -218,7 +218,7 @@ impl Operation for Query {
             Self::Leases | Self::Alarms => Ok(Route::Many((0..shards.count).collect())),
             // These cannot be merged across shards.
             Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::HashKv(_) => {
-                Err(shards.refuse_keyspace())
+                Err(shards.reject_keyspace())
             }
         }
     }

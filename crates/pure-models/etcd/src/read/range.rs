@@ -52,7 +52,8 @@ pub(crate) fn evaluate(
         && !filters(query)
     {
         // Fast path: a single key needs no sorting or truncation.
-        let kv = store.get(key, at).map(|kv| answer(kv.clone(), query.keys_only, &mut meter.needs));
+        let kv =
+            store.get(key, at).map(|kv| respond(kv.clone(), query.keys_only, &mut meter.needs));
         let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
         return RangeResult { more: false, count: kvs.len() as u64, kvs };
     }
@@ -67,19 +68,19 @@ pub(crate) fn evaluate(
 /// Builds the response from the fetched pairs and their count.
 pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut ValueNeeds) -> RangeResult {
     let mut returned = ValueNeeds::default();
-    let answer = |kv| answer(kv, query.keys_only, &mut returned);
-    let result = reply_with(page, query, needs, |pairs| pairs.into_iter().map(answer).collect());
+    let respond = |kv| respond(kv, query.keys_only, &mut returned);
+    let result = reply_with(page, query, needs, |pairs| pairs.into_iter().map(respond).collect());
     needs.add(returned);
     result
 }
 
-/// Like [`response`], but registers the values used for sorting in `sorted`, and calls `answer` to
+/// Like [`response`], but registers the values used for sorting in `sorted`, and calls `response` to
 /// convert the selected pairs.
 pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,
     sorted: &mut ValueNeeds,
-    answer: impl FnOnce(Vec<Pair>) -> Vec<KeyValue>,
+    respond: impl FnOnce(Vec<Pair>) -> Vec<KeyValue>,
 ) -> RangeResult {
     let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
     let count = base::mutant!(CountStopsAtLimit, page.count, looked);
@@ -89,7 +90,7 @@ pub(crate) fn reply_with(
     }
     sort(&mut pairs, query, sorted);
     let more = !query.count_only && cut(&mut pairs, query.limit);
-    RangeResult { kvs: answer(pairs), more, count }
+    RangeResult { kvs: respond(pairs), more, count }
 }
 
 /// Returns true if the query returns values or sorts by them.
@@ -109,7 +110,7 @@ pub(crate) fn fetched(query: &RangeQuery) -> usize {
     if query.count_only {
         return 0;
     }
-    let all = query.limit == 0 || filters(query) || sorts_before_the_cut(query);
+    let all = query.limit == 0 || filters(query) || sorts_before_limit(query);
     if all {
         usize::MAX
     } else {
@@ -121,7 +122,7 @@ fn filters(query: &RangeQuery) -> bool {
     query.modified != (0, 0) || query.create != (0, 0)
 }
 
-fn sorts_before_the_cut(query: &RangeQuery) -> bool {
+fn sorts_before_limit(query: &RangeQuery) -> bool {
     match query.sort {
         None | Some((_, None)) => false,
         Some((_, Some(order))) => order.descending || order.target != SortTarget::Key,
@@ -168,7 +169,7 @@ fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
 
 /// Converts a pair for a response. A large value that is not in memory is left empty and recorded
 /// in `needs`.
-pub(crate) fn answer(kv: Pair, keys_only: bool, needs: &mut ValueNeeds) -> KeyValue {
+pub(crate) fn respond(kv: Pair, keys_only: bool, needs: &mut ValueNeeds) -> KeyValue {
     let mut kv =
         kv.into_key_value(|value| if keys_only { Bytes::new() } else { needs.bytes_of(value) });
     if keys_only {

@@ -73,8 +73,8 @@ impl Scan {
     pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, ValueNeeds> {
         let part = self.peek(bytes);
         let mut needs = ValueNeeds::default();
-        let answer = |pair: &&Pair| range::answer(Pair::clone(pair), self.keys_only, &mut needs);
-        let kvs = part.iter().map(answer).collect();
+        let respond = |pair: &&Pair| range::respond(Pair::clone(pair), self.keys_only, &mut needs);
+        let kvs = part.iter().map(respond).collect();
         if !needs.is_met() {
             return Err(needs);
         }
@@ -169,7 +169,7 @@ impl PartialEq for Scan {
 impl Eq for Scan {}
 
 /// Evaluates `query`, or returns a scan if the result is large and the caller can read it in parts.
-pub(crate) fn answer_or_scan(
+pub(crate) fn respond_or_scan(
     store: &Store,
     query: &RangeQuery,
     meter: &mut Meter,

@@ -154,7 +154,7 @@ variants! {
         5 => LeaseTtlTooLarge,
         6 => NoSpace,
         7 => Corrupt,
-        8 => TxnTooCostly,
+        8 => TxnTooExpensive,
         9 => RangeTooLarge,
         10 => TooManyOps,
         11 => DuplicateKey,

@@ -65,7 +65,7 @@ impl Merge {
                     && query.limit > 0
                     && sum.kvs.len() as u64 / 2 >= query.limit
                 {
-                    sort_and_cut(query, sum);
+                    sort_and_truncate(query, sum);
                     self.bytes = bytes_of(&sum.kvs);
                 }
             }
@@ -91,7 +91,7 @@ impl Merge {
         let mut sum = self.sum.unwrap_or(OpResult::Leases(Vec::new()));
         match (&mut sum, &self.query) {
             (OpResult::Range(sum), Query::Range(query)) => {
-                sort_and_cut(query, sum);
+                sort_and_truncate(query, sum);
                 if query.keys_only {
                     sum.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
                 }
@@ -113,7 +113,7 @@ impl Merge {
 }
 
 /// Applies the query's sort order and limit to the merged pairs.
-fn sort_and_cut(query: &RangeQuery, sum: &mut RangeResult) {
+fn sort_and_truncate(query: &RangeQuery, sum: &mut RangeResult) {
     let sort = query.sort.and_then(|(_, sort)| sort);
     let sort = sort.unwrap_or(Sort { target: SortTarget::Key, descending: false });
     sum.kvs.sort_by(|one, other| order(sort, one, other));

@@ -71,8 +71,9 @@ impl References {
         command: &Command,
     ) -> Option<MissingReferences> {
         let leases = command.leases().into_iter().map(|id| (id, shards.of_session(id)));
-        let lacks = |(id, home): &(i64, usize)| *home != own && !self.known.contains(&(group, *id));
-        let left: Vec<(i64, usize)> = leases.filter(lacks).collect();
+        let is_missing =
+            |(id, home): &(i64, usize)| *home != own && !self.known.contains(&(group, *id));
+        let left: Vec<(i64, usize)> = leases.filter(is_missing).collect();
         (!left.is_empty()).then_some(MissingReferences { group, left })
     }
 

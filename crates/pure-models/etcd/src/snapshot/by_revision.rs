@@ -61,9 +61,9 @@ impl ByRevision {
         let mut needs = ValueNeeds::default();
         let mut bytes = 0;
         let fits = |(_, pair): &&(Position, Pair)| {
-            let has_room = bytes < READY_BYTES;
+            let has_space = bytes < READY_BYTES;
             bytes += pair.bytes();
-            has_room
+            has_space
         };
         let start = self.batch.len() - self.batch.iter().rev().take_while(fits).count();
         if !self.is_blank {

@@ -10,7 +10,7 @@ use base::Revision;
 use base::codec::{Codec, Reader, read_number};
 use base::limits::LEASE_TTL_S_MAX;
 use model::Alarm;
-use model::chunk::{SnapshotError, refuse_if};
+use model::chunk::{SnapshotError, reject_if};
 use model::session::SessionTime;
 use model::value::ValueHandle;
 
@@ -36,13 +36,13 @@ impl PartialData {
     pub(super) fn new(head: &mut Reader, log_time: u64) -> Result<Self, SnapshotError> {
         let revision = Revision(read_number(head, "revision")?);
         let compacted = read_number(head, "compacted revision")?.checked_sub(1).map(Revision);
-        refuse_if(
+        reject_if(
             compacted > Some(revision),
             "the compacted revision is greater than the current revision",
         )?;
         let mut data = Data::default();
         let alarms = Vec::<Alarm>::take(head)?;
-        refuse_if(!alarms.is_sorted_by(|one, other| one < other), "alarms are out of order")?;
+        reject_if(!alarms.is_sorted_by(|one, other| one < other), "alarms are out of order")?;
         for alarm in alarms {
             data.alarms.change(&AlarmChange { alarm, raise: true });
         }
@@ -52,11 +52,11 @@ impl PartialData {
 
     pub(super) fn add_lease(&mut self, reader: &mut Reader) -> Checked {
         let lease = SessionTime::take(reader)?;
-        refuse_if(lease.since > self.log_time, "a lease starts after the snapshot's log time")?;
-        refuse_if(lease.ttl_ms > LEASE_TTL_S_MAX * 1_000, "a lease TTL exceeds the maximum")?;
-        refuse_if(self.last_lease >= Some(lease.id), "leases are out of order")?;
+        reject_if(lease.since > self.log_time, "a lease starts after the snapshot's log time")?;
+        reject_if(lease.ttl_ms > LEASE_TTL_S_MAX * 1_000, "a lease TTL exceeds the maximum")?;
+        reject_if(self.last_lease >= Some(lease.id), "leases are out of order")?;
         self.last_lease = Some(lease.id);
-        refuse_if(!self.data.leases.restore(lease), "a lease has ID 0")
+        reject_if(!self.data.leases.restore(lease), "a lease has ID 0")
     }
 
     pub(super) fn add_version(&mut self, reader: &mut Reader, opening: bool) -> Checked {
@@ -64,9 +64,9 @@ impl PartialData {
         let is_first = matches!(version_key, VersionKey::New(_));
         match version_key {
             VersionKey::New(key) => key[..].clone_into(&mut self.key),
-            VersionKey::Same => refuse_if(opening, "a chunk starts without a key")?,
+            VersionKey::Same => reject_if(opening, "a chunk starts without a key")?,
             VersionKey::Continued(key) => {
-                refuse_if(
+                reject_if(
                     !opening || self.key != key,
                     "a continued key does not match the previous chunk",
                 )?;
@@ -86,7 +86,7 @@ impl PartialData {
     fn attach_to_lease(&mut self) -> Checked {
         let lease = core::mem::take(&mut self.lease);
         let leases = &mut self.data.leases;
-        refuse_if(
+        reject_if(
             lease != 0 && !leases.holds(lease),
             "a key is attached to a lease that does not exist",
         )?;

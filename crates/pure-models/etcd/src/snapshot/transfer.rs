@@ -14,7 +14,7 @@ use base::limits::LEASE_TTL_S_MAX;
 use base::{Revision, record};
 use bytes::Bytes;
 use model::KeyRange;
-use model::chunk::{SnapshotError, refuse_if};
+use model::chunk::{SnapshotError, reject_if};
 use model::contract::{DataModel, Transfer};
 use model::session::SessionTime;
 use model::transfer::{Fingerprint, ItemHome, PageBuilder, TransferCursor, TransferItem};
@@ -66,7 +66,7 @@ impl Transfer for Data {
             let is_valid = lease.id != 0
                 && lease.since <= log_time
                 && (1..=LEASE_TTL_S_MAX * 1_000).contains(&lease.ttl_ms);
-            return refuse_if(!is_valid, "a lease is invalid").map(|()| self.leases.import(lease));
+            return reject_if(!is_valid, "a lease is invalid").map(|()| self.leases.import(lease));
         };
         let PairBody { create, modified, version, lease, extension, value } = decode(&item.body)?;
         let create = Revision(create);

@@ -380,8 +380,8 @@ struct HeadWriter {
 
 impl HeadWriter {
     fn put<const N: usize>(&mut self, field: &[u8; N]) {
-        let room = self.bytes.get_mut(self.len..).and_then(<[u8]>::first_chunk_mut);
-        room.into_iter().for_each(|room| *room = *field);
+        let capacity = self.bytes.get_mut(self.len..).and_then(<[u8]>::first_chunk_mut);
+        capacity.into_iter().for_each(|capacity| *capacity = *field);
         self.len += N;
     }
 
@@ -403,7 +403,9 @@ fn concatenate(parts: [&[u8]; 4]) -> Arc<[u8]> {
     let mut all: Arc<[u8]> = repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
     let mut rest = Arc::make_mut(&mut all);
     for part in parts {
-        rest.split_off_mut(..part.len()).into_iter().for_each(|room| room.copy_from_slice(part));
+        rest.split_off_mut(..part.len())
+            .into_iter()
+            .for_each(|capacity| capacity.copy_from_slice(part));
     }
     all
 }

@@ -14,7 +14,7 @@ use super::{CompactedSums, Store};
 use alloc::vec::Vec;
 use base::Revision;
 use core::iter::Peekable;
-use model::chunk::{SnapshotError, refuse_if};
+use model::chunk::{SnapshotError, reject_if};
 use model::tree::Builder;
 
 type Checked<T> = Result<T, SnapshotError>;
@@ -223,5 +223,5 @@ fn follows(kv: &Fields<'_>, before: Option<Fields<'_>>) -> bool {
 }
 
 const fn check(holds: bool, or: &'static str) -> Checked<()> {
-    refuse_if(!holds, or)
+    reject_if(!holds, or)
 }

@@ -126,7 +126,7 @@ impl Keyspace {
         }
     }
 
-    pub(crate) fn refused(&self, query: &RangeQuery) -> KvError {
+    pub(crate) fn rejected(&self, query: &RangeQuery) -> KvError {
         self.0.range(query).result.unwrap_err()
     }
 

@@ -45,7 +45,7 @@ fn compacted_revision_stays_readable_and_older_ones_are_rejected() {
     let response = compact(&mut keyspace, 4);
     assert_eq!((response.result, response.revision), (Ok(OpResult::Compact), Revision(7)));
     let oldest = Revision(4);
-    assert_eq!(keyspace.refused(&at(3, all())), KvError::Compacted { oldest });
+    assert_eq!(keyspace.rejected(&at(3, all())), KvError::Compacted { oldest });
     for _ in 0..2 {
         assert_eq!(text(&keyspace.range(&at(4, all())).kvs), "a=2 b=1");
         assert_eq!(text(&keyspace.range(&at(5, all())).kvs), "a=2");
@@ -65,7 +65,7 @@ fn revision_bump_keeps_the_data_and_compacts_all_earlier_revisions() {
         let revision = keyspace.0.revision();
         assert_eq!((revision, keyspace.0.store.compacted()), (Revision(1_007), Some(revision)));
         let oldest = Revision(1_007);
-        assert_eq!(keyspace.refused(&at(7, all())), KvError::Compacted { oldest });
+        assert_eq!(keyspace.rejected(&at(7, all())), KvError::Compacted { oldest });
         let mut frozen = model::machine::snapshot::Frozen::of(&keyspace.0);
         let mut restore = model::machine::snapshot::Restore::<etcd::Data>::new(base::KeyspaceId(0));
         while let Some(chunk) = frozen.next_chunk() {

@@ -8,7 +8,7 @@ mod large;
 mod leases;
 mod naive_model;
 mod ranges;
-mod refusals;
+mod rejections;
 mod revisions;
 mod shapes;
 mod shortcuts;

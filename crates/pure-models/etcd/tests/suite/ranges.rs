@@ -115,8 +115,8 @@ fn filter_bounds_are_inclusive_and_zero_is_off() {
 #[test]
 fn range_rejects_future_and_compacted_revisions() {
     let keyspace = five();
-    assert_eq!(keyspace.refused(&at(7, all())), KvError::FutureRevision);
-    assert_eq!(keyspace.refused(&at(0, all())), KvError::Compacted { oldest: Revision(1) });
+    assert_eq!(keyspace.rejected(&at(7, all())), KvError::FutureRevision);
+    assert_eq!(keyspace.rejected(&at(0, all())), KvError::Compacted { oldest: Revision(1) });
     assert_eq!(keyspace.range(&at(1, all())).count, 0);
     assert_eq!(keyspace.range(&at(6, all())).count, 4);
 }
@@ -128,8 +128,8 @@ fn historical_range_reports_the_current_revision() {
 
 #[test]
 fn range_rejects_an_empty_key() {
-    assert_eq!(five().refused(&query(one(""))), KvError::EmptyKey);
-    assert_eq!(five().refused(&query(span("", "z"))), KvError::EmptyKey);
+    assert_eq!(five().rejected(&query(one(""))), KvError::EmptyKey);
+    assert_eq!(five().rejected(&query(span("", "z"))), KvError::EmptyKey);
 }
 
 #[test]

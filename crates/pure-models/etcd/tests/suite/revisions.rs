@@ -10,9 +10,9 @@ use base::{Index, KeyspaceId, NodeId, Revision};
 use bytes::Bytes;
 use etcd::{Command, KvError, Machine, OpResult, Put, TxnOp};
 use model::contract::DataModel;
-use model::machine::entry::{encode_fence, encode_refusal};
-use model::quota::{AlarmEffect, Refusal, Shortage};
-use model::{Envelope, LogRoom};
+use model::machine::entry::{encode_fence, encode_rejection};
+use model::quota::{AlarmEffect, Rejection, Shortage};
+use model::{Envelope, LogSpace};
 
 #[test]
 fn empty_store_is_at_revision_one_and_the_first_write_at_two() {
@@ -49,15 +49,15 @@ fn key_tracks_create_revision_mod_revision_and_version() {
 #[test]
 fn put_returns_prev_kv_if_requested() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
-    let asking = |value| Put { want_previous: true, ..put("a", value) };
+    let querying = |value| Put { want_previous: true, ..put("a", value) };
     let before = keyspace.get("a");
     let previous = |response| match response {
         Ok(OpResult::Put { previous }) => previous,
         other => panic!("{other:?}"),
     };
-    assert_eq!(previous(keyspace.put(asking("2")).result), before);
+    assert_eq!(previous(keyspace.put(querying("2")).result), before);
     assert_eq!(previous(keyspace.put(put("a", "3")).result), None, "not asked");
-    assert_eq!(previous(keyspace.put(Put { key: bytes("n"), ..asking("") }).result), None);
+    assert_eq!(previous(keyspace.put(Put { key: bytes("n"), ..querying("") }).result), None);
 }
 
 #[test]
@@ -65,8 +65,8 @@ fn put_with_ignore_value_or_ignore_lease_requires_an_existing_key() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     for (value, lease) in [(None, Some(0)), (Some(bytes("2")), None), (None, None)] {
         let keeping = |key: &str| Put { value: value.clone(), lease, ..put(key, "") };
-        let refused = keyspace.put(keeping("x"));
-        assert_eq!(refused.result, Err(KvError::KeyNotFound));
+        let rejected = keyspace.put(keeping("x"));
+        assert_eq!(rejected.result, Err(KvError::KeyNotFound));
         let wanted = value.clone().unwrap_or_else(|| keyspace.get("a").unwrap().value);
         assert!(keyspace.put(keeping("a")).result.is_ok());
         assert_eq!(keyspace.get("a").unwrap().value, wanted);
@@ -85,8 +85,8 @@ fn put_with_an_unknown_lease_is_rejected() {
 #[test]
 fn delete_returns_the_count_and_prev_kvs_in_key_order() {
     let mut keyspace = Keyspace::with(&[("c", "3"), ("a", "1"), ("b", "2"), ("d", "4")]);
-    let asking = etcd::DeleteRange { want_previous: true, ..delete(span("a", "d")) };
-    let Ok(OpResult::DeleteRange { deleted, previous }) = keyspace.delete(asking).result else {
+    let querying = etcd::DeleteRange { want_previous: true, ..delete(span("a", "d")) };
+    let Ok(OpResult::DeleteRange { deleted, previous }) = keyspace.delete(querying).result else {
         panic!("a deletion answers as one");
     };
     assert_eq!((deleted, text(&previous)), (3, "a=1 b=2 c=3".into()));
@@ -122,8 +122,8 @@ fn rejected_command_advances_the_applied_index_and_changes_nothing() {
     let held = keyspace.0.summary().bytes;
     assert_eq!(keyspace.put(put("", "x")).result, Err(KvError::EmptyKey));
     let late = TxnOp::Range(at(9, all()));
-    let refused = keyspace.txn(txn([op_put("b", "1"), op_delete(one("a")), late]));
-    assert_eq!(refused.result, Err(KvError::FutureRevision));
+    let rejected = keyspace.txn(txn([op_put("b", "1"), op_delete(one("a")), late]));
+    assert_eq!(rejected.result, Err(KvError::FutureRevision));
     assert_eq!(keyspace.0.applied(), Index(3));
     assert_eq!((keyspace.0.hash(), keyspace.0.summary().bytes), (hash, held));
 }
@@ -136,8 +136,8 @@ fn undecodable_or_foreign_command_is_an_error_and_changes_nothing() {
     assert_eq!(unknown, Err(why));
     let stray = encode(&Envelope::default(), &Command::Put(put("a", "1")));
     assert!(machine.apply(Index(1), 0, &stray, &|| true).is_err(), "another keyspace");
-    assert_eq!(machine.needed_room(&stray), None);
-    assert!(Machine::new(KeyspaceId(0)).needed_room(&stray).is_some());
+    assert_eq!(machine.needed_space(&stray), None);
+    assert!(Machine::new(KeyspaceId(0)).needed_space(&stray).is_some());
     assert_eq!((machine.applied(), machine.revision()), (Index(0), Revision(1)));
 }
 
@@ -180,9 +180,9 @@ fn reported_size_grows_with_keys_and_values() {
 #[test]
 fn a_fence_may_use_the_compaction_share_but_a_rejected_write_may_not() {
     let machine = Machine::new(KeyspaceId(0));
-    let refusal = Refusal { shortage: Shortage::Memory(NodeId(1)), effect: AlarmEffect::Keep };
-    let refused = encode_refusal(&Envelope::default(), refusal);
-    assert_eq!(machine.needed_room(&refused), Some(LogRoom::Deletions));
+    let rejection = Rejection { shortage: Shortage::Memory(NodeId(1)), effect: AlarmEffect::Keep };
+    let rejected = encode_rejection(&Envelope::default(), rejection);
+    assert_eq!(machine.needed_space(&rejected), Some(LogSpace::Deletions));
     let fence = encode_fence(&Envelope::default(), 1);
-    assert_eq!(machine.needed_room(&fence), Some(LogRoom::Compactions));
+    assert_eq!(machine.needed_space(&fence), Some(LogSpace::Compactions));
 }

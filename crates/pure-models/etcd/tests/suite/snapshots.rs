@@ -2,7 +2,7 @@
 
 use crate::build::{Keyspace, bytes, one, put};
 use crate::shortcuts::{Shortcuts, encode};
-use base::limits::{CHUNK_BYTES_AIM, CHUNK_BYTES_MAX, REQUEST_BYTES_MAX};
+use base::limits::{CHUNK_BYTES_MAX, CHUNK_BYTES_TARGET, REQUEST_BYTES_MAX};
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
 use bytes::Bytes;
@@ -115,7 +115,7 @@ fn chunk_exceeds_the_target_size_only_for_a_single_large_item() {
     write(&mut machine, "/key/00200", vec![1; REQUEST_BYTES_MAX]);
     write(&mut machine, "/key/00200", vec![2; REQUEST_BYTES_MAX]);
     let told = chunks(&machine);
-    let larger: Vec<_> = told.iter().filter(|chunk| chunk.len() > CHUNK_BYTES_AIM).collect();
+    let larger: Vec<_> = told.iter().filter(|chunk| chunk.len() > CHUNK_BYTES_TARGET).collect();
     assert_eq!(larger.len(), 2, "one for each large value");
     for chunk in larger {
         let rest = chunk.len() - REQUEST_BYTES_MAX;
@@ -167,8 +167,8 @@ fn chunk_of_another_snapshot_is_rejected() {
     let mut mixed = after.clone();
     let at = before.iter().zip(&after).rposition(|(one, other)| one != other).unwrap();
     mixed[at] = before[at].clone();
-    let refused = restore(&mixed).unwrap_err();
-    assert!(matches!(refused, SnapshotError::Contradiction { .. }), "{refused}");
+    let rejected = restore(&mixed).unwrap_err();
+    assert!(matches!(rejected, SnapshotError::Contradiction { .. }), "{rejected}");
 }
 
 #[test]
@@ -246,8 +246,8 @@ fn unknown_chunk_format_or_kind_is_rejected() {
     let check = base::checksum::hash64(&other[..other.len() - 8]).to_le_bytes();
     let end = other.len() - 8;
     other[end..].copy_from_slice(&check);
-    let refused = restore(&[told[0].clone(), other.into()]).unwrap_err();
-    assert_eq!(refused, SnapshotError::Kind { got: 9 });
+    let rejected = restore(&[told[0].clone(), other.into()]).unwrap_err();
+    assert_eq!(rejected, SnapshotError::Kind { got: 9 });
 }
 
 #[test]

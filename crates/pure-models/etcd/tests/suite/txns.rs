@@ -132,7 +132,7 @@ fn nested_compares_see_the_state_before_the_txn() {
 
 #[test]
 fn one_invalid_operation_rejects_the_whole_txn() {
-    let refused = |op: TxnOp| {
+    let rejected = |op: TxnOp| {
         let mut keyspace = sample();
         let hash = keyspace.0.hash();
         let error = keyspace.txn(txn([op_put("new", "1"), op])).result.unwrap_err();
@@ -140,13 +140,13 @@ fn one_invalid_operation_rejects_the_whole_txn() {
         error
     };
     let keep = |key: &str| TxnOp::Put(Put { value: None, ..put(key, "") });
-    assert_eq!(refused(keep("x")), KvError::KeyNotFound);
-    assert_eq!(refused(TxnOp::Txn(txn([keep("x")]))), KvError::KeyNotFound);
-    assert_eq!(refused(TxnOp::Range(at(5, all()))), KvError::FutureRevision, "its own revision");
+    assert_eq!(rejected(keep("x")), KvError::KeyNotFound);
+    assert_eq!(rejected(TxnOp::Txn(txn([keep("x")]))), KvError::KeyNotFound);
+    assert_eq!(rejected(TxnOp::Range(at(5, all()))), KvError::FutureRevision, "its own revision");
     let compacted = KvError::Compacted { oldest: Revision(1) };
-    assert_eq!(refused(TxnOp::Range(at(0, all()))), compacted);
+    assert_eq!(rejected(TxnOp::Range(at(0, all()))), compacted);
     let leased = TxnOp::Put(Put { lease: Some(1), ..put("y", "") });
-    assert_eq!(refused(leased), KvError::LeaseNotFound);
+    assert_eq!(rejected(leased), KvError::LeaseNotFound);
 }
 
 #[test]
@@ -196,8 +196,8 @@ fn read_txn_panics_on_a_write() {
 #[test]
 fn delete_range_overlapping_an_earlier_put_is_a_duplicate_key_error() {
     let mut keyspace = sample();
-    let refused = keyspace.txn(txn([op_put("c", "1"), op_delete(all())]));
-    assert_eq!(refused.result, Err(KvError::DuplicateKey));
+    let rejected = keyspace.txn(txn([op_put("c", "1"), op_delete(all())]));
+    assert_eq!(rejected.result, Err(KvError::DuplicateKey));
     keyspace.delete(delete(all()));
     assert_eq!(keyspace.0.store.keys(), 0);
 }

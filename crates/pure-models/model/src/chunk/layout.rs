@@ -11,7 +11,7 @@
 
 use super::value::{LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 use super::{
-    CHECK_BYTES, ChunkBuilder, HEAD_BYTES, PLACES, SnapshotError, VALUES, fill, refuse_if,
+    CHECK_BYTES, ChunkBuilder, HEAD_BYTES, PLACES, SnapshotError, VALUES, fill, reject_if,
 };
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -21,7 +21,7 @@ use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
 use bytes::Bytes;
 
 /// The target size of a value chunk. A chunk is closed once it reaches this size.
-pub(super) const VALUES_BYTES_AIM: usize = 2 << 20;
+pub(super) const VALUES_BYTES_TARGET: usize = 2 << 20;
 
 /// The maximum number of small chunks (less than a quarter full) before they are merged. Small
 /// chunks accumulate because every checkpoint ends with a partially filled chunk.
@@ -72,7 +72,7 @@ impl ChunkUse {
     }
 
     fn is_small(&self) -> bool {
-        self.all_bytes() < VALUES_BYTES_AIM as u64 / 4
+        self.all_bytes() < VALUES_BYTES_TARGET as u64 / 4
     }
 }
 
@@ -288,10 +288,10 @@ fn append(
     moved: Option<LoadedValue>,
 ) -> ChunkPosition {
     let bytes = value.bytes() as usize;
-    let has_room = |it: &mut UnwrittenChunk| {
-        it.end < VALUES_BYTES_AIM && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
+    let has_space = |it: &mut UnwrittenChunk| {
+        it.end < VALUES_BYTES_TARGET && it.end + bytes + CHECK_BYTES <= CHUNK_BYTES_MAX
     };
-    let last = chunks.back_mut().is_some_and(has_room).then(|| chunks.pop_back()).flatten();
+    let last = chunks.back_mut().is_some_and(has_space).then(|| chunks.pop_back()).flatten();
     let mut chunk = last.unwrap_or(UnwrittenChunk { values: Vec::new(), end: HEAD_BYTES });
     let position =
         ChunkPosition { chunk: chunks.len() as u32, is_kept: false, offset: chunk.end as u32 };
@@ -323,12 +323,12 @@ impl LayoutRestore {
             let value = self.unplaced.next().ok_or(SnapshotError::Contradiction {
                 what: "there are more value locations than values",
             })?;
-            refuse_if(
+            reject_if(
                 number >= CHUNKS_MAX as u64 || offset >= CHUNK_BYTES_MAX as u64,
                 "a value location is out of range",
             )?;
             let chunk = self.awaited.entry(number).or_default();
-            refuse_if((offset as usize) < chunk.end.max(HEAD_BYTES), "two values overlap")?;
+            reject_if((offset as usize) < chunk.end.max(HEAD_BYTES), "two values overlap")?;
             chunk.end = value.range_at(offset as u32).end;
             chunk.values.push(PlacedValue { value, offset: offset as u32, _moved: None });
         }
@@ -337,13 +337,13 @@ impl LayoutRestore {
 
     /// Returns the values expected in the next chunk, whose size is `bytes`.
     fn next_values(&mut self, bytes: usize) -> Result<Vec<PlacedValue>, SnapshotError> {
-        refuse_if(self.unplaced.len() > 0, "a value has no location")?;
+        reject_if(self.unplaced.len() > 0, "a value has no location")?;
         let chunk = self.awaited.remove(&self.next_chunk);
         let chunk = chunk.ok_or(SnapshotError::Contradiction {
             what: "a value chunk is not referenced by any key",
         })?;
         self.next_chunk += 1;
-        refuse_if(chunk.end + CHECK_BYTES > bytes, "a value extends past the end of its chunk")
+        reject_if(chunk.end + CHECK_BYTES > bytes, "a value extends past the end of its chunk")
             .map(|()| chunk.values)
     }
 
@@ -352,7 +352,7 @@ impl LayoutRestore {
         self.next_values(chunk.len())?.iter().try_for_each(
             |PlacedValue { value, offset, .. }| {
                 let supplied = chunk.get(value.range_at(*offset)).and_then(|it| value.supply(it));
-                refuse_if(
+                reject_if(
                     supplied.is_none(),
                     "a value does not match the checksum stored with its key",
                 )
@@ -372,7 +372,7 @@ impl LayoutRestore {
                 content.get(value.range_at(offset)).map(super::value::Checksum::of)
                     != Some(value.checksum())
             };
-            refuse_if(
+            reject_if(
                 content.is_some_and(differs),
                 "a value does not match the checksum stored with its key",
             )?;
@@ -382,7 +382,7 @@ impl LayoutRestore {
     }
 
     pub(crate) fn finish(&self) -> Result<(), SnapshotError> {
-        refuse_if(self.unplaced.len() > 0 || !self.awaited.is_empty(), "a value is missing")
+        reject_if(self.unplaced.len() > 0 || !self.awaited.is_empty(), "a value is missing")
     }
 }
 

@@ -12,9 +12,9 @@
 //! chunk with probability n / [`MEAN_BYTES`], based on its hash. This makes the mean chunk size
 //! independent of the item size, and each boundary depends only on its own item.
 //!
-//! There are two exceptions. No boundary is placed before a chunk reaches [`LEAST_BYTES`], because
+//! There are two exceptions. No boundary is placed before a chunk reaches [`CONTENT_CUT_BYTES_MIN`], because
 //! each chunk is a separate file. And a boundary is forced before a chunk would exceed
-//! `CHUNK_BYTES_AIM`. If a write moves a forced boundary, the old and new chunks realign at the
+//! `CHUNK_BYTES_TARGET`. If a write moves a forced boundary, the old and new chunks realign at the
 //! next boundary they have in common.
 
 mod error;
@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
 use base::limits::{
-    CHUNK_BYTES_AIM, CHUNK_BYTES_MAX, CHUNKS_MAX, SEQUENCE_BYTES_MAX, SHARD_BYTES_MAX,
+    CHUNK_BYTES_MAX, CHUNK_BYTES_TARGET, CHUNKS_MAX, SEQUENCE_BYTES_MAX, SHARD_BYTES_MAX,
     STATE_BYTES_MAX,
 };
 use bytes::Bytes;
@@ -56,13 +56,13 @@ const HEAD_BYTES: usize = MAGIC.len() + 2;
 const CHECK_BYTES: usize = 8;
 
 /// The minimum chunk size for a content-defined boundary.
-const LEAST_BYTES: usize = 64 << 10;
+const CONTENT_CUT_BYTES_MIN: usize = 64 << 10;
 
 /// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
 const _: () = assert!(
-    LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM,
+    CONTENT_CUT_BYTES_MIN + (MEAN_BYTES as usize) < CHUNK_BYTES_TARGET,
     "forced chunk boundaries must be rare"
 );
 
@@ -71,14 +71,14 @@ const _: () = assert!(
 ///
 /// A chunk can only be smaller than the minimum size if it is the last of its kind, or if the next
 /// item forces a boundary. In the latter case, this chunk and the next together exceed
-/// [`CHUNK_BYTES_AIM`]. The average chunk therefore has at least the minimum size.
+/// [`CHUNK_BYTES_TARGET`]. The average chunk therefore has at least the minimum size.
 const fn chunks_max(state_bytes: u64, value_bytes: u64) -> u64 {
     // A data model's accounted size covers at least the encoding of each item and the location of
     // its value.
-    let items = (state_bytes + SEQUENCE_BYTES_MAX) / LEAST_BYTES as u64;
+    let items = (state_bytes + SEQUENCE_BYTES_MAX) / CONTENT_CUT_BYTES_MIN as u64;
     // Up to half of the value chunks' bytes can be garbage if checkpoints fall behind on moving
     // values.
-    let values = 2 * value_bytes / layout::VALUES_BYTES_AIM as u64;
+    let values = 2 * value_bytes / layout::VALUES_BYTES_TARGET as u64;
     let last_of_kind = u8::MAX as u64;
     items + values + last_of_kind + layout::SMALL_CHUNKS_MAX as u64
 }
@@ -101,7 +101,7 @@ pub(crate) struct ChunkBuilder {
 
 impl ChunkBuilder {
     pub(crate) fn begin(kind: u8) -> Self {
-        Self::with_capacity(kind, CHUNK_BYTES_AIM)
+        Self::with_capacity(kind, CHUNK_BYTES_TARGET)
     }
 
     fn with_capacity(kind: u8, capacity: usize) -> Self {
@@ -132,8 +132,8 @@ impl ChunkBuilder {
 
     fn is_cut(&self, hash: u64, size: usize) -> bool {
         let drawn = (u128::from(hash) * u128::from(MEAN_BYTES)) >> 64;
-        let by_hash = self.kept >= LEAST_BYTES && drawn < size as u128;
-        by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
+        let by_hash = self.kept >= CONTENT_CUT_BYTES_MIN && drawn < size as u128;
+        by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_TARGET
     }
 
     pub(crate) fn seal(self) -> Bytes {
@@ -205,7 +205,7 @@ pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
 }
 
 /// Returns a [`SnapshotError::Contradiction`] with the description `what` if `wrong` is true.
-pub const fn refuse_if(wrong: bool, what: &'static str) -> Result<(), SnapshotError> {
+pub const fn reject_if(wrong: bool, what: &'static str) -> Result<(), SnapshotError> {
     if wrong { Err(SnapshotError::Contradiction { what }) } else { Ok(()) }
 }
 
@@ -217,7 +217,7 @@ mod tests {
     /// checkpoint had 40,503 chunks and could not be read at startup.
     #[test]
     fn full_state_fits_in_a_manifest_for_any_items() {
-        let forces_cuts = [1, CHUNK_BYTES_AIM];
+        let forces_cuts = [1, CHUNK_BYTES_TARGET];
         for sizes in [&[65_600][..], &[1024], &[64 << 10, 1], &forces_cuts] {
             let total: usize = 16 << 20;
             let count = total / sizes.iter().sum::<usize>() * sizes.len();

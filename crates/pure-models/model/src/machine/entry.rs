@@ -10,7 +10,7 @@
 
 use super::rebuild::{RebuildAction, RebuildStep};
 use crate::contract::{Command as _, DataModel};
-use crate::quota::Refusal;
+use crate::quota::Rejection;
 use crate::request::envelope::Envelope;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ const FENCE: u8 = 0;
 /// The reserved service numbers for rebuild steps, cleared alarms and rejected writes.
 const REBUILD: u8 = 253;
 const CLEAR_ALARM: u8 = 254;
-const REFUSAL: u8 = 255;
+const REJECTION: u8 = 255;
 
 /// The payload of a log entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,7 +36,7 @@ pub enum Payload<C> {
     /// after permissions are revoked.
     Fence(u64),
     /// Replaces a command that did not fit, and raises the space alarm.
-    Refusal(Refusal),
+    Rejection(Rejection),
     /// Clears the space alarm once the shard has free space again.
     ClearAlarm,
     /// A step in a keyspace rebuild.
@@ -62,9 +62,9 @@ pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
 
 /// Encodes the rejection of the command with the given envelope.
 #[must_use]
-pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
-    let mut out = begin(envelope, REFUSAL, 0);
-    refusal.put(&mut out);
+pub fn encode_rejection(envelope: &Envelope, rejection: Rejection) -> Bytes {
+    let mut out = begin(envelope, REJECTION, 0);
+    rejection.put(&mut out);
     out.into()
 }
 
@@ -97,7 +97,7 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
         FENCE => Payload::Fence(reader.varint()?),
         REBUILD => Payload::Rebuild(Codec::take(&mut reader)?),
         CLEAR_ALARM => Payload::ClearAlarm,
-        REFUSAL => Payload::Refusal(Refusal::take(&mut reader)?),
+        REJECTION => Payload::Rejection(Rejection::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
         other => return invalid("command service", other),
     };

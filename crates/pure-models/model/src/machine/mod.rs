@@ -13,7 +13,7 @@ pub mod snapshot;
 use crate::chunk::value::ValueNeeds;
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
-use crate::quota::{Admission, AlarmEffect, Refusal, Shortage, Space};
+use crate::quota::{Admission, AlarmEffect, Rejection, Shortage, Space};
 use crate::request::envelope::Envelope;
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
 use crate::request::meter::Meter;
@@ -28,7 +28,7 @@ use bytes::Bytes;
 use core::ops::Deref;
 use core::time::Duration;
 use entry::Payload;
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 use rebuild::{RebuildState, ShardPhase};
 use sequences::Sequences;
 
@@ -163,7 +163,7 @@ impl<M: DataModel> Machine<M> {
         self.last_work = Meter::VISIT + body.len() as u64;
         let writable = match &payload {
             Payload::Command(command) => self.check_writable(Some(command)),
-            Payload::Refusal(_) => self.check_writable(None),
+            Payload::Rejection(_) => self.check_writable(None),
             Payload::Fence(_) | Payload::ClearAlarm | Payload::Rebuild(_) => Ok(()),
         };
         if let (ShardPhase::Sealed, Payload::Command(command)) = (self.rebuild.phase, &payload)
@@ -184,13 +184,13 @@ impl<M: DataModel> Machine<M> {
                 self.shortage = None;
                 Ok(None)
             }
-            Payload::Refusal(refusal) if envelope.auth_revision >= self.fence => {
-                self.execute_once(&envelope, |it| it.refuse(refusal)).map(Some)
+            Payload::Rejection(rejection) if envelope.auth_revision >= self.fence => {
+                self.execute_once(&envelope, |it| it.reject(rejection)).map(Some)
             }
             Payload::Command(command) if self.is_authorized(&envelope, &command) => self
                 .execute_once(&envelope, |it| it.execute(&envelope, &command, is_awaited))
                 .map(Some),
-            Payload::Refusal(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
+            Payload::Rejection(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
         })
     }
 
@@ -214,7 +214,7 @@ impl<M: DataModel> Machine<M> {
     }
 
     /// Raises the alarm for a write that did not fit.
-    fn refuse(&mut self, Refusal { shortage, effect }: Refusal) -> Executed<M::Response> {
+    fn reject(&mut self, Rejection { shortage, effect }: Rejection) -> Executed<M::Response> {
         let is_latched = effect == AlarmEffect::Latch && self.data.latch_alarm(shortage.alarm());
         if !is_latched && effect != AlarmEffect::Keep {
             self.shortage = Some(shortage);
@@ -244,7 +244,7 @@ impl<M: DataModel> Machine<M> {
                 } else {
                     AlarmEffect::Raise
                 };
-                Admission::Refused(Refusal { shortage, effect })
+                Admission::Rejected(Rejection { shortage, effect })
             }
             None if stored + growth + in_flight > space.quota => Admission::Undecided,
             None => Admission::Fits(growth),
@@ -331,14 +331,14 @@ impl<M: DataModel> Machine<M> {
     /// [`Machine::apply`] would fail to decode it. An undecodable entry stops every replica, so
     /// call this before proposing a body received from another node.
     #[must_use]
-    pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
+    pub fn needed_space(&self, body: &Bytes) -> Option<LogSpace> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::ClearAlarm => LogRoom::Compactions,
+            Payload::Fence(_) | Payload::ClearAlarm => LogSpace::Compactions,
             // Every rejected idempotent write adds one of these entries to the log.
-            Payload::Refusal(_) => LogRoom::Deletions,
-            Payload::Rebuild(step) if step.needs_no_space() => LogRoom::Deletions,
-            Payload::Rebuild(_) => LogRoom::Writes,
-            Payload::Command(command) => command.needed_room(),
+            Payload::Rejection(_) => LogSpace::Deletions,
+            Payload::Rebuild(step) if step.needs_no_space() => LogSpace::Deletions,
+            Payload::Rebuild(_) => LogSpace::Writes,
+            Payload::Command(command) => command.needed_space(),
         })
     }
 
@@ -347,7 +347,7 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => Version::V1,
+            Payload::Fence(_) | Payload::Rejection(_) | Payload::ClearAlarm => Version::V1,
             Payload::Rebuild(step) => step.since(),
             Payload::Command(command) => command.since(),
         })

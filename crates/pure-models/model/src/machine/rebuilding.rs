@@ -140,8 +140,8 @@ impl<M: DataModel> Machine<M> {
         let mut page = PageBuilder::new(empty, bytes_max);
         let first_key = match from {
             TransferCursor::Client { user, id } => {
-                let has_room = self.export_clients(ClientId { user: *user, id: *id }, &mut page);
-                (has_room && self.data.export_sessions(i64::MIN, &mut page)).then(Bytes::new)
+                let has_space = self.export_clients(ClientId { user: *user, id: *id }, &mut page);
+                (has_space && self.data.export_sessions(i64::MIN, &mut page)).then(Bytes::new)
             }
             TransferCursor::Session(id) => {
                 self.data.export_sessions(*id, &mut page).then(Bytes::new)

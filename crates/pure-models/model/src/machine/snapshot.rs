@@ -14,7 +14,7 @@ use super::rebuild::RebuildState;
 use super::sequences::{LastWrite, Sequences};
 use crate::chunk::layout::{LayoutRestore, ValueLayout};
 use crate::chunk::value::{ValueChunk, ValueHandle, ValueNeeds};
-use crate::chunk::{self, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, refuse_if};
+use crate::chunk::{self, ChunkBuilder, HEAD, PLACES, SEQUENCES, SnapshotError, VALUES, reject_if};
 use crate::contract::DataModel;
 use crate::quota::Shortage;
 use crate::request::envelope::ClientId;
@@ -252,7 +252,7 @@ impl<M: DataModel> PartialMachine<M> {
 
     fn add(&mut self, kind: u8, items: Reader, chunk: &[u8]) -> Result<(), SnapshotError> {
         self.kind = kind;
-        refuse_if(items.left() == 0, "a chunk is empty")?;
+        reject_if(items.left() == 0, "a chunk is empty")?;
         match kind {
             SEQUENCES => self.add_sequences(items),
             PLACES => self.values().add_places(items),
@@ -264,11 +264,11 @@ impl<M: DataModel> PartialMachine<M> {
     fn add_sequences(&mut self, mut items: Reader) -> Result<(), SnapshotError> {
         while items.left() > 0 {
             let last = LastWrite::take(&mut items)?;
-            refuse_if(
+            reject_if(
                 last.index > self.machine.applied,
                 "a client's last write is beyond the applied index",
             )?;
-            refuse_if(
+            reject_if(
                 !self.machine.sequences.restore(last),
                 "the deduplication table is out of order or exceeds its limits",
             )?;

@@ -23,7 +23,7 @@ record!(SeenAcls { group, index, denies });
 
 /// The cluster's record of whether ACLs have been bootstrapped.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum AclMemory {
+pub enum AclRecord {
     /// ACLs have never been bootstrapped.
     #[default]
     Never,
@@ -38,9 +38,9 @@ pub enum AclMemory {
     Seen(SeenAcls),
 }
 
-variants!(AclMemory { 0 => Never, 1 => Unknown, 2 => Inherited { denies }, 3 => Seen(seen) });
+variants!(AclRecord { 0 => Never, 1 => Unknown, 2 => Inherited { denies }, 3 => Seen(seen) });
 
-impl AclMemory {
+impl AclRecord {
     /// Returns true if the keyspace must have ACLs.
     #[must_use]
     pub const fn requires_acls(self) -> bool {

@@ -35,14 +35,14 @@ impl Shards {
     /// Returns the shard that holds all of the given ranges, or an error if no single shard does.
     pub fn one(&self, ranges: &[KeyRange]) -> Result<usize, SeveralShards> {
         let mut shards = ranges.iter().map(|range| self.of_range(range));
-        let first = shards.next().ok_or(self.refuse_keyspace())?;
-        first.filter(|_| shards.all(|shard| shard == first)).ok_or_else(|| self.refuse(ranges))
+        let first = shards.next().ok_or(self.reject_keyspace())?;
+        first.filter(|_| shards.all(|shard| shard == first)).ok_or_else(|| self.reject(ranges))
     }
 
     /// Builds the error for a request whose ranges span multiple shards.
-    fn refuse(&self, ranges: &[KeyRange]) -> SeveralShards {
+    fn reject(&self, ranges: &[KeyRange]) -> SeveralShards {
         let all: Option<BTreeSet<usize>> = ranges.iter().map(|it| self.of_range(it)).collect();
-        let Some(all) = all else { return self.refuse_range() };
+        let Some(all) = all else { return self.reject_range() };
         let mut numbers = all.iter().copied().map(small);
         let lowest = core::array::from_fn(|_| numbers.next().unwrap_or_default());
         SeveralShards::Keys { count: small(all.len()), lowest }
@@ -50,13 +50,13 @@ impl Shards {
 
     /// Returns the error for a key range that may span all shards.
     #[must_use]
-    pub fn refuse_range(&self) -> SeveralShards {
+    pub fn reject_range(&self) -> SeveralShards {
         SeveralShards::Range(small(self.count))
     }
 
     /// Returns the error for a request that applies to the entire keyspace.
     #[must_use]
-    pub fn refuse_keyspace(&self) -> SeveralShards {
+    pub fn reject_keyspace(&self) -> SeveralShards {
         SeveralShards::Keyspace(small(self.count))
     }
 

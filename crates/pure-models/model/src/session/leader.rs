@@ -139,7 +139,12 @@ impl<W> SessionLeader<W> {
 
     /// Serves a session query. The caller must have confirmed its leadership with a round that
     /// started after the query arrived.
-    pub fn answer(&mut self, request: SessionQuery, table: &Sessions, now: Time) -> SessionOutcome {
+    pub fn respond(
+        &mut self,
+        request: SessionQuery,
+        table: &Sessions,
+        now: Time,
+    ) -> SessionOutcome {
         let Some(Tenure { timers, .. }) = &mut self.tenure else {
             return SessionOutcome::NeedsEntry;
         };
@@ -345,12 +350,12 @@ mod tests {
             leader.on_applied(&table, 10, now);
             assert!(table.is_over(7, 200));
             let renewal = SessionQuery { id: 7, renew: true };
-            assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Ending);
+            assert_eq!(leader.respond(renewal, &table, now), SessionOutcome::Ending);
 
             // Simulate an expiry with an earlier log time, which does not end the session.
             leader.on_committed(expiry, &table, 50, now);
             let status = SessionStatus { ttl_ms: 100, remaining_ms: 100 };
-            assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Status(status));
+            assert_eq!(leader.respond(renewal, &table, now), SessionOutcome::Status(status));
             assert_eq!(leader.deadline(&table, LAG), Some(now + Duration::from_millis(100)));
         }
     }

@@ -206,7 +206,7 @@ pub struct RebuildPlan {
     pub quota: u64,
     #[prost(message, repeated, tag = "6")]
     pub lost: ::prost::alloc::vec::Vec<LostShard>,
-    /// Their holders that are stopped for good. They are removed from the cluster.
+    /// Their holders that are stopped permanently. They are removed from the cluster.
     #[prost(uint64, repeated, tag = "7")]
     pub removed: ::prost::alloc::vec::Vec<u64>,
     /// How far the revisions rise beyond the highest one that is known.
@@ -486,7 +486,7 @@ pub struct SettingWarning {
     #[prost(string, tag = "2")]
     pub why: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
-    pub remedy: ::prost::alloc::string::String,
+    pub hint: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListenerReport {

@@ -24,9 +24,9 @@ pub const AWAITS_ADMISSION: &str = "this server waits for admission";
 /// The member has a new address, which its peers have not accepted yet.
 pub const AWAITS_MOVE: &str = "this member has moved to";
 /// The member's peer certificate is not accepted by the trusted CAs.
-pub const REFUSES_OWN_CERTIFICATE: &str = "this member does not accept its own peer certificate";
+pub const REJECTS_OWN_CERTIFICATE: &str = "this member does not accept its own peer certificate";
 /// The separator between the problem and the suggested fix, if there is one.
-pub const BEFORE_REMEDY: &str = "; try: ";
+pub const BEFORE_HINT: &str = "; try: ";
 
 const FIRST_WORDS: [(&str, MemberCondition<'static>); 11] = [
     ("etcdserver: no leader", MemberCondition::NoLeader),
@@ -39,7 +39,7 @@ const FIRST_WORDS: [(&str, MemberCondition<'static>); 11] = [
     (OTHER_CLUSTER, MemberCondition::OtherCluster),
     (AWAITS_ADMISSION, MemberCondition::AwaitsAdmission),
     (AWAITS_MOVE, MemberCondition::AwaitsMove),
-    (REFUSES_OWN_CERTIFICATE, MemberCondition::RefusesOwnCertificate),
+    (REJECTS_OWN_CERTIFICATE, MemberCondition::RejectsOwnCertificate),
 ];
 
 /// The kind of a status error. An alarm has its own kind, such as `NOSPACE`, and may refer to
@@ -58,7 +58,7 @@ pub enum MemberCondition<'a> {
     OtherCluster,
     AwaitsAdmission,
     AwaitsMove,
-    RefusesOwnCertificate,
+    RejectsOwnCertificate,
     Other,
 }
 
@@ -70,7 +70,7 @@ pub struct StatusError<'a> {
     /// The human-readable description of the problem.
     pub problem: &'a str,
     /// The suggested fix. A member includes one if the fix depends on its configuration.
-    pub remedy: Option<&'a str>,
+    pub hint: Option<&'a str>,
 }
 
 impl<'a> StatusError<'a> {
@@ -81,9 +81,9 @@ impl<'a> StatusError<'a> {
             Some((_, condition)) => *condition,
             None => read_alarm(text).unwrap_or(MemberCondition::Other),
         };
-        match text.split_once(BEFORE_REMEDY) {
-            Some((problem, remedy)) => Self { condition, problem, remedy: Some(remedy) },
-            None => Self { condition, problem: text, remedy: None },
+        match text.split_once(BEFORE_HINT) {
+            Some((problem, hint)) => Self { condition, problem, hint: Some(hint) },
+            None => Self { condition, problem: text, hint: None },
         }
     }
 }

@@ -21,7 +21,7 @@ impl Data {
 
     /// Returns true if an unauthenticated client can change the server list, or grant itself
     /// permission to do so.
-    pub(crate) fn lets_anybody_reconfigure(&self) -> bool {
+    pub(crate) fn allows_anonymous_reconfig(&self) -> bool {
         [WRITE, ADMIN].into_iter().any(|it| self.find(&crate::CONFIG.into(), &[], it).is_ok())
     }
 

@@ -18,7 +18,7 @@ impl From<Exceeded> for Code {
 }
 
 impl Data {
-    pub(crate) fn answer(&self, query: &Query, meter: &mut Meter) -> Response {
+    pub(crate) fn respond(&self, query: &Query, meter: &mut Meter) -> Response {
         let outcomes = match query {
             Query::Read { session, credentials, reads } => {
                 self.read_all(*session, credentials, reads, meter)

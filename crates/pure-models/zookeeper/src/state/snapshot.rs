@@ -13,7 +13,7 @@ use base::Revision;
 use base::checksum::hash64;
 use base::codec::{Codec, Reader, decode};
 use bytes::Bytes;
-use model::chunk::{self, FIRST_KIND, SnapshotError, refuse_if};
+use model::chunk::{self, FIRST_KIND, SnapshotError, reject_if};
 use model::contract::{Checkpoint, Transfer};
 use model::history::History;
 use model::session::SessionTime;
@@ -87,7 +87,7 @@ impl Checkpoint for Data {
 
     fn take_head(head: &mut Reader, _: u64) -> Result<Partial, SnapshotError> {
         let zxid = Revision::take(head)?;
-        refuse_if(zxid > ZXID_MAX, "the zxid is too high")?;
+        reject_if(zxid > ZXID_MAX, "the zxid is too high")?;
         Ok(Partial(Self::empty(zxid), None))
     }
 
@@ -106,10 +106,10 @@ impl Checkpoint for Data {
 
     fn finish(Partial(data, _): Partial) -> Result<Self, SnapshotError> {
         let is_missing = |path: &'static str| data.znodes.get(&path.into()).is_none();
-        refuse_if(FIXED.into_iter().any(is_missing), "a built-in znode is missing")?;
+        reject_if(FIXED.into_iter().any(is_missing), "a built-in znode is missing")?;
 
-        refuse_if(
-            !data.znodes.get(&"/".into()).is_some_and(is_lasting),
+        reject_if(
+            !data.znodes.get(&"/".into()).is_some_and(is_persistent),
             "the root znode is not persistent",
         )?;
         Ok(data)
@@ -141,8 +141,8 @@ impl Transfer for Data {
     fn import(&mut self, item: &TransferItem, _: u64) -> Result<(), SnapshotError> {
         if matches!(item.home, ItemHome::Key(_)) {
             let znode: Znode = decode(&item.body)?;
-            refuse_if(
-                znode.path.is_root() && !is_lasting(&znode),
+            reject_if(
+                znode.path.is_root() && !is_persistent(&znode),
                 "the root znode is not persistent",
             )?;
             let parent = self.znodes.get(&znode.path.parent()).map(|it| it.acls.clone());
@@ -183,14 +183,14 @@ impl Transfer for Data {
     }
 }
 
-fn is_lasting(znode: &Znode) -> bool {
+fn is_persistent(znode: &Znode) -> bool {
     znode.mode == Mode::Persistent && znode.due == 0
 }
 
 impl Partial {
     fn add_znode(&mut self, read: &Znode) -> Result<(), SnapshotError> {
         let Self(data, last) = self;
-        refuse_if(
+        reject_if(
             last.as_ref().is_some_and(|(last, _)| *last >= read.path),
             "a znode is out of order",
         )?;
@@ -212,7 +212,7 @@ impl Data {
 
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
         let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.next_zxid();
-        refuse_if(!is_valid || !self.timers.restore(time), "a session is invalid or duplicated")?;
+        reject_if(!is_valid || !self.timers.restore(time), "a session is invalid or duplicated")?;
         let secret = Bytes::copy_from_slice(&session.secret);
         self.set_session(time.id, Some(Session { secret, ..session }));
         Ok(())
@@ -227,7 +227,7 @@ impl Data {
     ) -> Result<(Path, Acls), SnapshotError> {
         let path = read.path.detached();
         let has_parent = path.is_root() || self.znodes.get(&path.parent()).is_some();
-        refuse_if(!path.is_legal() || !has_parent, "a znode has an invalid path or no parent")?;
+        reject_if(!path.is_legal() || !has_parent, "a znode has an invalid path or no parent")?;
         let acls = own_acls(&read.acls, like);
         if read.mode == Mode::Ephemeral && !self.timers.holds(read.stat.ephemeral_owner) {
             self.ended.insert(read.stat.ephemeral_owner);

@@ -55,7 +55,7 @@ impl Data {
             };
             let charge = |guard: Option<&Znode>| {
                 meter.charge(work_of(op, guard, context.credentials, has_quotas));
-                refuse_if(is_over, Code::MarshallingError).and(authorized)
+                reject_if(is_over, Code::MarshallingError).and(authorized)
             };
             match self.run(context, op, charge) {
                 Ok(outcome) => outcomes.push(outcome),
@@ -111,12 +111,12 @@ impl Data {
                 let parent = self.znodes.get(&path.parent());
                 charge(parent)?;
                 let is_fixed = FIXED.iter().any(|it| path.bytes() == it);
-                refuse_if(is_fixed || !path.bytes().contains(&b'/'), Code::BadArguments)?;
+                reject_if(is_fixed || !path.bytes().contains(&b'/'), Code::BadArguments)?;
                 permitted(parent, caller, DELETE)?;
                 self.write(path, Event::Deleted, |old| {
                     let stat = old.ok_or(Code::NoNode)?.stat;
                     next_version(stat.version, *version)?;
-                    refuse_if(stat.num_children > 0, Code::NotEmpty).map(|()| None)
+                    reject_if(stat.num_children > 0, Code::NotEmpty).map(|()| None)
                 })?;
                 self.count_child(path, -1, context.log_time);
                 Ok(Outcome::Done)
@@ -191,8 +191,8 @@ impl Data {
         let path = new.path.clone();
         let quota = self.check_quota(&path, 1, data.map_or(0, <[u8]>::len));
         let stat = self.write(&path, Event::Created, |old| {
-            refuse_if(old.is_some(), Code::NodeExists)?;
-            refuse_if(parent_mode == Mode::Ephemeral, Code::NoChildrenForEphemerals)?;
+            reject_if(old.is_some(), Code::NodeExists)?;
+            reject_if(parent_mode == Mode::Ephemeral, Code::NoChildrenForEphemerals)?;
             quota.map(|()| Some(new.with_data(data)))
         })?;
         self.count_child(&path, 1, context.log_time);
@@ -251,12 +251,12 @@ impl Znode {
         let path = if is_sequential {
             // ZooKeeper wraps around to negative numbers here, but those sort first and would break
             // every lock.
-            refuse_if(self.created == i32::MAX, Code::BadArguments)?;
+            reject_if(self.created == i32::MAX, Code::BadArguments)?;
             &Path::from([path.bytes(), format!("{:010}", self.created).as_bytes()].concat())
         } else {
             path
         };
-        refuse_if(!path.is_legal(), Code::BadArguments)?;
+        reject_if(!path.is_legal(), Code::BadArguments)?;
         Ok(Self::new(path, acls, Some(&self.acls)))
     }
 
@@ -264,7 +264,7 @@ impl Znode {
     /// the data and ACL can come from different entries or from an import.
     fn check_size(self) -> Result<Self, Code> {
         let bytes = self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls);
-        refuse_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError).map(|()| self)
+        reject_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError).map(|()| self)
     }
 
     pub(super) const fn restart_ttl(&mut self, log_time: u64) {
@@ -292,11 +292,11 @@ fn target<'a>(
     caller: &[Identity],
     wanted: i32,
 ) -> Result<&'a Znode, Code> {
-    refuse_if(znode.is_none() && !path.is_legal(), Code::BadArguments)?;
+    reject_if(znode.is_none() && !path.is_legal(), Code::BadArguments)?;
     permitted(znode, caller, wanted)
 }
 
-const fn refuse_if(wrong: bool, code: Code) -> Result<(), Code> {
+const fn reject_if(wrong: bool, code: Code) -> Result<(), Code> {
     if wrong { Err(code) } else { Ok(()) }
 }
 

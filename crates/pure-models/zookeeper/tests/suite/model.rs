@@ -385,8 +385,8 @@ fn the_changes_of_one_zxid_are_bounded_in_bytes() {
     };
     for mode in [Mode::Ephemeral, Mode::Ttl { ms: 1 }] {
         let mut tree = Tree::new();
-        let refused = tree.write(vec![large(mode); 4000]);
-        assert_eq!(refused.failure(), Some(Code::MarshallingError));
+        let rejected = tree.write(vec![large(mode); 4000]);
+        assert_eq!(rejected.failure(), Some(Code::MarshallingError));
         (0..4).for_each(|_| assert_eq!(tree.write(vec![large(mode); 1000]).failure(), None));
         let mut command = Command::Close { session: tree.session };
         while tree.machine.summary().keys > 4 {

@@ -74,7 +74,7 @@ impl DurableState {
         let base = self.checkpoint;
         let committed = self.committed;
         let stable = Stable { vote, base, committed, ..Stable::default() };
-        if !kind.has_gaps() && !self.goes_on() {
+        if !kind.has_gaps() && !self.continues_checkpoint() {
             return Stable { restore_unwritten: true, ..stable };
         }
         let behind = self.log.iter().filter(|slot| slot.entry.index > base.index);
@@ -82,7 +82,7 @@ impl DurableState {
         Stable { entries, accepted, ..stable }
     }
 
-    fn goes_on(&self) -> bool {
+    fn continues_checkpoint(&self) -> bool {
         let Place { ballot, index } = self.checkpoint;
         let first = self.log.first().map(|slot| slot.entry.index);
         let at = self.slot(index).is_some_and(|slot| slot.entry.ballot == ballot);
@@ -93,7 +93,7 @@ impl DurableState {
     /// gaps.
     #[must_use]
     pub fn last(&self) -> Place {
-        let last = self.log.last().map(|slot| &slot.entry).filter(|_| self.goes_on());
+        let last = self.log.last().map(|slot| &slot.entry).filter(|_| self.continues_checkpoint());
         let last = last.map(|entry| Place { ballot: entry.ballot, index: entry.index });
         last.filter(|last| last.index > self.checkpoint.index).unwrap_or(self.checkpoint)
     }

@@ -88,7 +88,7 @@ impl ModelNode {
         let mut replica = opened.expect("failed to open a replica on an empty disk");
         // The first step after startup initializes the replica's clock.
         replica.step(NOW, Input::Flush, &mut Outbox::default());
-        replica.timeless(NOW, id.0);
+        replica.normalize_timing(NOW, id.0);
         Self {
             id,
             replica,
@@ -115,7 +115,7 @@ impl ModelNode {
             self.sync(u8::MAX, scope, messages, &mut turn);
             self.feed(NOW, Input::Flush, scope, messages, &mut turn);
         }
-        let counted = self.replica.timeless(NOW, self.seed());
+        let counted = self.replica.normalize_timing(NOW, self.seed());
         assert!(
             counted.0 == turn.synced,
             "the replica and the model disagree on the number of synced writes"
@@ -314,7 +314,7 @@ impl ModelNode {
             return;
         }
         let term = self.replica.status().ballot.round;
-        let message = ProtocolMessage::Raft(messages::raft::refusal(from, term));
+        let message = ProtocolMessage::Raft(messages::raft::rejection(from, term));
         self.feed(NOW, Input::ProtocolMessage { from, message }, scope, messages, turn);
         self.feed(NOW + TIMING.election, Input::Timeout, scope, messages, turn);
     }

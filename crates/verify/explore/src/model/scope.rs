@@ -60,7 +60,7 @@ pub enum Start {
     Led,
     /// Like `Led`, but n1 and n3 have two more commands on disk. No node knows yet that these
     /// commands are committed.
-    Silent,
+    Unresponsive,
     /// Like `Led`, but the logs have diverged. Only n1 has two more commands on disk, and only n2,
     /// the leader of the second ballot, has that ballot's first entry. All nodes know about the
     /// second ballot.
@@ -84,7 +84,7 @@ pub enum Size {
     /// Explored exhaustively by `cargo xtask explore`.
     Long,
     /// Too large to explore exhaustively. Only used to search for bugs.
-    Vast,
+    Huge,
 }
 
 /// The specification of a world, which is an initial state and a set of bounds on what may happen.

@@ -47,10 +47,10 @@ pub const fn of(kind: ProtocolKind) -> &'static [&'static str] {
 pub fn of_step(
     before: &ModelNode,
     after: &ModelNode,
-    asked: Option<&SentMessage>,
+    requested: Option<&SentMessage>,
     turn: &TurnEffects,
 ) -> Option<String> {
-    led(before, after).or_else(|| questioned(after.id, asked, turn))
+    led(before, after).or_else(|| check_pre_vote(after.id, requested, turn))
 }
 
 fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
@@ -72,8 +72,12 @@ fn led(before: &ModelNode, after: &ModelNode) -> Option<String> {
     (!kept).then(|| format!("leader {} modified existing entries in its log", after.id))
 }
 
-fn questioned(id: NodeId, asked: Option<&SentMessage>, turn: &TurnEffects) -> Option<String> {
-    let question = messages::class(&asked?.message) == MessageClass::PreVote;
+fn check_pre_vote(
+    id: NodeId,
+    requested: Option<&SentMessage>,
+    turn: &TurnEffects,
+) -> Option<String> {
+    let question = messages::class(&requested?.message) == MessageClass::PreVote;
     let promised = turn.writes.iter().any(|write| matches!(write, Write::Vote { .. }));
     let broken = question && promised;
     broken.then(|| format!("{id} wrote a promise in response to a pre-vote request"))
@@ -119,7 +123,7 @@ pub fn note(
     commits(ghost, nodes, node, turn)
         .or_else(|| restores(ghost, node, turn))
         .or_else(|| leads(ghost, node))
-        .or_else(|| answers(ghost, node, turn))
+        .or_else(|| responds(ghost, node, turn))
         .or_else(|| complete(node, ghost))
         .or_else(|| match kind {
             ProtocolKind::Raft => None,
@@ -206,9 +210,9 @@ fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
     }
 }
 
-fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<String> {
-    for answer in &turn.responses {
-        let (id, index) = match answer {
+fn responds(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<String> {
+    for response in &turn.responses {
+        let (id, index) = match response {
             InputResponse::ReadAt { id, index } => (id.0, Some(*index)),
             InputResponse::Error { id, .. } => (id.0, None),
             InputResponse::Accepted { .. } => continue,
@@ -231,11 +235,11 @@ fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<St
 #[must_use]
 pub fn matching(kind: ProtocolKind, a: &ModelNode, b: &ModelNode) -> Option<String> {
     if kind.has_gaps() {
-        let parted = paxos::parted(&a.disk, &b.disk)?;
+        let conflict = paxos::conflict(&a.disk, &b.disk)?;
         let a = a.id;
         let b = b.id;
-        let index = parted.entry.index;
-        let ballot = parted.accepted;
+        let index = conflict.entry.index;
+        let ballot = conflict.accepted;
         return Some(format!(
             "{a} and {b} accepted different entries for slot {index} in ballot {ballot}"
         ));
@@ -276,12 +280,12 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
     }
     let committed = ghost.committed.iter().zip(&ghost.committed_in);
     let mut old = committed.filter(|(_, term)| **term < status.ballot.round);
-    let (lacks, _) = old.find(|(entry, _)| {
+    let (missing, _) = old.find(|(entry, _)| {
         entry.index >= status.first && node.replica.entry(entry.index) != Some(*entry)
     })?;
     let id = node.id;
-    let index = lacks.index;
-    let ballot = lacks.ballot;
+    let index = missing.index;
+    let ballot = missing.ballot;
     Some(format!(
         "{id} is the leader of {}, but is missing committed entry {index}={ballot}",
         status.ballot
@@ -308,12 +312,12 @@ pub fn inherits(
     let disks = nodes.each_ref().map(|node| node.lost.as_ref().unwrap_or(&node.disk));
     let quorums = QUORUMS.iter().map(|set| select(set, &disks));
     let mut all = quorums.flat_map(|disks| settled(&disks, status.ballot));
-    let lacks = all.find(|entry| {
+    let missing = all.find(|entry| {
         entry.index >= status.first && leader.replica.entry(entry.index) != Some(*entry)
     })?;
     let id = leader.id;
-    let index = lacks.index;
-    let ballot = lacks.ballot;
+    let index = missing.index;
+    let ballot = missing.ballot;
     Some(format!(
         "{id} is the leader of {}, but is missing entry {index}={ballot}, which a quorum has \
          accepted",

@@ -72,7 +72,7 @@ pub const fn proposed(sent: &SentMessage) -> Option<(Ballot, &Vec<Entry>)> {
 /// Returns the first slot for which the two acceptors have accepted different entries in the same
 /// ballot.
 #[must_use]
-pub fn parted<'a>(a: &'a DurableState, b: &DurableState) -> Option<&'a LogSlot> {
+pub fn conflict<'a>(a: &'a DurableState, b: &DurableState) -> Option<&'a LogSlot> {
     a.log.iter().find(|slot| {
         let other = b.slot(slot.entry.index).filter(|other| other.accepted == slot.accepted);
         other.is_some_and(|other| other.entry != slot.entry)

@@ -38,8 +38,8 @@ impl Search<'_> {
         state = self.quiet(state);
         match self.scope.start {
             Start::Cold | Start::Led => Ok(state),
-            Start::Silent => {
-                self.silence(&mut state, steps)?;
+            Start::Unresponsive => {
+                self.replicate_unacknowledged(&mut state, steps)?;
                 Ok(self.quiet(state))
             }
             Start::Parted => {
@@ -50,11 +50,15 @@ impl Search<'_> {
     }
 
     /// Replicates two more commands from n1 to n3, without delivering the acknowledgements to n1.
-    fn silence(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
+    fn replicate_unacknowledged(
+        &mut self,
+        state: &mut GlobalState,
+        steps: &mut Vec<Move>,
+    ) -> Result<(), String> {
         for number in [1, 2] {
             self.take(state, Move { at: 0, action: NodeAction::Propose(number) }, steps)?;
         }
-        self.hear(state, steps, |at, class| at == 2 && class == MessageClass::Other)
+        self.deliver(state, steps, |at, class| at == 2 && class == MessageClass::Other)
     }
 
     /// Makes the logs diverge. Only n1 has two commands from the first ballot, and only n2 has an
@@ -71,7 +75,7 @@ impl Search<'_> {
         for (at, action) in script {
             self.take(state, Move { at, action }, steps)?;
         }
-        self.hear(state, steps, |at, class| match class {
+        self.deliver(state, steps, |at, class| match class {
             MessageClass::Claim | MessageClass::History => at == 2,
             MessageClass::Grant => at == 1,
             _ => false,
@@ -83,7 +87,7 @@ impl Search<'_> {
         }
         self.take(state, Move { at: 0, action: NodeAction::QuorumLost }, steps)?;
         // n1 learns about the second ballot, but does not receive its entries.
-        self.hear(state, steps, |at, class| match class {
+        self.deliver(state, steps, |at, class| match class {
             MessageClass::Claim => at == 0,
             MessageClass::Grant => at == 1,
             _ => false,
@@ -91,7 +95,7 @@ impl Search<'_> {
     }
 
     /// Delivers each message selected by `gets` once, and syncs all disks.
-    fn hear(
+    fn deliver(
         &mut self,
         state: &mut GlobalState,
         steps: &mut Vec<Move>,

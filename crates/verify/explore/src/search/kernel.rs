@@ -19,7 +19,7 @@ pub struct Transition {
     /// True if the node's durable state changed.
     pub disk: bool,
     /// True if the ghost state must be updated.
-    pub news: bool,
+    pub updates_ghost: bool,
     /// True if the node became leader.
     pub leads: bool,
 }
@@ -63,25 +63,31 @@ impl Kernel {
             Err(panic) => {
                 let fault = text(panic.as_ref());
                 let turn = TurnEffects::broken(fault);
-                return Transition { node: number, turn, disk: false, news: false, leads: false };
+                return Transition {
+                    node: number,
+                    turn,
+                    disk: false,
+                    updates_ghost: false,
+                    leads: false,
+                };
             }
         };
-        let asked = match action {
+        let requested = match action {
             NodeAction::ProtocolMessage { message, .. } => {
                 Some(self.messages.get(message).as_ref())
             }
             _ => None,
         };
-        let fault = rules::of_step(&before, &after, asked, &turn);
+        let fault = rules::of_step(&before, &after, requested, &turn);
         turn.fault = turn.fault.take().or(fault);
         let old = before.replica.status();
         let new = after.replica.status();
         let leads = after.leads() && (!before.leads() || old.ballot != new.ballot);
         let serves = new.leads && !old.leads;
-        let news = !turn.committed.is_empty() || turn.restored.is_some();
-        let news = leads || serves || news || !turn.responses.is_empty();
+        let updates_ghost = !turn.committed.is_empty() || turn.restored.is_some();
+        let updates_ghost = leads || serves || updates_ghost || !turn.responses.is_empty();
         let disk = before.disk != after.disk || before.lost != after.lost;
-        Transition { node: self.nodes.number(after), turn, disk, news, leads }
+        Transition { node: self.nodes.number(after), turn, disk, updates_ghost, leads }
     }
 }
 

@@ -339,7 +339,7 @@ impl<'a> Search<'a> {
             action,
             NodeAction::ProtocolMessage { .. } | NodeAction::Sync(_) | NodeAction::QuorumLost
         );
-        if free && !outcome.news && !outcome.disk {
+        if free && !outcome.updates_ghost && !outcome.disk {
             return Ok(next.ghost);
         }
         let old = Rc::clone(self.ghosts.get(next.ghost));
@@ -352,7 +352,7 @@ impl<'a> Search<'a> {
         let all = next.nodes.map(|node| Rc::clone(self.kernel.nodes.get(node)));
         let [a, b, c] = &all;
         let nodes: [&ModelNode; 3] = [a, b, c];
-        if outcome.news {
+        if outcome.updates_ghost {
             let Some(node) = nodes.get(at) else { return Ok(next.ghost) };
             let kind = self.scope.protocol;
             let fault = rules::note(kind, &mut ghost, nodes, node, &outcome.turn);

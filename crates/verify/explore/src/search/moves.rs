@@ -21,7 +21,7 @@ impl Search<'_> {
             let node = self.kernel.nodes.get(number);
             for message in net.messages() {
                 let sent = self.kernel.messages.get(message);
-                if sent.to == node.id && !self.asked_often(net, sent) {
+                if sent.to == node.id && !self.is_read_limit_reached(net, sent) {
                     for late in lateness(&sent.message) {
                         moves.push(Move {
                             at,
@@ -38,7 +38,7 @@ impl Search<'_> {
     /// Returns true if `sent` is a read request that should no longer be delivered. Each redelivery
     /// starts another heartbeat round, so to keep the search finite, deliveries stop once the
     /// leader has started enough rounds.
-    fn asked_often(&self, net: &MessageSet, sent: &SentMessage) -> bool {
+    fn is_read_limit_reached(&self, net: &MessageSet, sent: &SentMessage) -> bool {
         let MessageClass::Read(term) = messages::class(&sent.message) else { return false };
         let round = |number| {
             let other = self.kernel.messages.get(number);

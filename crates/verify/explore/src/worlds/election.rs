@@ -1,6 +1,6 @@
 //! Worlds that exercise leader elections, without any new proposals.
 
-use crate::model::scope::Size::{Long, Short, Vast};
+use crate::model::scope::Size::{Huge, Long, Short};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Start, Sync, WorldSpec};
 use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
@@ -34,7 +34,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "figure-8",
         about: "an epoch commits its inherited entries while another node holds a later proposal",
-        runs: &[(Zab, Vast)],
+        runs: &[(Zab, Huge)],
         start: Start::Parted,
         budget: ActionCounts { elections: 2, ..NOTHING },
         candidates: &[1, 2],
@@ -116,7 +116,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         name: "parts",
         about: "two commands are chosen but not yet learned, and promises span multiple messages",
         runs: &[(Paxos, Long)],
-        start: Start::Silent,
+        start: Start::Unresponsive,
         budget: ActionCounts { elections: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
@@ -128,7 +128,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         about: "two commands are chosen but not yet learned, followed by an election and a power \
              failure",
         runs: &[(Paxos, Short)],
-        start: Start::Silent,
+        start: Start::Unresponsive,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[2, 3],
@@ -140,7 +140,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         about: "two commands are on a quorum but not yet delivered, followed by an election and a \
              power failure",
         runs: &[(Zab, Short)],
-        start: Start::Silent,
+        start: Start::Unresponsive,
         budget: ActionCounts { crashes: 1, elections: 1, ..NOTHING },
         sync: Sync::Each,
         ..QUIET
@@ -149,7 +149,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         name: "silent-and-ballots",
         about: "two commands are chosen but not yet learned, followed by two elections",
         runs: &[(Paxos, Long), (Zab, Long)],
-        start: Start::Silent,
+        start: Start::Unresponsive,
         budget: ActionCounts { elections: 2, ..NOTHING },
         slow: &[],
         ..QUIET

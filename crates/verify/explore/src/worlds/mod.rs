@@ -37,7 +37,7 @@ pub fn whole() -> impl Iterator<Item = &'static WorldSpec> {
 
 /// Returns all worlds, including those that are too large to explore exhaustively.
 pub fn all() -> impl Iterator<Item = &'static WorldSpec> {
-    up_to(Size::Vast)
+    up_to(Size::Huge)
 }
 
 /// Returns true if `word` selects this world. A protocol (`paxos`) or a world name (`one-crash`)

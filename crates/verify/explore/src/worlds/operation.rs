@@ -1,6 +1,6 @@
 //! Worlds in which commands, reads and leadership transfers run concurrently with elections.
 
-use crate::model::scope::Size::{Long, Short, Vast};
+use crate::model::scope::Size::{Huge, Long, Short};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Sync, WorldSpec};
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 
@@ -115,7 +115,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         name: "two-ballots",
         about: "two more elections and one command, while the second leader's disk syncs one write \
              at a time",
-        runs: &[(Raft, Vast)],
+        runs: &[(Raft, Huge)],
         budget: ActionCounts { proposals: 1, elections: 2, ..NOTHING },
         candidates: &[1, 2],
         slow: &[2],

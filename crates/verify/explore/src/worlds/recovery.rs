@@ -1,6 +1,6 @@
 //! Worlds in which a replica pulls missing log entries, installs a checkpoint or loses its disk.
 
-use crate::model::scope::Size::{Long, Short, Vast};
+use crate::model::scope::Size::{Huge, Long, Short};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Start, Sync, WorldSpec};
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 
@@ -56,7 +56,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "one-restore",
         about: "a node with a divergent log installs a checkpoint and loses power",
-        runs: &[(Raft, Short), (Paxos, Long), (Zab, Vast)],
+        runs: &[(Raft, Short), (Paxos, Long), (Zab, Huge)],
         start: Start::Parted,
         budget: ActionCounts { checkpoints: 1, crashes: 1, installs: 1, proposals: 1, ..NOTHING },
         may_fail: &[1],
@@ -99,7 +99,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "repair-and-ballots",
         about: "a disk loss concurrent with a command, a log repair and two more elections",
-        runs: &[(Raft, Vast)],
+        runs: &[(Raft, Huge)],
         budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],
@@ -109,7 +109,7 @@ pub(super) const WORLDS: &[WorldSpec] = &[
     WorldSpec {
         name: "repair-and-ballots",
         about: "a disk loss concurrent with a command, a log repair and two more elections",
-        runs: &[(Paxos, Vast), (Zab, Vast)],
+        runs: &[(Paxos, Huge), (Zab, Huge)],
         budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],

@@ -5,7 +5,7 @@ use super::window::escaped;
 use base::Time;
 use base::consistency::{Consistency, Level};
 use core::time::Duration;
-use sim::check::consistency::{Access, Knowledge, SessionCall};
+use sim::check::consistency::{Access, ObservedVersions, SessionCall};
 use sim::record::name;
 use sim::record::timeline::EventKind;
 use sim::run::report::Report;
@@ -34,26 +34,27 @@ const fn symbol(level: Option<Level>) -> (&'static str, &'static str) {
 #[must_use]
 pub fn reads(report: &Report, kind: &str) -> String {
     let end = Time::ZERO + report.params.fault_time;
-    let is_drawn = |asked: Consistency| match asked.choices() {
+    let is_drawn = |requested: Consistency| match requested.choices() {
         [only] => only.level.name() == kind,
         _ => kind == "adaptive",
     };
     let select = |call: &'_ SessionCall| match call.access {
-        Access::Read { asked, served } if is_drawn(asked) && call.began.time <= end => {
-            Some((asked, served.map(|(level, _)| level)))
+        Access::Read { requested, served } if is_drawn(requested) && call.began.time <= end => {
+            Some((requested, served.map(|(level, _)| level)))
         }
         _ => None,
     };
     let drawn: Vec<_> =
         report.session_calls.iter().filter_map(|it| Some((it, select(it)?))).collect();
-    let knowledge = Knowledge::of(&report.session_calls);
+    let knowledge = ObservedVersions::of(&report.session_calls);
     let seconds = |call| knowledge.staleness(call).map_or(0.0, |it| it.as_secs_f64());
     // Use the same scale for all levels of a run.
     let top = report.session_calls.iter().map(seconds).fold(1.0, f64::max).ceil();
     let x = |at: Time| LEFT + (WIDTH - LEFT - 20.0) * at.0.min(end.0) as f64 / end.0 as f64;
     let base = |node: usize| TOP + ROW * (node + 1) as f64 - 12.0;
     let height = TOP + ROW * report.params.nodes as f64 + 24.0;
-    let mut lists: Vec<String> = drawn.iter().map(|(_, (asked, _))| asked.to_string()).collect();
+    let mut lists: Vec<String> =
+        drawn.iter().map(|(_, (requested, _))| requested.to_string()).collect();
     lists.dedup();
     let title = escaped(if let [only] = &lists[..] { only } else { kind });
     let mut out = svg_header(
@@ -102,9 +103,9 @@ pub fn reads(report: &Report, kind: &str) -> String {
 fn cuts(out: &mut String, report: &Report, x: impl Fn(Time) -> f64, base: impl Fn(usize) -> f64) {
     let all = || report.timeline.iter().filter(|it| it.kind == EventKind::Cut);
     for (cut, node) in all().filter_map(|it| Some((it, it.node?))) {
-        let mended = all().find(|it| it.node.is_none() && it.term == cut.term && it.at >= cut.at);
+        let healed = all().find(|it| it.node.is_none() && it.term == cut.term && it.at >= cut.at);
         let left = x(cut.at);
-        let right = x(mended.map_or(Time(u64::MAX), |it| it.at));
+        let right = x(healed.map_or(Time(u64::MAX), |it| it.at));
         let top = base(node) - ROW + 14.0;
         let width = right - left;
         let area =

@@ -37,7 +37,7 @@ pub enum Access {
     /// A read.
     Read {
         /// The consistency levels that the client accepts.
-        asked: Consistency,
+        requested: Consistency,
         /// The level reported in the response, and the reported age of the data in milliseconds.
         served: Option<(Level, Option<u32>)>,
     },
@@ -56,9 +56,9 @@ pub struct KeyState {
 
 /// For each key, the times at which any client first observed each newer version.
 #[derive(Debug)]
-pub struct Knowledge(BTreeMap<u64, Vec<(u64, Timestamp)>>);
+pub struct ObservedVersions(BTreeMap<u64, Vec<(u64, Timestamp)>>);
 
-impl Knowledge {
+impl ObservedVersions {
     /// Collects the versions that clients observed in `history`.
     #[must_use]
     pub fn of(history: &[SessionCall]) -> Self {
@@ -94,7 +94,7 @@ impl Knowledge {
 /// must be ordered by start time.
 #[must_use]
 pub fn check(history: &[SessionCall]) -> Option<Violation> {
-    let knowledge = Knowledge::of(history);
+    let knowledge = ObservedVersions::of(history);
     let mut sessions = BTreeMap::<(usize, u64), u64>::new();
     history.iter().find_map(|call| {
         let mut went_back = false;
@@ -103,13 +103,13 @@ pub fn check(history: &[SessionCall]) -> Option<Violation> {
             went_back |= state.version < *newest;
             *newest = state.version.max(*newest);
         }
-        let Access::Read { asked, served: Some((level, age_ms)) } = call.access else {
+        let Access::Read { requested, served: Some((level, age_ms)) } = call.access else {
             return None;
         };
         let staleness = knowledge.staleness(call);
         let is_older = |ms: u32| staleness > Some(Duration::from_millis(ms.into()));
         let what = match level {
-            _ if asked.choices().iter().all(|it| it.level != level) => {
+            _ if requested.choices().iter().all(|it| it.level != level) => {
                 "a consistency level that the client did not request"
             }
             _ if !call.seen.iter().all(|it| was_written(history, call, it)) => {
@@ -133,7 +133,7 @@ pub fn check(history: &[SessionCall]) -> Option<Violation> {
         let age = describe::optional(age_ms.map(|ms| format!("{ms}ms")));
         let staleness = describe::optional(staleness.map(|it| format!("{it:.1?}")));
         let what = format!(
-            "a read at {node} at {at} (requested {asked}, served {level}) returned {what}; \
+            "a read at {node} at {at} (requested {requested}, served {level}) returned {what}; \
              reported age: {age}, actual staleness: {staleness}, keys: {seen}"
         );
         Some(Violation::new("consistency", what))
@@ -177,9 +177,9 @@ mod tests {
     const OLD: KeyState = key_at(1, Some(0));
     const NEW: KeyState = key_at(2, Some(1));
 
-    fn read(asked: &str, level: &str, age_ms: Option<u32>) -> Access {
+    fn read(requested: &str, level: &str, age_ms: Option<u32>) -> Access {
         Access::Read {
-            asked: asked.parse().unwrap(),
+            requested: requested.parse().unwrap(),
             served: Some((level.parse().unwrap(), age_ms)),
         }
     }

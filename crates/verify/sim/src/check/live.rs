@@ -118,14 +118,14 @@ pub fn check(nodes: &[NodeRecovery], waited: Duration) -> Vec<Violation> {
         }
     }
     let states: Vec<States> = nodes.iter().map(|it| it.states.clone()).collect();
-    found.extend(uneven(&states, waited));
+    found.extend(unconverged(&states, waited));
     found
 }
 
 /// Returns a violation for each node whose state still differs from the first node's after
 /// `waited`.
 #[must_use]
-pub fn uneven(states: &[States], waited: Duration) -> Vec<Violation> {
+pub fn unconverged(states: &[States], waited: Duration) -> Vec<Violation> {
     let Some(first) = states.first() else { return Vec::new() };
     let others = states.iter().enumerate().skip(1).filter(|(_, held)| *held != first);
     let what = |(node, held): (usize, &States)| {

@@ -34,23 +34,23 @@ impl ExpectedPermission {
         *self = Self::default();
     }
 
-    /// Checks a successful request that needs the permission and was sent at `asked`. `weak` is
+    /// Checks a successful request that needs the permission and was sent at `requested`. `weak` is
     /// true for a serializable read.
     #[must_use]
-    pub fn on_served(&self, asked: Time, weak: bool) -> Option<Violation> {
+    pub fn on_served(&self, requested: Time, weak: bool) -> Option<Violation> {
         let lost = self.lost? + if weak { WEAK } else { Duration::ZERO };
         let what = || {
             format!(
                 "the request succeeded, although the permission had been revoked {:.1?} earlier",
-                asked - lost
+                requested - lost
             )
         };
-        (asked > lost).then(|| Violation::new("permissions", what()))
+        (requested > lost).then(|| Violation::new("permissions", what()))
     }
 
     /// Checks a read of all keys, which must not change while the permission is revoked.
-    pub fn on_read(&mut self, asked: Time, found: &[u64]) -> Option<Violation> {
-        self.lost.filter(|lost| asked > *lost)?;
+    pub fn on_read(&mut self, requested: Time, found: &[u64]) -> Option<Violation> {
+        self.lost.filter(|lost| requested > *lost)?;
         let held: &[u64] = self.held.get_or_insert_with(|| found.to_vec());
         let what = || {
             format!(
@@ -95,10 +95,11 @@ mod tests {
 
     #[test]
     fn request_served_without_authentication_is_detected() {
-        let refused =
+        let rejected =
             Response::Error(node::event::RequestError::Forbidden(Forbidden::Unauthenticated));
         assert!(
-            check_anonymous(0, &refused).is_none() && check_anonymous(0, &Response::Done).is_some()
+            check_anonymous(0, &rejected).is_none()
+                && check_anonymous(0, &Response::Done).is_some()
         );
     }
 

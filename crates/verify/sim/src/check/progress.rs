@@ -125,7 +125,7 @@ impl ProgressChecker {
             // A leader with a hung disk can still commit, using its followers' disks.
             let there = |node: &usize| sample.runs.get(*node) == Some(&true);
             let near = all.filter(there).filter(|it| *it == leader || joined(leader, *it));
-            there(&leader) && are_enough(&self.voters, &near.collect::<Vec<_>>())
+            there(&leader) && is_quorum(&self.voters, &near.collect::<Vec<_>>())
         };
         if sample.leads.iter().any(|leader| reaches(*leader)) {
             self.led = now;
@@ -143,7 +143,7 @@ impl ProgressChecker {
         let nodes = self.healthy.len();
         let sets = (0_u32..1 << nodes)
             .map(|set| (0..nodes).filter(|it| set & (1 << it) != 0).collect::<Vec<_>>());
-        let sets = sets.filter(|set| are_enough(&self.voters, set));
+        let sets = sets.filter(|set| is_quorum(&self.voters, set));
         sets.filter_map(|set| Some((self.since(&set)?, set))).min_by_key(|(since, _)| *since)
     }
 
@@ -159,8 +159,8 @@ impl ProgressChecker {
     }
 }
 
-fn are_enough(voters: &Voters, nodes: &[usize]) -> bool {
-    voters.are_enough(|id| nodes.iter().any(|node| voter(*node) == id))
+fn is_quorum(voters: &Voters, nodes: &[usize]) -> bool {
+    voters.is_quorum(|id| nodes.iter().any(|node| voter(*node) == id))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub fn check<M: DataModel>(
     nodes: u64,
 ) -> Result<u64, String> {
     let mut machine = None;
-    let mut refusals = 0;
+    let mut rejections = 0;
     let mut added_while_full = 0;
     for AppliedEntry { entry, .. } in
         entries.iter().filter(|it| it.entry.kind == EntryKind::Command)
@@ -27,7 +27,7 @@ pub fn check<M: DataModel>(
         let machine = machine.get_or_insert_with(|| Machine::<M>::new(envelope.keyspace));
         let before = machine.stored_bytes();
         let grows = matches!(&payload, Payload::Command(command) if machine.growth(command) > 0);
-        refusals += u64::from(matches!(payload, Payload::Refusal(_)));
+        rejections += u64::from(matches!(payload, Payload::Rejection(_)));
         _ = machine
             .apply(entry.index, entry.log_time, &entry.body, &|| false)
             .map_err(unreadable)?;
@@ -44,5 +44,5 @@ pub fn check<M: DataModel>(
             ));
         }
     }
-    Ok(refusals)
+    Ok(rejections)
 }

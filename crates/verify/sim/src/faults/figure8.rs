@@ -31,7 +31,7 @@ impl Figure8 {
     pub(crate) fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
         match self.phase {
             Figure8Phase::Alone if node != self.first => {
-                world.faults().mend(self.cut);
+                world.faults().heal_one(self.cut);
                 self.cut = world.faults().cut(Cut::Isolate(node));
                 self.phase = Figure8Phase::Back(node);
                 false
@@ -43,12 +43,12 @@ impl Figure8 {
 
     /// Isolates the first leader again, and reconnects the second.
     pub(crate) fn turn(&mut self, world: &mut World) {
-        world.faults().mend(self.cut);
+        world.faults().heal_one(self.cut);
         self.cut = world.faults().cut(Cut::Isolate(self.first));
     }
 
     /// Ends the partition.
     pub(crate) fn end(self, world: &mut World) {
-        world.faults().mend(self.cut);
+        world.faults().heal_one(self.cut);
     }
 }

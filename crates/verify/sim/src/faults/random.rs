@@ -19,7 +19,7 @@ enum FaultTimer {
     Fault,
     Restart(usize),
     /// Ends the network fault with this ID.
-    Mend(u64),
+    HealOne(u64),
     /// Frees space on a full disk.
     Free(usize),
     /// Crashes a node during its next disk operation.
@@ -57,7 +57,7 @@ impl Workload for RandomFaults {
         match message.get().copied() {
             Some(FaultTimer::Fault) => self.on_fault(world),
             Some(FaultTimer::Restart(node)) => self.on_restart(node, world),
-            Some(FaultTimer::Mend(cut)) => world.faults().mend(cut),
+            Some(FaultTimer::HealOne(cut)) => world.faults().heal_one(cut),
             Some(FaultTimer::Free(node)) => world.faults().free(node),
             Some(FaultTimer::CrashInSync(node)) => self.crash_in_sync(node, world),
             Some(FaultTimer::Isolate(node)) => self.isolate(node, world),
@@ -269,8 +269,10 @@ impl RandomFaults {
             if self.leader == Some(node) && self.prng.chance(self.params.write_bursts, 10_000) {
                 world.set_timer(self.params.election / 2, Signal::WriteBurst(node));
             }
-            world
-                .set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
+            world.set_timer(
+                self.prng.span(Duration::ZERO, self.params.cut),
+                FaultTimer::HealOne(name),
+            );
         }
     }
 
@@ -303,7 +305,7 @@ impl RandomFaults {
         };
         world.counts.isolations += 1;
         let name = world.faults().cut(Cut::Isolate(away));
-        world.set_timer(self.params.election, FaultTimer::Mend(name));
+        world.set_timer(self.params.election, FaultTimer::HealOne(name));
         world.set_timer(self.params.election * 9 / 10, FaultTimer::Loss(node));
     }
 
@@ -365,7 +367,7 @@ impl RandomFaults {
         let calm = self.prng.span(self.params.election, self.params.election * 3);
         for node in 0..world.size() {
             let name = world.faults().cut(Cut::Isolate(node));
-            world.set_timer(calm, FaultTimer::Mend(name));
+            world.set_timer(calm, FaultTimer::HealOne(name));
         }
         for _ in 0..self.prng.below(world.size() as u64) {
             let node = self.prng.below(world.size() as u64) as usize;
@@ -375,7 +377,7 @@ impl RandomFaults {
             let (one, other) = self.pair(world);
             for cut in [Cut::OneWay(one, other), Cut::OneWay(other, one)] {
                 let name = world.faults().cut(cut);
-                world.set_timer(calm * 2, FaultTimer::Mend(name));
+                world.set_timer(calm * 2, FaultTimer::HealOne(name));
             }
         }
     }
@@ -469,7 +471,7 @@ impl RandomFaults {
             }
         };
         let name = world.faults().cut(cut);
-        world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
+        world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::HealOne(name));
     }
 
     /// Returns a random subset of the links, which is usually symmetric.

@@ -11,7 +11,7 @@
 //! calls 4 callers 2 watchers 1 holders 3 keys
 //! pause 20ms
 //! at 1s cut leader
-//! at 2s mend
+//! at 2s heal
 //! ```
 //!
 //! `at TIME` is followed by one of these commands:
@@ -26,7 +26,7 @@
 //! | `jump NODE TIME` | Moves the clock forward. |
 //! | `cut NODE` | Isolates the node. |
 //! | `cut NODE NODE`, `cut NODE to NODE` | Cuts a link in both directions, or in one. |
-//! | `mend`, `mend NODE` | Heals all partitions, or those of one node. |
+//! | `heal`, `heal NODE` | Heals all partitions, or those of one node. |
 //! | `move NODE` | Transfers leadership to the node. |
 //!
 //! `NODE` is `n1`, `n2`, …, `leader`, `follower`, `follower2`, …, `others` (all followers except
@@ -57,7 +57,7 @@ const NAMED: &[(&str, &str)] = &[
     ("hand-over", include_str!("../../scenarios/hand-over.txt")),
     ("hung-disk", include_str!("../../scenarios/hung-disk.txt")),
     ("lost-disk", include_str!("../../scenarios/lost-disk.txt")),
-    ("lost-heir", include_str!("../../scenarios/lost-heir.txt")),
+    ("lost-transferee", include_str!("../../scenarios/lost-transferee.txt")),
     ("minority-leader", include_str!("../../scenarios/minority-leader.txt")),
     ("missed-users", include_str!("../../scenarios/missed-users.txt")),
     ("non-voting-leader", include_str!("../../scenarios/non-voting-leader.txt")),
@@ -144,7 +144,7 @@ pub enum ScenarioCommand {
     Isolate(NodeSelector),
     Between(NodeSelector, NodeSelector),
     OneWay(NodeSelector, NodeSelector),
-    Mend(Option<NodeSelector>),
+    HealOne(Option<NodeSelector>),
     Fill(NodeSelector),
     Free(NodeSelector),
     Lose(NodeSelector),
@@ -296,7 +296,7 @@ impl Scenario {
 
 /// The command names.
 const VERBS: &[&str] = &[
-    "kill", "power", "start", "pause", "slow", "hang", "jump", "cut", "mend", "fill", "free",
+    "kill", "power", "start", "pause", "slow", "hang", "jump", "cut", "heal", "fill", "free",
     "lose", "leave", "move",
 ];
 
@@ -305,8 +305,8 @@ fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, Sce
     if !VERBS.contains(&verb) {
         return Err(words.bad(&format!("unknown command; expected one of {}", VERBS.join(", "))));
     }
-    if verb == "mend" && !words.left() {
-        return Ok(ScenarioCommand::Mend(None));
+    if verb == "heal" && !words.left() {
+        return Ok(ScenarioCommand::HealOne(None));
     }
     let selector = words.selector(size)?;
     Ok(match verb {
@@ -317,7 +317,7 @@ fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, Sce
         "slow" => ScenarioCommand::Slow(selector, words.time()?),
         "hang" => ScenarioCommand::Hang(selector, words.time()?),
         "jump" => ScenarioCommand::Jump(selector, words.time()?),
-        "mend" => ScenarioCommand::Mend(Some(selector)),
+        "heal" => ScenarioCommand::HealOne(Some(selector)),
         "fill" => ScenarioCommand::Fill(selector),
         "free" => ScenarioCommand::Free(selector),
         "lose" => ScenarioCommand::Lose(selector),
@@ -461,14 +461,14 @@ mod tests {
     #[test]
     fn commands_are_parsed() {
         let text =
-            "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s mend";
+            "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s heal";
         let scenario = Scenario::parse(text).expect("a scenario");
         let orders: Vec<ScenarioCommand> =
             scenario.steps.into_iter().map(|step| step.order).collect();
         let wanted = [
             ScenarioCommand::OneWay(NodeSelector::Node(0), NodeSelector::Node(1)),
             ScenarioCommand::Pause(NodeSelector::Leader, Duration::from_millis(200)),
-            ScenarioCommand::Mend(None),
+            ScenarioCommand::HealOne(None),
         ];
         assert_eq!(orders, wanted);
     }

@@ -69,7 +69,7 @@ impl ScenarioRunner {
                 self.one_way(&other, &one, world);
             }
             ScenarioCommand::OneWay(from, to) => self.one_way(&from, &to, world),
-            ScenarioCommand::Mend(selector) => self.mend(selector.as_ref(), world),
+            ScenarioCommand::HealOne(selector) => self.heal_one(selector.as_ref(), world),
             ScenarioCommand::Fill(selector) => {
                 self.each(&selector, world, |node, world| world.faults().fill(node, 4 << 10))
             }
@@ -137,7 +137,7 @@ impl ScenarioRunner {
 
     /// Heals the partitions that involve the selected nodes, or all partitions if there is no
     /// selector.
-    fn mend(&mut self, selector: Option<&NodeSelector>, world: &mut World) {
+    fn heal_one(&mut self, selector: Option<&NodeSelector>, world: &mut World) {
         let nodes = selector.map(|selector| self.nodes(selector, world));
         let ends = |cut: &[usize]| {
             nodes.as_ref().is_none_or(|nodes| cut.iter().any(|node| nodes.contains(node)))
@@ -145,7 +145,7 @@ impl ScenarioRunner {
         self.cuts.retain(|(name, cut)| {
             let over = ends(cut);
             if over {
-                world.faults().mend(*name);
+                world.faults().heal_one(*name);
             }
             !over
         });

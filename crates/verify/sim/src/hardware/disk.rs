@@ -105,7 +105,7 @@ pub struct PendingDiskOp {
     /// The ID of the operation.
     pub op_id: OpId,
     /// The delay until its completion is reported.
-    pub answered: Duration,
+    pub responded: Duration,
     /// On a lying disk, the delay until the operation really completes.
     pub lie: Option<Duration>,
     /// Whether the operation will fail.
@@ -176,8 +176,8 @@ impl SimDisk {
         let usual = prng.span(self.params.min, self.params.max);
         let reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. } | DiskOp::Measure);
         let usual = if reads { usual.min(READ_MAX) } else { usual };
-        let answered = (usual * slow).min(usual + SLOW_MAX);
-        let lie = (self.params.lies && matches!(op, DiskOp::Write { .. })).then(|| answered * 100);
+        let responded = (usual * slow).min(usual + SLOW_MAX);
+        let lie = (self.params.lies && matches!(op, DiskOp::Write { .. })).then(|| responded * 100);
         let mut fails = prng.chance(self.params.fails, 10_000);
         let switches = self.note_switch(&op);
         let mut flipped = None;
@@ -194,7 +194,7 @@ impl SimDisk {
         }
         let op_id = self.memory.begin(op);
         self.flipped.extend(flipped.map(|it| (op_id, it)));
-        PendingDiskOp { op_id, answered, lie, fails, switches }
+        PendingDiskOp { op_id, responded, lie, fails, switches }
     }
 
     /// Permanently damages the first copy of a value chunk, provided that the second copy is

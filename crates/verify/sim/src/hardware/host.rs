@@ -131,7 +131,7 @@ impl Host {
             misread: false,
             halted: false,
             // Machines beyond the initial members join the cluster later.
-            wiped: node >= params.founders(),
+            wiped: node >= params.initial_members(),
             lost_as: None,
             since: Time::ZERO,
             cluster: ClusterId(0),
@@ -345,7 +345,8 @@ impl Host {
 
     /// Returns true if the node is running and has no unrepaired data loss.
     pub(crate) fn is_repaired(&self) -> bool {
-        !self.checkpoints.lost_data && self.lane.as_ref().is_some_and(|lane| !lane.is_healing())
+        !self.checkpoints.lost_data
+            && self.lane.as_ref().is_some_and(|lane| !lane.is_under_repair())
     }
 
     /// Returns true if the node knows that it is a standby. A standby does not keep its replica of
@@ -382,7 +383,7 @@ impl Host {
 }
 
 fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
-    [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
+    [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards())
 }
 
 /// Returns the peer URL of a machine.
@@ -401,7 +402,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
     BootOptions {
         name: format!("n{node}"),
         token: "sim".into(),
-        members: (0..params.founders()).map(member).collect(),
+        members: (0..params.initial_members()).map(member).collect(),
         protocol: Some(params.protocol),
         joining: None,
         servers: Vec::new(),

@@ -181,13 +181,13 @@ impl SimNetwork {
         ended.is_some_and(|ended| *ended >= route.sent)
     }
 
-    /// Starts a network fault, which lasts until [`SimNetwork::mend`] is called with the same name.
+    /// Starts a network fault, which lasts until [`SimNetwork::heal_one`] is called with the same name.
     pub fn cut(&mut self, name: u64, cut: Cut) {
         self.cuts.insert(name, cut);
     }
 
     /// Ends a network fault.
-    pub fn mend(&mut self, name: u64) {
+    pub fn heal_one(&mut self, name: u64) {
         self.cuts.remove(&name);
     }
 
@@ -252,7 +252,7 @@ mod tests {
         let passes = |net: &SimNetwork, from, to| net.passes(Time(5), from, to);
         assert!(!passes(&net, 0, 1) && passes(&net, 1, 0));
         assert!(!passes(&net, 2, 0) && passes(&net, 0, 2) && passes(&net, 1, 2));
-        net.mend(1);
+        net.heal_one(1);
         assert!(passes(&net, 0, 1) && passes(&net, 2, 0));
     }
 
@@ -263,7 +263,7 @@ mod tests {
         let at = |net: &SimNetwork, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
         assert_eq!([0, 1, 2, 3].map(|ms| at(&net, ms)), [true, false, true, false]);
         assert!(net.passes(Time::ZERO + MS, 0, 2));
-        net.mend(1);
+        net.heal_one(1);
         net.cut(2, Cut::Slow(0, 1, MS * 100));
         let mut counts = Counts::default();
         let mut arrives = |from, to| {

@@ -15,7 +15,7 @@ pub struct ClientsParams {
     pub token_ttl: Option<Duration>,
     /// If true, connecting to a machine without a running node times out. Otherwise the connection
     /// is refused.
-    pub are_dead_addresses_silent: bool,
+    pub are_dead_addresses_unresponsive: bool,
     /// Whether some connections break between a write and its response.
     pub loses_responses: bool,
 }
@@ -30,7 +30,7 @@ impl fmt::Display for ClientsParams {
         if let Some(ttl) = self.token_ttl {
             write!(f, ", tokens expire after {ttl:?}")?;
         }
-        if self.are_dead_addresses_silent {
+        if self.are_dead_addresses_unresponsive {
             f.write_str(", connections to dead members time out")?;
         }
         if self.loses_responses {

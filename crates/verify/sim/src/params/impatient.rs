@@ -10,7 +10,7 @@ pub(super) const RATE: u64 = 64_000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ImpatientParams {
     /// The number of initial members.
-    pub founders: usize,
+    pub initial_members: usize,
     /// If true, the initial members start with a restored `default` keyspace. Otherwise a client
     /// fills it.
     pub is_restored: bool,
@@ -39,10 +39,10 @@ impl ImpatientParams {
 
 impl fmt::Display for ImpatientParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { founders, copy_time, procedures, .. } = self;
+        let Self { initial_members, copy_time, procedures, .. } = self;
         write!(
             f,
-            "  script    {procedures} procedures, {founders} initial members, copying a \
+            "  script    {procedures} procedures, {initial_members} initial members, copying a \
              keyspace takes {copy_time:?}"
         )?;
         for (applies, words) in [

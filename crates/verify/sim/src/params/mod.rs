@@ -19,7 +19,7 @@ use consensus::quorum::Voters;
 use core::time::Duration;
 pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
-use node::lane::boot::RepairPolicy;
+use node::lane::boot::ReplacementPolicy;
 pub use recovery::RecoveryParams;
 pub use space::{SpaceParams, SpaceScript};
 pub use startup::{Dialect, StartupParams};
@@ -219,7 +219,7 @@ pub struct Params {
     /// The number of zones, to which nodes are assigned round-robin. 0 means no zones.
     pub zones: usize,
     /// The policy for replacing and removing failed members.
-    pub repair: RepairPolicy,
+    pub repair: ReplacementPolicy,
     /// The quorum configuration. The first node is voter 1.
     pub voters: Voters,
     /// The minimum duration of the fault phase.
@@ -450,7 +450,7 @@ impl Params {
             protocol: ProtocolKind::default(),
             nodes: one_of(prng, &[1, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]),
             zones: 0,
-            repair: RepairPolicy::default(),
+            repair: ReplacementPolicy::default(),
             voters: Voters::majority([]),
             fault_time: prng.span(ms(500), ms(2_000)),
             heartbeat,
@@ -579,11 +579,11 @@ impl Params {
 
     /// Returns the number of initial members. The other machines stay empty until a new member
     /// joins on them.
-    pub(crate) fn founders(&self) -> usize {
+    pub(crate) fn initial_members(&self) -> usize {
         if let Some(clients) = self.clients {
             return clients.members;
         }
-        self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.founders))
+        self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.initial_members))
     }
 
     /// Returns true if a script replaces all workloads and random faults.

@@ -7,7 +7,7 @@ use consensus::quorum::Voters;
 impl Params {
     /// Gives each initial member one vote.
     pub(crate) fn count_equally(&mut self) {
-        self.voters = Voters::majority((0..self.founders()).map(voter));
+        self.voters = Voters::majority((0..self.initial_members()).map(voter));
     }
 }
 

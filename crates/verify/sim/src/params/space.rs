@@ -22,7 +22,7 @@ pub struct SpaceParams {
 pub enum SpaceScript {
     /// Tests that full disks are reported and that the suggested fixes work, including enlarging a
     /// disk.
-    Remedies,
+    Hints,
     /// Tests that deleting data is enough to recover every node after disks fill unevenly or run
     /// out of log space.
     Reclamation,
@@ -32,7 +32,7 @@ impl fmt::Display for SpaceParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { disk_percent, keys, value_bytes, episodes, script } = self;
         let script = match script {
-            SpaceScript::Remedies => "the suggested fixes",
+            SpaceScript::Hints => "the suggested fixes",
             SpaceScript::Reclamation => "space reclamation",
         };
         write!(

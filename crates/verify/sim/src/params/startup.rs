@@ -30,14 +30,14 @@ pub struct StartupParams {
     /// started.
     pub members: usize,
     /// The number of initial members.
-    pub founders: usize,
+    pub initial_members: usize,
     /// The number of episodes after the bootstrap.
     pub episodes: u64,
 }
 
 impl fmt::Display for StartupParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { dialect, members, founders, episodes } = self;
+        let Self { dialect, members, initial_members, episodes } = self;
         let dialect = match dialect {
             Dialect::Listed => "--initial-cluster and --join",
             Dialect::Signalled => "--bootstrap-signal",
@@ -48,7 +48,7 @@ impl fmt::Display for StartupParams {
         };
         write!(
             f,
-            "  script    {episodes} episodes, {members} members ({founders} initial), \
+            "  script    {episodes} episodes, {members} members ({initial_members} initial), \
              configured with {dialect}"
         )
     }

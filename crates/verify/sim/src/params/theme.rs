@@ -7,7 +7,7 @@ use super::{
 };
 use base::prng::Prng;
 use core::time::Duration;
-use node::lane::boot::RepairPolicy;
+use node::lane::boot::ReplacementPolicy;
 
 impl Params {
     /// Applies the theme, and removes parameter combinations that test nothing useful.
@@ -147,7 +147,7 @@ impl Params {
     fn prepare_for_repair(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[5, 6, 7]);
         self.zones = one_of(prng, &[0, 2, 3, 3]);
-        self.repair = RepairPolicy {
+        self.repair = ReplacementPolicy {
             expected_voters: None,
             voters: Some(one_of(prng, &[1, 3, 3, 3, 4])),
             replace_after: Some(self.election * some(prng.between(1, 3))),
@@ -339,7 +339,7 @@ impl Params {
         });
         let has_consul = prng.chance(3, 4);
         self.impatient = Some(ImpatientParams {
-            founders: one_of(prng, &[1, members_max - 1, members_max]),
+            initial_members: one_of(prng, &[1, members_max - 1, members_max]),
             is_restored: prng.chance(1, 2),
             copy_time: self.election * one_of(prng, &[1, 5, 8, 16]),
             has_consul,
@@ -357,7 +357,7 @@ impl Params {
         self.nodes = one_of(prng, &[3, 4, 4, 5, 6]);
         self.zones = one_of(prng, &[0, 0, 3]);
         self.impatient = self.impatient.map(|drawn| ImpatientParams {
-            founders: self.nodes - 1,
+            initial_members: self.nodes - 1,
             copy_time: self.election,
             has_consul: prng.chance(1, 3),
             fills_consul: false,
@@ -388,7 +388,7 @@ impl Params {
             keys: prng.between(300_000, 600_000) / value_bytes as u64,
             value_bytes,
             episodes: prng.between(1, 3),
-            script: super::SpaceScript::Remedies,
+            script: super::SpaceScript::Hints,
         });
     }
 
@@ -409,7 +409,7 @@ impl Params {
             members,
             faults: prng.between(2, 4),
             token_ttl: one_of(prng, &[None, Some(ms(3_000)), Some(ms(8_000)), Some(ms(20_000))]),
-            are_dead_addresses_silent: prng.chance(1, 3),
+            are_dead_addresses_unresponsive: prng.chance(1, 3),
             loses_responses: prng.chance(1, 2),
         });
     }
@@ -481,7 +481,7 @@ impl Params {
         if dialect == Expected && members > 3 && prng.chance(2, 3) {
             dialect = TwoSeeds;
         }
-        let founders = match dialect {
+        let initial_members = match dialect {
             TwoSeeds => 3,
             Listed | Signalled => one_of(prng, &[1, 1, members.min(2), members, members]),
             Numbered => one_of(prng, &[members / 2 + 1, members]),
@@ -490,6 +490,6 @@ impl Params {
         };
         self.nodes = 2 * members;
         self.startup =
-            Some(StartupParams { dialect, members, founders, episodes: prng.between(3, 6) });
+            Some(StartupParams { dialect, members, initial_members, episodes: prng.between(3, 6) });
     }
 }

@@ -84,7 +84,7 @@ impl AppliedLogs {
 
     /// Returns the number of recorded entries in all groups except the default keyspace.
     #[must_use]
-    pub fn beside_default(&self) -> u64 {
+    pub fn entries_outside_default(&self) -> u64 {
         let others = self.groups.iter().filter(|(group, _)| **group != GroupId::DEFAULT);
         others.map(|(_, log)| log.len() as u64).sum()
     }

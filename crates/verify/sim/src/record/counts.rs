@@ -107,10 +107,10 @@ counts! {
     /// Address changes that the operator had to confirm.
     confirmed_moves "moves confirmed",
     /// Processes that exited because they were started on a copy of another node's disk.
-    refused_copies "copies refused",
+    rejected_copies "copies refused",
     /// Nodes that bootstrapped a second cluster and stopped when a member of their original cluster
     /// contacted them.
-    disputes "founders disputed",
+    disputes "bootstrap disputes",
     /// Corrupted checkpoints.
     corrupted_checkpoints "corrupted checkpoints",
     /// Corrupted logs.
@@ -172,7 +172,7 @@ counts! {
     /// Requests rejected immediately for lack of disk space.
     no_space "rejected for lack of space",
     /// Log entries that record the rejection of a write to a full keyspace other than `default`.
-    quota_refusals "refusals in the logs of full keyspaces",
+    quota_rejections "refusals in the logs of full keyspaces",
     /// Requests that received a definite result from the state machine.
     ok "ok",
     /// Requests that were rejected and had no effect.
@@ -208,7 +208,7 @@ counts! {
     /// Successful writes with an expiring token.
     token_writes "writes with expiring tokens",
     /// Requests whose token was rejected.
-    tokens_refused "tokens refused",
+    tokens_rejected "tokens refused",
     /// Calls that succeeded after all of the client's configured endpoints had been replaced.
     calls_beyond_endpoints "calls after the last endpoint",
     /// Attempts that timed out at a hung member.
@@ -268,7 +268,7 @@ impl Counts {
 
     /// Returns true if the run had enough requests and faults to be meaningful.
     #[must_use]
-    pub const fn are_enough(&self) -> bool {
+    pub const fn is_quorum(&self) -> bool {
         self.operations() >= OPERATIONS_MIN && self.faults() >= FAULTS_MIN
     }
 }

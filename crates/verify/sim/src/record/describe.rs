@@ -44,7 +44,7 @@ pub(crate) fn halt(why: &Halt) -> String {
         Halt::UnknownCommand { group: id, index } => {
             format!("unknown command in entry {index} of {}", group(*id))
         }
-        Halt::LostReplica(id) => format!("the checkpoints of {} are missing", group(*id)),
+        Halt::MissingCheckpoints(id) => format!("the checkpoints of {} are missing", group(*id)),
         Halt::Version(unsupported) => unsupported.to_string(),
         Halt::EtcdInUse => "its settings would lock out the existing etcd clients".to_owned(),
         Halt::AuthDisabled => "it requires authentication, which is disabled".to_owned(),
@@ -87,7 +87,7 @@ pub(crate) fn kv_error(error: KvError) -> String {
         KvError::NoSpace => "out of space",
         KvError::Corrupt => "the CORRUPT alarm is active",
         KvError::TooManyOps => "too many operations in transaction",
-        KvError::TxnTooCostly => "transaction reads too much data",
+        KvError::TxnTooExpensive => "transaction reads too much data",
         KvError::RangeTooLarge => "range is too large",
         KvError::DuplicateKey => "duplicate key in transaction",
         KvError::FutureRevision => "revision is in the future",

@@ -197,9 +197,9 @@ impl Op {
 
     /// Returns the completion time and the response, if the client received one.
     #[must_use]
-    pub const fn answered(&self) -> Option<(Timestamp, &Response)> {
+    pub const fn responded(&self) -> Option<(Timestamp, &Response)> {
         match (&self.outcome, self.complete) {
-            (Outcome::Ok(answer), Some(at)) => Some((at, answer)),
+            (Outcome::Ok(response), Some(at)) => Some((at, response)),
             _ => None,
         }
     }

@@ -47,7 +47,7 @@ pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::
             }
             _ if envelope.auth_revision < fence => continue,
             Payload::ClearAlarm | Payload::Rebuild(_) => continue,
-            Payload::Refusal(_) => None,
+            Payload::Rejection(_) => None,
             Payload::Command(command) => Some(command),
         };
         let mut repeats = None;

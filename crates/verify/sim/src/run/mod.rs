@@ -218,7 +218,7 @@ fn inject_faults(driver: &mut Driver, extend: bool) -> Duration {
     let latest = end + EXTENSION_MAX;
     while !driver.run_until(&mut (), end, |(), _| false) {
         let world = &mut driver.world;
-        let enough = !extend || world.counts.are_enough();
+        let enough = !extend || world.counts.is_quorum();
         if enough || end >= latest {
             world.counts.short += u64::from(!enough);
             break;
@@ -296,7 +296,10 @@ fn await_convergence(driver: &mut Driver) {
     };
     while !(driver.world.all_caught_up() && agree(states(&driver.world))) {
         if !driver.step(&mut (), begun + limit) {
-            return driver.world.violations.extend(live::uneven(&states(&driver.world), limit));
+            return driver
+                .world
+                .violations
+                .extend(live::unconverged(&states(&driver.world), limit));
         }
     }
     let waited = driver.world.now().since(begun);

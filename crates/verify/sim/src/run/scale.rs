@@ -116,12 +116,12 @@ fn rest(world: &mut World, time: Duration) {
 }
 
 fn call(world: &mut World, node: usize, request: Request) -> Option<Response> {
-    let asked = world.request(node, request)?;
+    let requested = world.request(node, request)?;
     let end = world.now() + REST * 2;
     while world.step(end) {
         for observed in core::mem::take(&mut world.observed) {
             if let Observed::Response { id, response, .. } = observed
-                && id == asked
+                && id == requested
             {
                 return Some(response);
             }

@@ -145,7 +145,7 @@ fn reaches(left: &[Unit], node: usize) -> bool {
         ScriptAction::Intervention(Intervention::Cut { cut, .. }) => {
             cut.nodes().iter().any(|it| *it >= node)
         }
-        ScriptAction::Intervention(Intervention::Mend { .. } | Intervention::Heal)
+        ScriptAction::Intervention(Intervention::HealOne { .. } | Intervention::Heal)
         | ScriptAction::Probe(_) => false,
         ScriptAction::Intervention(
             Intervention::Crash { node: it, .. }

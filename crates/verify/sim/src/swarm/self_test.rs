@@ -50,14 +50,15 @@ impl SelfTest {
 
 /// Removes the last acknowledged write from the log and runs the checkers.
 fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
-    let acknowledged = |op: &Op| matches!(op.what, Operation::Write(..)) && op.answered().is_some();
-    let asked = |body: &bytes::Bytes| {
+    let acknowledged =
+        |op: &Op| matches!(op.what, Operation::Write(..)) && op.responded().is_some();
+    let requested = |body: &bytes::Bytes| {
         let envelope = envelope(body).ok()?;
         usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
     };
     let ops = &evidence.history.ops;
     let lost = evidence.log.iter().rposition(|line| {
-        asked(&line.entry.body).and_then(|place| ops.get(place)).is_some_and(acknowledged)
+        requested(&line.entry.body).and_then(|place| ops.get(place)).is_some_and(acknowledged)
     });
     let Some(lost) = lost else { return Vec::new() };
     let lost = evidence.log.remove(lost);

@@ -8,9 +8,9 @@ use core::fmt;
 use core::time::Duration;
 
 /// The number of seeds required for a release.
-pub const SEEDS_WANTED: u64 = 100_000;
+pub const SEEDS_REQUIRED: u64 = 100_000;
 
-/// The minimum event totals for [`SEEDS_WANTED`] seeds. Each row has a label, the counters to sum,
+/// The minimum event totals for [`SEEDS_REQUIRED`] seeds. Each row has a label, the counters to sum,
 /// and the required total.
 const TOTALS: &[(&str, &[&str], u64)] = &[
     ("elections", &["elections"], 200_000),
@@ -83,25 +83,25 @@ impl Soak {
     }
 
     /// Returns a description of each required total that was not reached.
-    fn lacking(&self) -> Vec<String> {
-        let lacks = |(what, names, wanted): &(&str, &[&str], u64)| {
+    fn missing(&self) -> Vec<String> {
+        let is_missing = |(what, names, wanted): &(&str, &[&str], u64)| {
             let is = count(&self.swarm.counts, names);
             let wanted = self.share(*wanted);
             (is < wanted).then(|| format!("{what}: {is} of {wanted}"))
         };
-        TOTALS.iter().filter_map(lacks).collect()
+        TOTALS.iter().filter_map(is_missing).collect()
     }
 
     /// Scales a required total to the number of seeds that ran.
     fn share(&self, wanted: u64) -> u64 {
-        wanted.saturating_mul(self.seeds()).div_ceil(SEEDS_WANTED)
+        wanted.saturating_mul(self.seeds()).div_ceil(SEEDS_REQUIRED)
     }
 
     /// Returns true if the swarm passed. A soak with the full number of seeds must also reach the
     /// required totals.
     #[must_use]
     pub fn passed(&self) -> bool {
-        self.swarm.passed() && (self.seeds() < SEEDS_WANTED || self.lacking().is_empty())
+        self.swarm.passed() && (self.seeds() < SEEDS_REQUIRED || self.missing().is_empty())
     }
 
     /// Returns a one-line summary for the results file.
@@ -192,9 +192,9 @@ impl fmt::Display for Soak {
         if let Some(why) = swarm.inconclusive() {
             writeln!(f, "FAILED: {why}")?;
         }
-        let lacking = self.lacking();
-        if !lacking.is_empty() && seeds >= SEEDS_WANTED {
-            writeln!(f, "FAILED: {}", lacking.join(", "))?;
+        let missing = self.missing();
+        if !missing.is_empty() && seeds >= SEEDS_REQUIRED {
+            writeln!(f, "FAILED: {}", missing.join(", "))?;
         }
         write!(f, "{} failed", swarm.failed.len())
     }
@@ -256,7 +256,7 @@ mod tests {
     fn required_totals_are_enforced_only_for_a_full_soak() {
         let counts = Counts { elections: 199_999, kills: 1_000_000, ..Counts::default() };
         assert!(soak(counts, 10).passed());
-        let all = soak(counts, SEEDS_WANTED);
+        let all = soak(counts, SEEDS_REQUIRED);
         assert!(!all.passed());
         assert!(all.to_string().contains("elections: 199999 of 200000"), "{all}");
         assert!(all.line("abc").starts_with("abc version=") && all.line("abc").ends_with("FAILED"));

@@ -42,7 +42,7 @@ const ELECTIONS_MAX: u32 = 200;
 
 /// The kind of a pending request.
 #[derive(Clone, Debug)]
-enum Asked {
+enum Requested {
     /// Creates the keyspace, or lists its shards.
     Keyspace,
     /// The call at this history index, which accesses these keys.
@@ -66,7 +66,7 @@ pub(crate) struct ConsistencyWorkload {
     /// The shards, once the keyspace exists.
     groups: Vec<GroupId>,
     tokens: [Positions; SESSIONS],
-    pending: Pending<Asked>,
+    pending: Pending<Requested>,
     history: Vec<SessionCall>,
     /// The final reads that still have to succeed, each with its node. `None` during the fault
     /// phase.
@@ -183,8 +183,8 @@ impl ConsistencyWorkload {
         let Some(node) = node.filter(|_| session == 0 || !self.groups.is_empty()) else {
             return self.schedule_next(session, world);
         };
-        let (asked, mut request) = match last_read {
-            _ if self.groups.is_empty() => (Asked::Keyspace, self.create(world)),
+        let (requested, mut request) = match last_read {
+            _ if self.groups.is_empty() => (Requested::Keyspace, self.create(world)),
             Some((_, levels)) => self.read(session, node, levels, 0..KEYS, world),
             None => self.next(session, node, world),
         };
@@ -197,7 +197,7 @@ impl ConsistencyWorkload {
             };
             request.deadline = local(world.now(), world.hosts.at(node)) + timeout;
         }
-        if !self.pending.send(session, node, asked, request, world) {
+        if !self.pending.send(session, node, requested, request, world) {
             self.schedule_next(session, world);
         }
     }
@@ -220,7 +220,7 @@ impl ConsistencyWorkload {
         })))
     }
 
-    fn next(&mut self, session: usize, node: usize, world: &mut World) -> (Asked, Request) {
+    fn next(&mut self, session: usize, node: usize, world: &mut World) -> (Requested, Request) {
         let key = self.prng.below(KEYS);
         let keys = if self.prng.chance(1, 2) { 0..KEYS } else { key..key + 1 };
         match self.prng.below(40) {
@@ -228,14 +228,17 @@ impl ConsistencyWorkload {
                 let mut future = Positions::default();
                 self.groups.iter().for_each(|group| future.advance(*group, Index(1 << 40)));
                 let read = range(&keys).with(Consistency::SESSION);
-                (Asked::Forged, Request { session: Some(Arc::new(future)), ..read })
+                (Requested::Forged, Request { session: Some(Arc::new(future)), ..read })
             }
             1..=10 => {
                 let place = self.record(session, node, Access::Write(key), world);
                 let name = key.to_string().into();
                 let value = Some(place.to_string().into());
                 let put = Put { key: name, value, lease: Some(0), want_previous: true };
-                (Asked::Call(place, key..key + 1), request(Body::Write(Command::Put(put).into())))
+                (
+                    Requested::Call(place, key..key + 1),
+                    request(Body::Write(Command::Put(put).into())),
+                )
             }
             11..=20 if !self.is_scenario => {
                 let levels = self.any_list(world.params.election);
@@ -265,15 +268,15 @@ impl ConsistencyWorkload {
         &mut self,
         session: usize,
         node: usize,
-        asked: Consistency,
+        requested: Consistency,
         keys: Range<u64>,
         world: &mut World,
-    ) -> (Asked, Request) {
-        let place = self.record(session, node, Access::Read { asked, served: None }, world);
+    ) -> (Requested, Request) {
+        let place = self.record(session, node, Access::Read { requested, served: None }, world);
         let token = self.tokens.get(session).filter(|_| !self.prng.chance(1, 30));
         let token = token.cloned().unwrap_or(Positions::OVERFLOWED);
-        let read = Request { session: Some(Arc::new(token)), ..range(&keys).with(asked) };
-        (Asked::Call(place, keys), read)
+        let read = Request { session: Some(Arc::new(token)), ..range(&keys).with(requested) };
+        (Requested::Call(place, keys), read)
     }
 
     /// Adds a call to the history, and returns its index.
@@ -288,7 +291,7 @@ impl ConsistencyWorkload {
     fn on_response(
         &mut self,
         session: usize,
-        asked: &Asked,
+        requested: &Requested,
         served: Option<&Served>,
         response: &Response,
         world: &mut World,
@@ -297,13 +300,13 @@ impl ConsistencyWorkload {
             response,
             Response::Error(RequestError::Unavailable(_) | RequestError::Unknown(_))
         );
-        let (place, keys) = match asked {
-            Asked::Call(place, keys) => (*place, keys.clone()),
-            Asked::Forged => {
+        let (place, keys) = match requested {
+            Requested::Call(place, keys) => (*place, keys.clone()),
+            Requested::Forged => {
                 return is_transient
                     || *response == Response::Error(BadRequest::SessionFromFuture.into());
             }
-            Asked::Keyspace => {
+            Requested::Keyspace => {
                 if let Response::Keyspaces(all) = response {
                     let shards = all.iter().filter(|it| it.name == NAME).flat_map(|it| &it.shards);
                     self.groups = shards.map(|shard| shard.group).collect();
@@ -326,12 +329,13 @@ impl ConsistencyWorkload {
                 call.seen.push(KeyState { key: *key, version, writer: Some(place) });
                 true
             }
-            (Access::Read { asked, served }, OpResult::Range(found)) => {
+            (Access::Read { requested, served }, OpResult::Range(found)) => {
                 call.seen = keys.map(|key| key_state(key, &found.kvs)).collect();
-                *served = asked.best(position.freshness).map(|it| (it, position.freshness.age_ms));
+                *served =
+                    requested.best(position.freshness).map(|it| (it, position.freshness.age_ms));
                 world.counts.weak_reads += u64::from(!position.freshness.linearizable);
                 if let Some(last_reads) = &mut self.last_reads {
-                    last_reads.pop_if(|last| *last == (call.node, *asked));
+                    last_reads.pop_if(|last| *last == (call.node, *requested));
                 }
                 served.is_some()
             }
@@ -360,7 +364,7 @@ fn key_state(key: u64, found: &[KeyValue]) -> KeyState {
     KeyState { key, version: found.map_or(0, |it| it.version), writer }
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for Requested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Keyspace => "a keyspace request",

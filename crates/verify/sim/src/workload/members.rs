@@ -58,7 +58,7 @@ pub(crate) struct MembershipWorkload {
     waiting: Option<(RequestId, usize)>,
     /// The machines that need a member: those whose members were removed automatically, and those
     /// beyond the initial cluster.
-    emptied: Vec<usize>,
+    wiped: Vec<usize>,
 }
 
 impl Workload for MembershipWorkload {
@@ -90,7 +90,7 @@ impl Workload for MembershipWorkload {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         let is_done = |it: &Self, world: &World| {
             it.stage == ReplacementStage::Idle
-                && world.unreplaced().is_none()
+                && world.awaiting_replacement().is_none()
                 && (!world.params.changes_members() || world.hosts.is_whole(&world.params))
         };
         while driver.world.violations.is_empty() {
@@ -116,7 +116,7 @@ impl MembershipWorkload {
             stopped: false,
             stage: ReplacementStage::Idle,
             waiting: None,
-            emptied: (VOTERS_MAX..world.size()).collect(),
+            wiped: (VOTERS_MAX..world.size()).collect(),
         };
         members.schedule_next(world);
         members
@@ -125,7 +125,7 @@ impl MembershipWorkload {
     /// Returns a violation that describes the step that did not finish in time.
     fn late(&self, world: &World) -> Violation {
         let what = match self.stage {
-            ReplacementStage::Idle => match world.unreplaced() {
+            ReplacementStage::Idle => match world.awaiting_replacement() {
                 Some(node) => {
                     format!("{} lost its disk and did not become a voter again", name(node))
                 }
@@ -149,7 +149,7 @@ impl MembershipWorkload {
     /// Sends the next request.
     fn on_timer(&mut self, world: &mut World) {
         if self.stage == ReplacementStage::Idle
-            && let Some(node) = self.emptied.pop()
+            && let Some(node) = self.wiped.pop()
         {
             self.stage = ReplacementStage::Empty { node };
         }
@@ -181,20 +181,20 @@ impl MembershipWorkload {
     /// Sends the request to a random node, or retries later if none is up.
     fn send(&mut self, request: Option<Request>, world: &mut World) {
         let node = self.prng.pick(&world.up()).copied();
-        let asked = request
+        let requested = request
             .zip(node)
             .and_then(|(request, node)| Some((world.request(node, request)?, node)));
-        self.waiting = asked;
-        if asked.is_none() {
+        self.waiting = requested;
+        if requested.is_none() {
             self.schedule_next(world);
         }
     }
 
-    fn on_response(&mut self, id: RequestId, answer: &Response, world: &mut World) {
-        if self.waiting.take_if(|(asked, _)| *asked == id).is_none() {
+    fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
+        if self.waiting.take_if(|(requested, _)| *requested == id).is_none() {
             return;
         }
-        match (self.stage, answer) {
+        match (self.stage, response) {
             (ReplacementStage::Removing { node, .. }, Response::Servers(list)) => {
                 // The server is no longer listed once its removal has started.
                 if let Some(server) = list.servers.iter().find(|it| it.peer_url == peer_url(node)) {
@@ -254,7 +254,7 @@ impl MembershipWorkload {
     fn on_removed(&mut self, at: usize, world: &mut World) {
         let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
         if !goes(self.stage) && world.params.repair.remove_after.is_some() {
-            self.emptied.push(at);
+            self.wiped.push(at);
             return world.set_timer(world.params.election, StepDue);
         }
         if !goes(self.stage) {
@@ -268,7 +268,7 @@ impl MembershipWorkload {
     }
 
     fn schedule_next(&mut self, world: &mut World) {
-        let every = if self.stage == ReplacementStage::Idle && self.emptied.is_empty() {
+        let every = if self.stage == ReplacementStage::Idle && self.wiped.is_empty() {
             world.params.faults.members
         } else {
             world.params.election / 2

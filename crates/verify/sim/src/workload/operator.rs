@@ -82,15 +82,15 @@ impl Operator {
         match self.prng.below(4) {
             0 | 1 => self.move_leader(world),
             2 => self.back_up(world),
-            _ => self.ask_to_leave(world),
+            _ => self.request_leave(world),
         }
         self.schedule_next(world);
     }
 
-    fn on_response(&mut self, id: RequestId, answer: &Response, world: &mut World) {
-        match (answer, self.waiting.remove(&id), self.backups.remove(&id)) {
+    fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
+        match (response, self.waiting.remove(&id), self.backups.remove(&id)) {
             (Response::Snapshot(snapshot), Some((node, acknowledged)), _) => {
-                world.violations.extend(backup::lacks(snapshot, acknowledged));
+                world.violations.extend(backup::is_missing(snapshot, acknowledged));
                 self.continue_backup(node, SavedBackup::new(snapshot.clone(), KEYSPACE), world);
             }
             (Response::Values(_), _, Some((node, backup))) => {
@@ -119,9 +119,9 @@ impl Operator {
     /// Requests a leadership transfer, usually at the leader.
     fn move_leader(&mut self, world: &mut World) {
         let any = self.prng.pick(&world.up()).copied();
-        let asked = self.leader.filter(|_| self.prng.chance(7, 8)).or(any);
+        let requested = self.leader.filter(|_| self.prng.chance(7, 8)).or(any);
         let to = self.prng.below(world.size() as u64) as usize;
-        if let Some(node) = asked {
+        if let Some(node) = requested {
             self.act(&Intervention::Move { node, to }, world);
         }
     }
@@ -154,7 +154,7 @@ impl Operator {
     }
 
     /// Stops a node gracefully, provided that enough other nodes are up.
-    fn ask_to_leave(&mut self, world: &mut World) {
+    fn request_leave(&mut self, world: &mut World) {
         let up = world.up();
         if let Some(node) = self.prng.pick(&up).filter(|_| up.len() * 2 > world.size() + 1) {
             world.faults().leave(*node);

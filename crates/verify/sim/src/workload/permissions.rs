@@ -75,7 +75,7 @@ enum PermissionRequest {
     /// A user request that requires the permission.
     Use { weak: bool },
     /// An idempotent put by the user, which requires the permission.
-    NumberedPut,
+    IdempotentPut,
     /// A user request that is never permitted.
     Forbidden,
     /// A no-op transaction by the administrator, with the same sequence number as one of the user's
@@ -201,7 +201,7 @@ impl PermissionWorkload {
             return self.schedule_next(actor, world);
         };
         let node = self.served.filter(|node| actor > 0 && *node < world.size()).unwrap_or(any);
-        let (asked, request) = match actor {
+        let (requested, request) = match actor {
             0 => self.administrate(world),
             INTRUDER if self.secured.is_none() => return self.schedule_next(actor, world),
             INTRUDER => {
@@ -210,7 +210,7 @@ impl PermissionWorkload {
             }
             _ => self.next(),
         };
-        if !self.pending.send(actor, node, asked, request, world) {
+        if !self.pending.send(actor, node, requested, request, world) {
             self.schedule_next(actor, world);
         }
     }
@@ -328,11 +328,11 @@ impl PermissionWorkload {
         let own = put(format!("{:08}", self.last));
         let write = |command: Command| generate::request(keyspace(), Body::Write(command.into()));
         let drawn = if self.served.is_some() { 0 } else { self.prng.below(9) };
-        let (asked, request) = match drawn {
+        let (requested, request) = match drawn {
             0 | 1 => (PermissionRequest::Use { weak: false }, write(Command::Put(own))),
             2 | 3 => {
                 let sequence = Some((self.last, 1));
-                (PermissionRequest::NumberedPut, Request { sequence, ..write(Command::Put(own)) })
+                (PermissionRequest::IdempotentPut, Request { sequence, ..write(Command::Put(own)) })
             }
             7 => return (PermissionRequest::SameNumber, self.same_number()),
             4 => (PermissionRequest::Use { weak: false }, generate::keys_of(keyspace())),
@@ -348,30 +348,30 @@ impl PermissionWorkload {
                 (PermissionRequest::Forbidden, write(Command::Txn(txn)))
             }
         };
-        (asked, Request { caller, ..request })
+        (requested, Request { caller, ..request })
     }
 
     fn check_response(
         &mut self,
         node: usize,
         at: Time,
-        asked: PermissionRequest,
-        answer: &Response,
+        requested: PermissionRequest,
+        response: &Response,
         world: &mut World,
     ) -> Option<Violation> {
-        let done = match answer {
+        let done = match response {
             etcd_result!(Ok(reply)) => Some(reply),
             _ => None,
         };
 
         let wrong = |what: String| Some(Violation::new("permissions", what));
-        match (asked, answer) {
+        match (requested, response) {
             (PermissionRequest::Use { weak }, _) if done.is_some() => {
                 self.served = self.served.map(|served| served + usize::from(served == node));
                 self.permission.on_served(at, weak)
             }
             (PermissionRequest::Use { .. }, _) => None,
-            (PermissionRequest::NumberedPut, _) => {
+            (PermissionRequest::IdempotentPut, _) => {
                 retries::check_own_reply(true, done?).or_else(|| self.permission.on_served(at, false))
             }
             (PermissionRequest::SameNumber, _) => retries::check_own_reply(false, done?),
@@ -384,7 +384,7 @@ impl PermissionWorkload {
             // The request may still take effect.
             (_, Response::Error(_) | Response::RevocationPending(_)) => None,
             (PermissionRequest::Step(AdminStep::Read(left)), _) => {
-                let Some(OpResult::Range(found)) = done else { return wrong(describe::unexpected(answer)) };
+                let Some(OpResult::Range(found)) = done else { return wrong(describe::unexpected(response)) };
                 self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Read);
                 self.permission.on_read(at, &generate::numbers(found))
             }
@@ -450,7 +450,7 @@ impl fmt::Display for PermissionRequest {
             Self::Step(step) => write!(f, "the administrator's request to {step}"),
             Self::Use { weak: true } => f.write_str("a serializable read by the user"),
             Self::Use { weak: false } => f.write_str("a request by the user"),
-            Self::NumberedPut => f.write_str("an idempotent put by the user"),
+            Self::IdempotentPut => f.write_str("an idempotent put by the user"),
             Self::Forbidden => f.write_str("a forbidden request by the user"),
             Self::SameNumber => f.write_str("a write with another user's sequence number"),
         }

@@ -111,11 +111,11 @@ fn silence(world: &World) -> Duration {
 fn is_behind_a_log(world: &World) -> bool {
     let lanes = || world.hosts.iter().filter_map(|host| host.lane.as_ref());
     let status = |lane: &Lane| lane.protocol_status(GroupId::DEFAULT);
-    let lacks = |lane: &Lane, other: &Lane| {
+    let is_missing = |lane: &Lane, other: &Lane| {
         let (Some(mine), Some(applied)) = (status(lane), other.applied(GroupId::DEFAULT)) else {
             return false;
         };
         mine.last < applied && other.entry(GroupId::DEFAULT, mine.last.next()).is_none()
     };
-    lanes().any(|lane| lanes().any(|other| lacks(lane, other)))
+    lanes().any(|lane| lanes().any(|other| is_missing(lane, other)))
 }

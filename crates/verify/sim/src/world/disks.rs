@@ -73,16 +73,16 @@ impl Disks<'_> {
             .take_if(|(_, moment)| *moment == Moment::InCheckpointSwitch && begun.switches);
         if let Some((crash, _)) = sync {
             self.counts.in_sync += 1;
-            let soon = prng.span(Duration::ZERO, begun.answered);
+            let soon = prng.span(Duration::ZERO, begun.responded);
             self.scheduler.queue(soon, WorldEvent::Crash { node, process, crash });
         }
         if let Some((crash, _)) = switch {
             self.counts.in_checkpoint_switch += 1;
-            let soon = begun.answered + prng.span(Duration::ZERO, begun.answered);
+            let soon = begun.responded + prng.span(Duration::ZERO, begun.responded);
             self.scheduler.queue(soon, WorldEvent::Crash { node, process, crash });
         }
         let event = DiskEvent { node, process, op_id, disk_outcome, issuer, begun: now };
-        self.scheduler.queue(begun.answered, WorldEvent::Disk(event));
+        self.scheduler.queue(begun.responded, WorldEvent::Disk(event));
         if let Some(late) = begun.lie.filter(|_| disk_outcome == DiskOutcome::Lie) {
             self.scheduler.queue(late, WorldEvent::Sync { node, op_id });
         }

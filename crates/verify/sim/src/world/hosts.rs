@@ -156,7 +156,8 @@ impl Hosts {
         let mut text = String::new();
         for (node, host) in self.iter().enumerate() {
             let Some(lane) = &host.lane else { continue };
-            for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
+            for group in
+                [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards())
             {
                 let members = lane.members(group).map(ToString::to_string).unwrap_or_default();
                 text += &format!("\n  {} {group}: {members}", name(node));

@@ -14,7 +14,7 @@ use base::{GroupId, NodeId};
 use consensus::kind::ProtocolKind;
 use metadata::member::Role;
 use metadata::state::Metadata;
-use node::event::{Note, RepairStep};
+use node::event::{AutomaticStep, Note};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The checkers that are active in every run, regardless of its workloads.
@@ -181,11 +181,11 @@ impl Invariants {
                 }
                 None
             }
-            Note::Repair(RepairStep::Vote { from: Some(_), to: None, .. }) => {
+            Note::Repair(AutomaticStep::Vote { from: Some(_), to: None, .. }) => {
                 self.on_surplus_vote(lane.metadata()?);
                 None
             }
-            Note::GivenUp { node } => {
+            Note::RemovedWithoutDrain { node } => {
                 self.replicas.on_given_up(*node);
                 None
             }
@@ -218,6 +218,6 @@ impl Invariants {
         counts.elections = self.agreement.elections() as u64;
         counts.states = self.agreement.states() as u64;
         counts.checkpoints = self.agreement.checkpoints();
-        counts.other_entries = self.logs.beside_default();
+        counts.other_entries = self.logs.entries_outside_default();
     }
 }

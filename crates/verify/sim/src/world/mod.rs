@@ -242,7 +242,7 @@ impl World {
     }
 
     /// Returns a node that has lost its disk and is not ready again yet, if there is one.
-    pub(crate) fn unreplaced(&self) -> Option<usize> {
+    pub(crate) fn awaiting_replacement(&self) -> Option<usize> {
         self.hosts.iter().position(|host| host.lost_as.is_some())
     }
 
@@ -253,7 +253,7 @@ impl World {
         for group in groups {
             let share = quota / groups.len() as u64;
             match quota::check::<M>(self.invariants.logs.of(*group), share, self.size() as u64) {
-                Ok(refusals) => self.counts.quota_refusals += refusals,
+                Ok(rejections) => self.counts.quota_rejections += rejections,
                 Err(why) => {
                     self.violations.push(Violation::new("quota", format!("{group}: {why}")))
                 }

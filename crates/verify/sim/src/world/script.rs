@@ -47,7 +47,7 @@ pub enum Intervention {
         cut: Cut,
     },
     /// The network fault identified by `name` ends.
-    Mend { name: u64 },
+    HealOne { name: u64 },
     /// The connections between two nodes break.
     HangUp {
         one: usize,
@@ -156,7 +156,7 @@ fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
             Intervention::Start { node: again, .. },
         )
         | (Intervention::Fill { node, .. }, Intervention::Free { node: again }) => node == again,
-        (Intervention::Cut { name, .. }, Intervention::Mend { name: again }) => name == again,
+        (Intervention::Cut { name, .. }, Intervention::HealOne { name: again }) => name == again,
         _ => false,
     }
 }
@@ -206,7 +206,7 @@ impl fmt::Display for Intervention {
             }
             Self::Cut { cut, .. } => cut.fmt(f),
             Self::Heal => f.write_str("all faults end"),
-            Self::Mend { .. } => f.write_str("a network fault ends"),
+            Self::HealOne { .. } => f.write_str("a network fault ends"),
             Self::HangUp { one, other, class, notified } => {
                 let which = match class {
                     None => "all",
@@ -310,7 +310,7 @@ mod tests {
             step(2, cut(7)),
             step(3, start(0)),
             step(4, crash(0)),
-            step(5, Intervention::Mend { name: 7 }),
+            step(5, Intervention::HealOne { name: 7 }),
             step(6, start(0)),
         ]);
         let units = units(all.clone());

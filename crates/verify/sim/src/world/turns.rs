@@ -167,7 +167,7 @@ impl World {
     /// Restores a shard's missing checkpoint files, as an operator would. Returns true if the node
     /// halted because of those files and the simulator had really moved them away.
     fn put_back_checkpoints(&mut self, node: usize, why: &Halt) -> bool {
-        let Halt::LostReplica(group) = why else { return false };
+        let Halt::MissingCheckpoints(group) = why else { return false };
         let host = self.hosts.at_mut(node);
         let Some(metadata) = host.lane.as_ref().and_then(|it| it.metadata()) else { return false };
         let is_assigned =
@@ -196,7 +196,7 @@ impl World {
                     self.observed.push(Observed::Installed { node });
                 }
             }
-            Note::Healed => {
+            Note::RepairFinished => {
                 self.counts.repairs += 1;
                 known.lost_data = false;
                 known.rolled_back = false;

@@ -68,9 +68,9 @@ struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    fn op(&mut self, what: Operation, from: u64, to: u64, answer: Response) {
+    fn op(&mut self, what: Operation, from: u64, to: u64, response: Response) {
         let complete = Some(at(to));
-        let outcome = Outcome::Ok(answer);
+        let outcome = Outcome::Ok(response);
         let client = 0;
         let node = 0;
         let process = None;
@@ -79,10 +79,16 @@ impl HistoryBuilder {
         self.ops.push(Op { client, node, process, what, invoke, complete, applied_then, outcome });
     }
 
-    fn line(&mut self, asked: Option<usize>, number: SequenceNumber, time: u64, command: &Command) {
+    fn line(
+        &mut self,
+        requested: Option<usize>,
+        number: SequenceNumber,
+        time: u64,
+        command: &Command,
+    ) {
         let envelope = Envelope {
             keyspace: KeyspaceId(1),
-            wall_ms: asked.map_or(0, replay::tag),
+            wall_ms: requested.map_or(0, replay::tag),
             sequence: number,
             ..Envelope::default()
         };
@@ -98,8 +104,8 @@ impl HistoryBuilder {
 
     /// A write that is asked, done 5 ms later and answered 10 ms later.
     fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
-        let asked = self.ops.len();
-        self.line(Some(asked), number, from + 5, &command);
+        let requested = self.ops.len();
+        self.line(Some(requested), number, from + 5, &command);
         let reply =
             self.model.apply(number, from + 5, &command).expect("the number is the next one");
         self.op(
@@ -202,7 +208,7 @@ fn says(damage: impl FnOnce(&mut Evidence)) -> String {
     evidence.check_all().iter().map(|it| format!("{it}\n")).collect()
 }
 
-fn answer(evidence: &mut Evidence, op: usize) -> &mut etcd::Response {
+fn respond(evidence: &mut Evidence, op: usize) -> &mut etcd::Response {
     match &mut evidence.history.ops[op].outcome {
         Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) => reply,
         other => panic!("{other:?} is no answer of the keyspace"),
@@ -210,7 +216,7 @@ fn answer(evidence: &mut Evidence, op: usize) -> &mut etcd::Response {
 }
 
 fn pairs(evidence: &mut Evidence, op: usize) -> &mut Vec<KeyValue> {
-    match &mut answer(evidence, op).result {
+    match &mut respond(evidence, op).result {
         Ok(OpResult::Range(range)) => &mut range.kvs,
         other => panic!("{other:?} is no range"),
     }
@@ -260,9 +266,9 @@ fn write_missing_on_one_node_is_detected() {
 #[test]
 fn stale_read_is_detected() {
     let stale = says(|it| {
-        let old = answer(it, READ_OLD).clone();
+        let old = respond(it, READ_OLD).clone();
         let OpResult::Range(old) = old.result.expect("a range") else { panic!("a range") };
-        *answer(it, READ_B) =
+        *respond(it, READ_B) =
             etcd::Response { revision: Revision(2), result: Ok(OpResult::Range(old)) };
     });
     assert!(stale.contains("linear") && stale.contains("stale"), "{stale}");
@@ -288,12 +294,12 @@ fn write_applied_twice_is_detected() {
 
 #[test]
 fn retry_with_a_different_response_is_detected() {
-    let twice = says(|it| answer(it, RETRY).revision = Revision(6));
+    let twice = says(|it| respond(it, RETRY).revision = Revision(6));
     assert!(
         twice.contains("retries:") && twice.contains("did not get the original response"),
         "{twice}"
     );
-    let other = says(|it| answer(it, FIRST_TRY).result = Err(KvError::NoSpace));
+    let other = says(|it| respond(it, FIRST_TRY).result = Err(KvError::NoSpace));
     assert!(other.contains("retries:") && other.contains("got different responses"), "{other}");
 }
 
@@ -328,16 +334,16 @@ fn decreasing_revision_is_detected() {
         let kvs = pairs(it, READ_ALL);
         kvs.retain(|kv| kv.key != "k");
         kvs.splice(0..0, old);
-        answer(it, READ_ALL).revision = Revision(4);
+        respond(it, READ_ALL).revision = Revision(4);
     });
     assert!(back.contains("linear") && back.contains("stale"), "a member told more before: {back}");
-    let zero = says(|it| answer(it, WROTE_B).revision = Revision(2));
+    let zero = says(|it| respond(it, WROTE_B).revision = Revision(2));
     assert!(zero.contains("wrong response"), "{zero}");
 }
 
 #[test]
 fn two_lock_holders_are_detected() {
-    let two = says(|it| answer(it, LOCKED_OUT).result = answer(it, LOCKED).result.clone());
+    let two = says(|it| respond(it, LOCKED_OUT).result = respond(it, LOCKED).result.clone());
     assert!(two.contains("linear") && two.contains("wrong response"), "{two}");
 }
 
@@ -358,7 +364,7 @@ fn wrong_historical_read_is_detected() {
 #[test]
 fn retained_revision_reported_as_compacted_is_detected() {
     let taken = |it: &mut Evidence| {
-        answer(it, READ_KEPT).result = Err(KvError::Compacted { oldest: Revision(4) });
+        respond(it, READ_KEPT).result = Err(KvError::Compacted { oldest: Revision(4) });
     };
     assert!(says(taken).contains("does not match any state"));
     let broken = |oldest| {
@@ -493,14 +499,14 @@ fn log_time_that_decreases_or_runs_too_fast_is_detected() {
 
 #[test]
 fn unjustified_rejection_is_detected() {
-    let refused = says(|it| {
+    let rejected = says(|it| {
         let mut op = it.history.ops[LOST].clone();
         op.outcome = Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace));
         op.complete = Some(at(700));
         it.history.ops.push(op);
     });
     assert!(
-        refused.contains("rejections: a request was rejected for no valid reason"),
-        "{refused}"
+        rejected.contains("rejections: a request was rejected for no valid reason"),
+        "{rejected}"
     );
 }

@@ -64,10 +64,10 @@ fn kinds() -> Vec<EventKind> {
         mostly("two writes are swapped", "they may have overlapped, and commute", swap),
         always("a write that is there was said to have failed", |it, prng| {
             let places = written(it, true);
-            let Some(asked) = prng.pick(&places).and_then(|place| asked(it, *place)) else {
+            let Some(requested) = prng.pick(&places).and_then(|place| requested(it, *place)) else {
                 return false;
             };
-            it.history.ops[asked].outcome =
+            it.history.ops[requested].outcome =
                 Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
             true
         }),
@@ -234,7 +234,7 @@ fn kinds() -> Vec<EventKind> {
 }
 
 /// Which request an entry is for.
-fn asked(it: &Evidence, line: usize) -> Option<usize> {
+fn requested(it: &Evidence, line: usize) -> Option<usize> {
     let envelope = model::machine::entry::envelope(&it.log[line].entry.body).ok()?;
     usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
 }
@@ -242,8 +242,8 @@ fn asked(it: &Evidence, line: usize) -> Option<usize> {
 /// The entries of requests that were acknowledged, or of those of unknown fate.
 fn written(it: &Evidence, acknowledged: bool) -> Vec<usize> {
     let of = |line: &usize| {
-        let op = asked(it, *line).and_then(|place| it.history.ops.get(place));
-        op.is_some_and(|op| op.answered().is_some() == acknowledged)
+        let op = requested(it, *line).and_then(|place| it.history.ops.get(place));
+        op.is_some_and(|op| op.responded().is_some() == acknowledged)
     };
     (0..it.log.len()).filter(of).collect()
 }
@@ -289,10 +289,10 @@ fn reply(
     change: fn(&mut etcd::Response, &mut Prng) -> bool,
 ) -> bool {
     let fits = |op: &Op| {
-        op.answered().is_some_and(|(_, answer)| {
+        op.responded().is_some_and(|(_, response)| {
             let good =
-                matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
-            good && which(op, answer)
+                matches!(response, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
+            good && which(op, response)
         })
     };
     let all = ops(it, fits);
@@ -305,19 +305,19 @@ fn reply(
     change(reply, prng)
 }
 
-fn read_pairs(op: &Op, answer: &Response) -> bool {
+fn read_pairs(op: &Op, response: &Response) -> bool {
     let Response::Service(ServiceResponse::Etcd(etcd::Response {
         result: Ok(OpResult::Range(range)),
         ..
-    })) = answer
+    })) = response
     else {
         return false;
     };
     matches!(op.what, Operation::Read(..)) && !range.kvs.is_empty()
 }
 
-fn read_old(op: &Op, answer: &Response) -> bool {
-    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { return false };
+fn read_old(op: &Op, response: &Response) -> bool {
+    let Response::Service(ServiceResponse::Etcd(reply)) = response else { return false };
     match &op.what {
         Operation::Read(Query::Range(query), _) => {
             query.revision.is_some_and(|at| at < reply.revision)
@@ -327,7 +327,7 @@ fn read_old(op: &Op, answer: &Response) -> bool {
 }
 
 fn pair(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool {
-    let all = ops(it, |op| op.answered().is_some_and(|(_, answer)| read_pairs(op, answer)));
+    let all = ops(it, |op| op.responded().is_some_and(|(_, response)| read_pairs(op, response)));
     let Some(place) = prng.pick(&all).copied() else { return false };
     let Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) =
         &mut it.history.ops[place].outcome
@@ -349,18 +349,18 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
         else {
             continue;
         };
-        let Some((_, Response::Service(ServiceResponse::Etcd(reply)))) = op.answered() else {
+        let Some((_, Response::Service(ServiceResponse::Etcd(reply)))) = op.responded() else {
             continue;
         };
         let old = replay.steps.iter().rposition(|step| step.revision < reply.revision);
         let Some(step) = old.and_then(|place| replay.steps.get(place)) else { continue };
-        let answer = replay.model.read(step.revision, &step.unversioned, query);
-        if range.revision.is_none() && answer.result != reply.result {
-            before.push((place, answer));
+        let response = replay.model.read(step.revision, &step.unversioned, query);
+        if range.revision.is_none() && response.result != reply.result {
+            before.push((place, response));
         }
     }
-    let Some((place, answer)) = prng.pick(&before).cloned() else { return false };
-    it.history.ops[place].outcome = Outcome::Ok(Response::Service(ServiceResponse::Etcd(answer)));
+    let Some((place, response)) = prng.pick(&before).cloned() else { return false };
+    it.history.ops[place].outcome = Outcome::Ok(Response::Service(ServiceResponse::Etcd(response)));
     true
 }
 
@@ -426,9 +426,9 @@ fn checkers_detect_mutations_of_a_valid_history() {
     for EventKind { name, damage, unseen } in kinds() {
         let mut tried = 0;
         let mut seen = 0;
-        for good in &runs {
+        for run in &runs {
             for _ in 0..TRIES {
-                let mut bad = good.clone();
+                let mut bad = run.clone();
                 if damage(&mut bad, &mut prng) {
                     tried += 1;
                     seen += u64::from(!bad.check_all().is_empty());

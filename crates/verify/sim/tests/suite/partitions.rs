@@ -1,4 +1,4 @@
-//! Links are cut in part and nothing is mended: does the cluster settle?
+//! Tests that the cluster converges under partial network partitions that never heal.
 //! `TRIMARAN_SEEDS=from..to` chooses other seeds, `TRIMARAN_PROTOCOL=zab` whom; a
 //! table is printed.
 
@@ -20,7 +20,7 @@ const SHAPES: &[(&str, &[usize])] = &[
     ("deaf-leader", &[3, 5]),
     ("deaf-follower", &[3, 5]),
     ("silent-leader", &[3, 5]),
-    ("lost-heir", &[3, 5]),
+    ("lost-transferee", &[3, 5]),
 ];
 
 fn seeds() -> Range<u64> {

@@ -112,8 +112,8 @@ fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
         |seed| run(Options { seed, excess_corruption: true, ..Options::default() });
     let caught: Vec<_> = (0..36).map(excess_corruption).filter(|report| !report.passed()).collect();
     let halted = |it: &Violation| {
-        let refused = it.checker == "start" && it.what.contains("is damaged");
-        refused
+        let rejected = it.checker == "start" && it.what.contains("is damaged");
+        rejected
             || it.checker == "start" && it.what.contains("damaged checkpoints")
             || it.checker == "members" && it.what.contains("did not become a voter again")
             || it.checker == "live"

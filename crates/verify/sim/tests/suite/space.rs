@@ -6,7 +6,7 @@ use sim::{Options, run};
 
 #[test]
 #[ignore = "long"]
-fn full_disks_are_reported_and_their_remedies_work() {
+fn full_disks_are_reported_and_their_hints_work() {
     let protocols = ProtocolKind::ALL.iter().copied().cycle();
     for (seed, protocol) in size::selected_or(0..size::scaled(60)).zip(protocols) {
         let report =

@@ -8,7 +8,8 @@ use prost::Message;
 use sim::params::{ProtocolKind, Theme};
 use sim::{Options, run};
 use startup::{
-    AclProof, Answer, FoundDirectory, ProcessIdentity, Question, StartConfig, StartRecord, Startup,
+    AclProof, FoundDirectory, ProcessIdentity, QueryResponse, Question, StartConfig, StartRecord,
+    Startup,
 };
 use std::ops::Range;
 
@@ -26,7 +27,7 @@ fn assert_pass(seeds: Range<u64>) {
 }
 
 #[test]
-fn three_nodes_form_a_cluster_and_refuse_a_stale_copy() {
+fn three_nodes_form_a_cluster_and_reject_a_stale_copy() {
     assert_pass(3..4);
 }
 
@@ -48,7 +49,7 @@ fn arbitrary_questions_answers_and_records_cause_no_panic() {
         let bound = 2 << prng.below(8);
         let bytes = Vec::from_iter((0..prng.below(100)).map(|_| prng.below(bound) as u8));
         drop(Question::decode(&bytes[..]));
-        drop(Answer::decode(&bytes[..]));
+        drop(QueryResponse::decode(&bytes[..]));
 
         // The bytes are the claim, which is field 2 of the introduction in field 8.
         let length = bytes.len() as u8;
@@ -57,7 +58,7 @@ fn arbitrary_questions_answers_and_records_cause_no_panic() {
             peer_urls: vec!["http://a:1".into()],
             ..Question::decode(&question[..]).unwrap()
         };
-        machine.answer(Time::ZERO, &question, &|_| true, AclProof::Missing);
+        machine.respond(Time::ZERO, &question, &|_| true, AclProof::Missing);
 
         let mut file = StartRecord::default().encode();
         file.truncate(file.len() - 4);

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// What the seeds must reach together, or they prove little.
 const REACHED: &[Mark] = &[
     Mark::ElectionWon,
-    Mark::PreVoteRefused,
+    Mark::PreVoteRejected,
     Mark::QuorumLost,
     Mark::LogTruncated,
     Mark::AppendRejected,

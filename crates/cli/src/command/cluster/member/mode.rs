@@ -6,7 +6,7 @@
 use super::find;
 use crate::command::cluster::removal::BlockerNote;
 use crate::command::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
-use crate::command::cluster::shards::{cluster_status, require_room};
+use crate::command::cluster::shards::{cluster_status, require_space};
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
 use crate::output::{note, write};
@@ -14,7 +14,7 @@ use client::Cause;
 use client::own::{DrainRequest, OfflineRequest};
 use client::wire::Member;
 use diagnosis::cluster_status::ClusterStatus;
-use diagnosis::plan::room::shortfall_of_drain;
+use diagnosis::plan::capacity::shortfall_of_drain;
 use tokio::time::sleep;
 
 pub(super) async fn begin_maintenance(name: &str, context: &ClientContext) -> Result<(), Failure> {
@@ -58,7 +58,7 @@ async fn end_maintenance(
 pub(super) async fn drain(name: &str, context: &ClientContext) -> Result<(), Failure> {
     let status = cluster_status(context).await?;
     let id = find(name, &status.members)?;
-    require_room(&status, shortfall_of_drain(&status, &[id]))?;
+    require_space(&status, shortfall_of_drain(&status, &[id]))?;
     let progress = |status: &ClusterStatus| {
         let is_moving = status.drained.contains(&id) && status.shards_at(id) > 0;
         let line = if is_moving { shards_left(name, id, status) } else { String::new() };

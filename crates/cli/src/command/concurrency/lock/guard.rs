@@ -60,7 +60,7 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
         tokio::select! {
             _ = children.recv() => {}
             // The pid cannot be reused until the holder is reaped.
-            () = stop.asked() => drop(kill_process(job.first(), Signal::TERM)),
+            () = stop.requested() => drop(kill_process(job.first(), Signal::TERM)),
         }
     };
     // Kill any leftover processes. There are none if the holder exited cleanly.

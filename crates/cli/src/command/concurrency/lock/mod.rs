@@ -32,7 +32,7 @@ pub(crate) async fn run(args: &LockArgs, context: &ClientContext) -> Result<(), 
     let mut stop = Stop::listen_with_terminal()?;
     let stopped = async {
         tokio::select! {
-            () = stop.asked() => {}
+            () = stop.requested() => {}
             () = guard::died() => {}
         }
     };
@@ -90,7 +90,7 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
     // Forward signals to the job, and keep renewing the lease until it exits.
     let forward = async {
         loop {
-            stop.asked().await;
+            stop.requested().await;
             job.terminate();
         }
     };

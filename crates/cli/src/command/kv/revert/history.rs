@@ -20,7 +20,7 @@ const PROGRESS_AFTER: Duration = Duration::from_millis(250);
 
 /// How long to wait for any response before failing. A watch would otherwise wait forever if the
 /// cluster is down.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Initial number of revisions to look back when listing changes. Watches only move forward, and
 /// reading the entire history could be expensive.
@@ -55,8 +55,8 @@ impl<'a> RangeHistory<'a> {
         while self.watch.next_revision() <= self.range.revision {
             // Use the long timeout while the watch is being opened, because cancelling a login or
             // connection attempt restarts it from scratch.
-            let patience = if self.watch.is_open() { PROGRESS_AFTER } else { SILENCE_MAX };
-            match timeout(patience, self.watch.next()).await {
+            let max_wait = if self.watch.is_open() { PROGRESS_AFTER } else { IDLE_TIMEOUT };
+            match timeout(max_wait, self.watch.next()).await {
                 Ok(Err(Error::Compacted { oldest })) => {
                     self.compacted = Some(oldest);
                     self.request.start_revision = oldest + 1;
@@ -67,7 +67,7 @@ impl<'a> RangeHistory<'a> {
                     let end = self.range.revision;
                     return Ok(Some(changes.filter(|it| it.mod_revision <= end).collect()));
                 }
-                Err(_) if began.elapsed() < SILENCE_MAX => self.watch.ask_progress(),
+                Err(_) if began.elapsed() < IDLE_TIMEOUT => self.watch.request_progress(),
                 Err(_) => {
                     return Err(Failure::error(
                         "timed out waiting for the key history\n  try: trimaran status",

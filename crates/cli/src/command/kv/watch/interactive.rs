@@ -113,7 +113,7 @@ async fn follow(
         let response = tokio::select! {
             response = watch.next() => response,
             Ok(()) = progress.recv() => {
-                watch.ask_progress();
+                watch.request_progress();
                 continue;
             }
         };

@@ -126,7 +126,7 @@ mod tests {
         let range = |words: &[&str]| {
             let words = words.iter().map(OsString::from).collect();
             let args = WatchArgs { words, ..WatchArgs::default() };
-            request(&args, &made).map(|asked| (asked.key, asked.range_end)).ok()
+            request(&args, &made).map(|requested| (requested.key, requested.range_end)).ok()
         };
         assert_eq!(range(&[]), Some(("a".into(), "c".into())));
         assert_eq!(range(&["k"]), None);

@@ -63,7 +63,7 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
         };
         if let Some(consent) = consent {
             finding.severity = Severity::Critical;
-            finding.remedy.push_str(consent);
+            finding.hint.push_str(consent);
         }
         found.push(finding);
     }
@@ -71,7 +71,7 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
 }
 
 fn notice(kind: OpeningKind, problem: String) -> Finding {
-    let finding = |impact, remedy| Severity::Notice.finding(problem, impact, remedy);
+    let finding = |impact, hint| Severity::Notice.finding(problem, impact, hint);
     match kind {
         OpeningKind::Clients(Power::Everything | Power::OwnerOnly) => finding(
             "authentication is disabled, and no client certificate is required",
@@ -112,7 +112,7 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
 
     let finding = |gap: Gap| {
-        let (severity, impact, remedy) = match gap {
+        let (severity, impact, hint) = match gap {
             Gap::AnonymousToken { writes, .. } => (
                 if writes { Severity::Warning } else { Severity::Notice },
                 "every Consul API client has this access, even if authentication is enabled",
@@ -126,14 +126,14 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
                  https:// in the peer URLs",
             ),
         };
-        severity.finding(gap.to_string(), impact, remedy)
+        severity.finding(gap.to_string(), impact, hint)
     };
     let mut found = Vec::from_iter(status.gaps().into_iter().map(finding));
     if let Some(awaited) = AwaitedBootstrap::find(status) {
         let severity = if awaited.are_acls_lost { Severity::Critical } else { Severity::Notice };
         let impact =
             "the Consul API and DNS reject all requests except those from authenticated users";
-        found.push(severity.finding(awaited.problem().to_owned(), impact, awaited.remedy));
+        found.push(severity.finding(awaited.problem().to_owned(), impact, awaited.hint));
     }
     Some(found)
 }
@@ -148,9 +148,8 @@ pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let many = if idle.len() == 1 { "has" } else { "have" };
     let problem = format!("{names} {many} no role and no permissions");
     let impact = "a role grant may be missing, or the user may no longer be needed";
-    let remedy =
-        "run `trimaran auth user grant-role NAME ROLE` or `trimaran auth user remove NAME`";
-    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
+    let hint = "run `trimaran auth user grant-role NAME ROLE` or `trimaran auth user remove NAME`";
+    Some(vec![Severity::Notice.finding(problem, impact, hint)])
 }
 
 /// Reports member and CA certificates that have expired or are about to expire.
@@ -162,11 +161,11 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
         let problem = format!("the certificate of {name} {}", end(days));
         let impact = "clients and peers reject expired certificates; the \
              trimaran_certificate_expiry_seconds metric shows which certificate is affected";
-        let remedy = format!(
+        let hint = format!(
             "run `trimaran certs node {name} HOST --yes` and copy the new certificate to the \
              member; no restart is needed"
         );
-        urgency(days).finding(problem, impact, remedy)
+        urgency(days).finding(problem, impact, hint)
     });
     // The trusted CA file may include unused CAs, so this is never critical.
     let trusted =
@@ -174,15 +173,15 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
     let trusted = trusted.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
         let problem = format!("a CA trusted by {name} {}", end(days));
         let impact = "once a CA expires, the member rejects all certificates signed by it";
-        let remedy = "replace the CA if it is still in use, and remove it from the trusted CA file";
-        Severity::Warning.finding(problem, impact, remedy)
+        let hint = "replace the CA if it is still in use, and remove it from the trusted CA file";
+        Severity::Warning.finding(problem, impact, hint)
     });
     let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let problem = format!("the certificate authority {}", end(days));
         let impact = "once the CA expires, clients and members reject all certificates signed by it";
-        let remedy = "create a new CA, trust both CAs until all certificates have been replaced, then \
+        let hint = "create a new CA, trust both CAs until all certificates have been replaced, then \
              remove the old CA";
-        urgency(days).finding(problem, impact, remedy)
+        urgency(days).finding(problem, impact, hint)
     });
     Some(authority.into_iter().chain(ends).chain(trusted).collect())
 }

@@ -3,7 +3,7 @@
 use crate::doctor::facts::{ClusterFacts, Obstacle};
 use crate::doctor::finding::{Finding, Found, Severity};
 
-const DNS_REMEDY: &str = "run `getent hosts NAME`, and check each name server in /etc/resolv.conf";
+const DNS_HINT: &str = "run `getent hosts NAME`, and check each name server in /etc/resolv.conf";
 
 /// Reports member host names that cannot be resolved by other members or by this machine.
 pub(super) fn dns(cluster: &ClusterFacts) -> Found {
@@ -18,7 +18,7 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
             found.push(Severity::Critical.finding(
                 problem,
                 impact,
-                format!("on {name}, {DNS_REMEDY}"),
+                format!("on {name}, {DNS_HINT}"),
             ));
         }
     }
@@ -28,7 +28,7 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
             "{} is unreachable from this machine because of a DNS error",
             cluster.name(*id)
         );
-        found.push(Severity::Critical.finding(problem, impact, DNS_REMEDY));
+        found.push(Severity::Critical.finding(problem, impact, DNS_HINT));
     }
     known(cluster, found)
 }
@@ -59,17 +59,16 @@ pub(super) fn tls(cluster: &ClusterFacts) -> Found {
             };
             let name = node.name();
             let problem = format!("{name} cannot load its {file} for {port}");
-            let remedy =
-                format!("replace the file named in the log on {name}; no restart is needed");
-            found.push(severity.finding(problem, impact, remedy));
+            let hint = format!("replace the file named in the log on {name}; no restart is needed");
+            found.push(severity.finding(problem, impact, hint));
         }
     }
     for (id, obstacle) in &cluster.obstacles {
         let Obstacle::Tls(impact) = obstacle else { continue };
         let name = cluster.name(*id);
         let problem = format!("{name} is running, but the TLS handshake with it fails");
-        let remedy = format!("replace the file named in this error or in the log on {name}");
-        found.push(Severity::Critical.finding(problem, impact, remedy));
+        let hint = format!("replace the file named in this error or in the log on {name}");
+        found.push(Severity::Critical.finding(problem, impact, hint));
     }
     known(cluster, found)
 }

@@ -8,7 +8,7 @@ use crate::size::size;
 pub(super) const SLOW_SECONDS: f64 = 0.032;
 /// Syncs slower than this approach the election timeout. etcd's alerting rules use the same
 /// threshold.
-pub(super) const HALTING_SECONDS: f64 = 0.5;
+pub(super) const STALLING_SECONDS: f64 = 0.5;
 
 /// The minimum number of samples needed to compute a 99th percentile.
 const SYNCS_MIN: f64 = 200.0;
@@ -34,16 +34,16 @@ pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
     let mut known = cluster.with_metrics().filter(|(_, it)| !it.syncs.is_empty()).peekable();
     known.peek()?;
     let findings = known.filter_map(|(node, metrics)| {
-        let seconds = hundredth(&metrics.syncs)?;
+        let seconds = p99_bound(&metrics.syncs)?;
         let severity =
-            if seconds >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
+            if seconds >= STALLING_SECONDS { Severity::Warning } else { Severity::Notice };
         let name = node.name();
         let problem = format!("the p99 sync latency of {name} is above {:.0} ms", seconds * 1e3);
         let impact = "writes are slower, because each write must be synced to disk on a majority of \
              members";
-        let remedy = format!("give the member a dedicated disk, and measure its latency by running this on \
+        let hint = format!("give the member a dedicated disk, and measure its latency by running this on \
              {name}: {MEASURE}");
-        (seconds >= SLOW_SECONDS).then(|| severity.finding(problem, impact, remedy))
+        (seconds >= SLOW_SECONDS).then(|| severity.finding(problem, impact, hint))
     });
     Some(findings.collect())
 }
@@ -51,7 +51,7 @@ pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
 const MEASURE: &str = "trimaran doctor --data-dir DIR";
 
 /// Returns the highest bucket bound that is exceeded by more than 1% of syncs.
-fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
+fn p99_bound(syncs: &[(f64, f64)]) -> Option<f64> {
     let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_FOR_MEDIAN_MIN)?;
     let share = if all >= SYNCS_MIN { 0.01 } else { 0.5 };
     let slower = syncs.iter().filter(|(_, count)| all - count > all * share);
@@ -68,9 +68,9 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     let findings = known.filter(|(_, count)| *count > 0.0).map(|(node, _)| {
         let problem = format!("{} has detected a damaged checkpoint since it started", node.name());
         let impact = "the checkpoint is rewritten automatically, but the disk may lose more data";
-        let remedy = "check or replace the disk; the member's log identifies the affected file or shard. \
+        let hint = "check or replace the disk; the member's log identifies the affected file or shard. \
              Restarting the member clears this finding";
-        Severity::Warning.finding(problem, impact, remedy)
+        Severity::Warning.finding(problem, impact, hint)
     });
     let damaged = cluster
         .with_metrics()
@@ -79,11 +79,11 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} has large values that cannot be read from disk", node.name());
         let impact = "the member is trying to fetch them from its peers. If no peer has a copy of a \
              value, reading it fails, and a write that compares it halts the shard";
-        let remedy = "start any members that are down, and wait. If the problem persists, run `trimaran \
+        let hint = "start any members that are down, and wait. If the problem persists, run `trimaran \
              doctor --lost-keys`, delete or overwrite the listed keys, and compact (keyspaces \
              with multiple shards require --auto-compaction-retention). If a shard has halted \
              on all members, see `trimaran recover quorum --drop-lost-values`";
-        Severity::Critical.finding(problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, hint)
     });
     Some(unreadable.chain(findings).collect())
 }
@@ -129,9 +129,9 @@ pub(super) fn space(cluster: &ClusterFacts) -> Found {
              disks of a majority are full",
             size(needs as u64)
         );
-        let remedy = "free up disk space, or move the data directory to a larger disk";
+        let hint = "free up disk space, or move the data directory to a larger disk";
         let is_low = free < all * FREE_SHARE && free < needs + AMPLE_BYTES;
-        (free < needs || is_low).then(|| severity.finding(problem, impact, remedy))
+        (free < needs || is_low).then(|| severity.finding(problem, impact, hint))
     });
     Some(findings.collect())
 }
@@ -158,9 +158,9 @@ pub(super) fn backups(cluster: &ClusterFacts) -> Found {
     };
     let impact =
         "replication does not protect against accidental deletion or the loss of a majority";
-    let remedy = "check the backup job's log, or schedule backups (see `trimaran snapshot schedule \
+    let hint = "check the backup job's log, or schedule backups (see `trimaran snapshot schedule \
          --help`)";
-    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
+    Some(vec![Severity::Notice.finding(problem, impact, hint)])
 }
 
 #[cfg(test)]

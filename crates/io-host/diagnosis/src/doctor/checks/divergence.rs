@@ -29,9 +29,9 @@ pub(super) fn differ(cluster: &ClusterFacts) -> Found {
         let impact = "reads return different results on different members";
         // The majority is not necessarily right: a single member may have writes that the others
         // have lost.
-        let remedy = "keep a copy of the data directory from each side before doing anything else (see \
+        let hint = "keep a copy of the data directory from each side before doing anything else (see \
              docs/guides/damage.md)";
-        Severity::Critical.finding(problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, hint)
     });
     Some(findings.collect())
 }
@@ -60,7 +60,7 @@ mod tests {
         assert_eq!(hashed(&[(7, 5), (7, 5), (7, 5)]), Some(Vec::new()));
         let found = hashed(&[(7, 5), (8, 5), (7, 5)]).unwrap();
         assert_eq!(found[0].problem, "data at revision 90 differs between n1, n3 and n2");
-        assert!(found[0].remedy.starts_with("keep a copy"), "n2 may have the only copy of a write");
+        assert!(found[0].hint.starts_with("keep a copy"), "n2 may have the only copy of a write");
         assert_eq!(found[0].severity, Severity::Critical);
     }
 

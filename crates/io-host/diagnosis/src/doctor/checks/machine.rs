@@ -1,6 +1,6 @@
 //! Checks whether a machine and its data directory are suitable for running a node.
 
-use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
+use super::disks::{SLOW_SECONDS, STALLING_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
@@ -81,10 +81,10 @@ pub(super) fn directory(machine: &MachineFacts) -> Found {
     one(machine.trouble.as_ref().map(|trouble| {
         let problem = format!("cannot write to {dir}: {trouble}");
         let impact = "a server cannot start with this data directory";
-        let remedy = format!(
+        let hint = format!(
             "choose another directory, or create it: sudo install -d -m 700 -o \"$USER\" {dir}"
         );
-        Severity::Critical.finding(problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, hint)
     }))
 }
 
@@ -102,8 +102,8 @@ pub(super) fn holder(machine: &MachineFacts) -> Found {
 
 pub(super) fn file_system(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
-    let finding = |place: &str, impact, remedy| {
-        one(Some(Severity::Warning.finding(format!("{dir} is {place}"), impact, remedy)))
+    let finding = |place: &str, impact, hint| {
+        one(Some(Severity::Warning.finding(format!("{dir} is {place}"), impact, hint)))
     };
     let local = "choose a directory on a local disk";
     match machine.home {
@@ -124,7 +124,7 @@ pub(super) fn file_system(machine: &MachineFacts) -> Found {
 
 pub(super) fn syncs(machine: &MachineFacts) -> Found {
     let longest = machine.sync(99)?.as_secs_f64();
-    let severity = if longest >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
+    let severity = if longest >= STALLING_SECONDS { Severity::Warning } else { Severity::Notice };
     one((longest >= SLOW_SECONDS).then(|| {
         let problem = format!("the p99 sync latency is {:.0} ms", longest * 1e3);
         let impact = "writes are slower, because each write must be synced to disk on a majority of \
@@ -139,22 +139,22 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
     let problem = format!("{} has {} available", machine.dir, size(space));
     if space < SEGMENTS * segment {
         let impact = format!("the log alone needs {}", size(SEGMENTS * segment));
-        let remedy = "free up disk space, or start the server with a smaller --segment-bytes";
-        return one(Some(Severity::Critical.finding(problem, impact, remedy)));
+        let hint = "free up disk space, or start the server with a smaller --segment-bytes";
+        return one(Some(Severity::Critical.finding(problem, impact, hint)));
     }
     // The worst case for disk usage is a single node that stores only large values.
     let needed = |bytes| DataSize { small: 0, large: bytes }.disk_bytes(2, *segment);
     let wanted = needed(*quota);
     one((space < wanted).then(|| {
         let impact = format!("storing a full quota of data requires up to {}", size(wanted));
-        let remedy = match space.checked_sub(needed(0)) {
+        let hint = match space.checked_sub(needed(0)) {
             Some(rest) => {
                 let most = rest / (needed(1) - needed(0));
                 format!("start every member with --quota-backend-bytes {}", round(most))
             }
             None => "free up disk space, or start the server with a smaller --segment-bytes".into(),
         };
-        Severity::Notice.finding(problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, hint)
     }))
 }
 
@@ -164,9 +164,9 @@ pub(super) fn files(machine: &MachineFacts) -> Found {
         let problem = format!("the open file limit is only {files}");
         let impact = "each client connection uses a file descriptor, and new connections are refused at \
              the limit";
-        let remedy = "run `ulimit -n 65536` before starting the server, or set LimitNOFILE=65536 in the \
+        let hint = "run `ulimit -n 65536` before starting the server, or set LimitNOFILE=65536 in the \
              systemd unit";
-        Severity::Notice.finding(problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, hint)
     }))
 }
 
@@ -180,11 +180,11 @@ pub(super) fn memory(machine: &MachineFacts) -> Found {
             size(quota),
             size(needed_for(quota))
         );
-        let remedy = match quota_for(memory) {
+        let hint = match quota_for(memory) {
             0 => "add more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),
         };
-        Severity::Notice.finding(problem, impact, remedy)
+        Severity::Notice.finding(problem, impact, hint)
     }))
 }
 

@@ -3,7 +3,7 @@
 use crate::cluster_status::{Liveness, STAGING};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::{HealthState, INCOMPLETE_REMEDY, NodeHealth, SPLIT_REMEDY};
+use crate::health::{HealthState, INCOMPLETE_HINT, NodeHealth, SPLIT_HINT};
 use crate::size::counted;
 use proto::cause::condition::{MemberCondition, StatusError};
 use std::collections::BTreeMap;
@@ -32,9 +32,9 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         if node.member.name.is_empty() {
             let problem = format!("{name} has never started");
             let endpoint = cluster.endpoint();
-            let remedy =
+            let hint =
                 format!("start it with --join {endpoint}, or run: trimaran member remove {id:x}");
-            return Severity::Critical.finding(problem, &impact, remedy);
+            return Severity::Critical.finding(problem, &impact, hint);
         }
         if node.may_run() {
             let is_heard = node.liveness == Liveness::Heard;
@@ -46,8 +46,8 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             );
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
-            let remedy = format!("start it, then run: trimaran member activate {argument}");
-            return Severity::Warning.finding(node.trouble().unwrap_or_default(), &impact, remedy);
+            let hint = format!("start it, then run: trimaran member activate {argument}");
+            return Severity::Warning.finding(node.trouble().unwrap_or_default(), &impact, hint);
         }
         let holds_nothing =
             cluster.health.cluster_status.as_ref().is_some_and(|it| it.shards_at(id) == 0);
@@ -55,7 +55,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             return replaced(cluster, node);
         }
         // Don't suggest removing the member without a quorum, since removal requires one.
-        let remedy = match cluster.health.state {
+        let hint = match cluster.health.state {
             _ if node.misrouted_url.is_some() => node.access_hint().unwrap_or_default(),
             _ if node.member.client_urls.is_empty() => {
                 "start the member; if it is already running, add its address to --endpoints"
@@ -67,11 +67,11 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
                 "start it; if it is permanently lost, run: trimaran member remove {argument}"
             ),
         };
-        Severity::Critical.finding(node.trouble().unwrap_or_default(), &impact, remedy)
+        Severity::Critical.finding(node.trouble().unwrap_or_default(), &impact, hint)
     };
     let incomplete = cluster.health.incomplete_view().map(|problem| {
         let impact = "members that were added later were not checked";
-        Severity::Critical.finding(problem, impact, INCOMPLETE_REMEDY)
+        Severity::Critical.finding(problem, impact, INCOMPLETE_HINT)
     });
     let mut findings = Vec::from_iter(incomplete);
     match &cluster.health.cut_off {
@@ -80,7 +80,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         Some(_) if cluster.responding().all(|(node, _)| node.awaited_move().is_some()) => {}
         Some(cut_off) => {
             let impact = "writes and linearizable reads fail on the isolated members";
-            findings.push(Severity::Critical.finding(cut_off.problem(), impact, cut_off.remedy()));
+            findings.push(Severity::Critical.finding(cut_off.problem(), impact, cut_off.hint()));
         }
         None => findings.extend(cluster.unreachable().map(finding)),
     }
@@ -91,7 +91,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
 fn replaced(cluster: &ClusterFacts, node: &NodeHealth) -> Finding {
     let argument = node.argument();
     let status = cluster.health.cluster_status.as_ref();
-    let remedy = if status.is_some_and(|it| it.drained.contains(&node.member.id)) {
+    let hint = if status.is_some_and(|it| it.drained.contains(&node.member.id)) {
         format!(
             "drained members are not removed automatically; start it when you need it, or run: \
              trimaran member remove {argument}"
@@ -104,11 +104,7 @@ fn replaced(cluster: &ClusterFacts, node: &NodeHealth) -> Finding {
         )
     };
     let impact = "other members have taken over its vote and its shards";
-    Severity::Notice.finding(
-        format!("{} is down and has been replaced", node.name()),
-        impact,
-        remedy,
-    )
+    Severity::Notice.finding(format!("{} is down and has been replaced", node.name()), impact, hint)
 }
 
 /// Reports names that are shared by several members.
@@ -137,10 +133,7 @@ pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
     }
     let impact = "each cluster with a quorum accepts writes that the other never receives";
     Some(
-        problems
-            .into_iter()
-            .map(|it| Severity::Critical.finding(it, impact, SPLIT_REMEDY))
-            .collect(),
+        problems.into_iter().map(|it| Severity::Critical.finding(it, impact, SPLIT_HINT)).collect(),
     )
 }
 
@@ -156,8 +149,8 @@ pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
         let problem =
             format!("{} and {} cannot reach each other", cluster.name(a), cluster.name(b));
         let impact = "if other members fail, these two may be needed to form a quorum";
-        let remedy = "check that each member can connect to the other's peer URL";
-        Severity::Notice.finding(problem, impact, remedy)
+        let hint = "check that each member can connect to the other's peer URL";
+        Severity::Notice.finding(problem, impact, hint)
     });
     Some(findings.collect())
 }
@@ -187,8 +180,8 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
         let impact =
             "writes and linearizable reads block on this member, and it may not contribute to \
              fault tolerance";
-        let remedy = "check that each member can connect to the other's peer URL";
-        Severity::Critical.finding(problem, impact, remedy)
+        let hint = "check that each member can connect to the other's peer URL";
+        Severity::Critical.finding(problem, impact, hint)
     });
     Some(findings.collect())
 }
@@ -206,7 +199,7 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     for node in &cluster.health.nodes {
         for error in node.errors() {
             let blocked = blocked_repair(cluster, node, &error);
-            findings.extend(blocked.or_else(|| judge_error(node, error, is_led)));
+            findings.extend(blocked.or_else(|| finding_for_error(node, error, is_led)));
         }
     }
     Some(findings)
@@ -248,11 +241,11 @@ fn blocked_repair(
     ))
 }
 
-fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Option<Finding> {
+fn finding_for_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Option<Finding> {
     let problem = format!("{}: {}", node.name(), error.problem);
-    let finding = |impact, remedy: &str| Some(Severity::Critical.finding(problem, impact, remedy));
-    if let Some(remedy) = error.remedy {
-        return finding("this requires manual intervention", remedy);
+    let finding = |impact, hint: &str| Some(Severity::Critical.finding(problem, impact, hint));
+    if let Some(hint) = error.hint {
+        return finding("this requires manual intervention", hint);
     }
     match error.condition {
         MemberCondition::Alarm { .. }
@@ -285,7 +278,7 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
             "wait for the repair to finish, and do not restart any members in the meantime. \
              Check the disk afterwards, unless the member discarded a replica to free up space",
         ),
-        MemberCondition::RefusesOwnCertificate => finding(
+        MemberCondition::RejectsOwnCertificate => finding(
             "existing peer connections still work, but new ones may fail; do not restart any \
              members",
             "see the member's log for the cause; when rotating a CA, trust both the old and the \
@@ -341,8 +334,8 @@ pub(super) fn lag(cluster: &ClusterFacts) -> Found {
             return None;
         };
         let impact = "the member does not contribute to fault tolerance until it has caught up";
-        let remedy = "check the member's disk and network, then run: trimaran status --wait";
-        Some(Severity::Warning.finding(problem, impact, remedy))
+        let hint = "check the member's disk and network, then run: trimaran status --wait";
+        Some(Severity::Warning.finding(problem, impact, hint))
     });
     Some(findings.collect())
 }
@@ -361,11 +354,11 @@ mod tests {
         assert_eq!((found.len(), found[0].severity), (1, Severity::Critical));
         assert_eq!(found[0].problem, "n3 is down");
         assert_eq!(found[0].impact, "the cluster cannot tolerate another member failure");
-        assert!(found[0].remedy.ends_with("trimaran member remove n3"));
+        assert!(found[0].hint.ends_with("trimaran member remove n3"));
         some[1].status = None;
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].impact, "some or all keys cannot be written");
-        assert_eq!(found[0].remedy, "start the member", "a removal requires a quorum");
+        assert_eq!(found[0].hint, "start the member", "a removal requires a quorum");
     }
 
     #[test]
@@ -384,7 +377,7 @@ mod tests {
         some[3].member.name = String::new();
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].problem, "the member at http://10.0.0.4:2380 has never started");
-        assert!(found[0].remedy.contains("--join 10.0.0.1:2379, or run: trimaran member remove 4"));
+        assert!(found[0].hint.contains("--join 10.0.0.1:2379, or run: trimaran member remove 4"));
     }
 
     #[test]
@@ -399,7 +392,7 @@ mod tests {
         status.errors = vec!["the disk has not answered for 12 s".into()];
         let found = &errors(&cluster(some)).unwrap()[0];
         assert_eq!(found.problem, "n2: the disk has not answered for 12 s");
-        assert!(found.remedy.contains("stop the member"), "{found:?}");
+        assert!(found.hint.contains("stop the member"), "{found:?}");
     }
 
     /// Regression test: with two of three logs damaged, `doctor` advised waiting for a repair that
@@ -409,9 +402,9 @@ mod tests {
         let mut some = nodes(3);
         some[0].status.as_mut().unwrap().errors =
             vec!["this member lost part of its log and is left out".into()];
-        assert!(!errors(&cluster(some.clone())).unwrap()[0].remedy.contains("damage.md"));
+        assert!(!errors(&cluster(some.clone())).unwrap()[0].hint.contains("damage.md"));
         some.iter_mut().for_each(|node| node.status.as_mut().unwrap().leader = 0);
-        assert!(errors(&cluster(some)).unwrap()[0].remedy.contains("damage.md"));
+        assert!(errors(&cluster(some)).unwrap()[0].hint.contains("damage.md"));
     }
 
     /// Regression test: with two of three disks stalled, `doctor` advised stopping those members,
@@ -423,7 +416,7 @@ mod tests {
         some[1].status = None;
         some[0].status.as_mut().unwrap().errors = vec!["the disk has not answered for 12 s".into()];
         let found = &errors(&cluster(some)).unwrap()[0];
-        assert!(!found.remedy.contains("stop"), "{found:?}");
+        assert!(!found.hint.contains("stop"), "{found:?}");
     }
 
     #[test]

@@ -13,10 +13,10 @@ mod skew;
 mod votes;
 mod zones;
 
+use super::command_line;
 use super::discovery;
 use super::facts::ClusterFacts;
 use super::finding::{Check, DoctorReport};
-use super::start_line;
 use machine::MachineFacts;
 
 const CLUSTER: &[Check<ClusterFacts>] = &[
@@ -59,7 +59,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("encryption", access::encryption),
     ("access", access::open),
     ("acls", access::gaps),
-    ("settings", start_line::of_members),
+    ("settings", command_line::of_members),
     ("roles", access::without_roles),
     ("agents", discovery::agents),
     ("agentless", discovery::agentless),

@@ -10,7 +10,7 @@ use proto::trimaranpb::{Held, Keyspace};
 use std::collections::BTreeSet;
 
 /// The quota usage, in percent, at which a keyspace is reported.
-const NEARLY: u64 = 80;
+const QUOTA_WARNING_PERCENT: u64 = 80;
 
 /// The history size above which a cluster without a quota is reported.
 const HISTORY_BYTES: u64 = 512 << 20;
@@ -42,7 +42,7 @@ impl QuotaUsage {
     }
 
     /// Returns a suggestion for freeing up space.
-    fn remedy(&self, cluster: &ClusterFacts) -> String {
+    fn hint(&self, cluster: &ClusterFacts) -> String {
         match 2 * self.history > self.held {
             true => format!("trimaran ctl compaction {}", cluster.revision()),
             false => {
@@ -64,7 +64,7 @@ impl QuotaUsage {
 }
 
 /// Returns a suggestion for freeing up space in a keyspace other than `default`.
-fn keyspace_remedy(cluster: &ClusterFacts, keyspace: &Keyspace, held: &Held) -> String {
+fn keyspace_hint(cluster: &ClusterFacts, keyspace: &Keyspace, held: &Held) -> String {
     let name = &keyspace.name;
     let deletion = match name.as_str() {
         "zookeeper" => "delete znodes",
@@ -91,14 +91,14 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let members: BTreeSet<u64> = members.filter(|id| *id != 0).collect();
     let out_of_memory = |id| {
         let name = cluster.name(id);
-        let remedy = format!(
+        let hint = format!(
             "{}, or restart {name} with more memory (and a higher --memory-limit, if set); the \
              alarm then clears automatically",
             QuotaUsage::of(cluster).deletion()
         );
         let problem = format!("{name} has reached its memory limit");
         let impact = "its shards reject writes that need more space";
-        Severity::Critical.finding(problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, hint)
     };
     let full = |keyspace: &Keyspace| {
         // Full disks are reported separately.
@@ -110,9 +110,9 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
             false => "the alarm then clears automatically".to_owned(),
         };
         let problem = format!("an alarm is active in keyspace {name}");
-        let remedy = format!("{}; {then}", keyspace_remedy(cluster, keyspace, held));
+        let hint = format!("{}; {then}", keyspace_hint(cluster, keyspace, held));
         let impact = "writes that need more space are rejected";
-        Some(Severity::Critical.finding(problem, impact, remedy))
+        Some(Severity::Critical.finding(problem, impact, hint))
     };
     members.into_iter().map(out_of_memory).chain(status.keyspaces.iter().filter_map(full)).collect()
 }
@@ -133,7 +133,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
         status.any(|(node, _)| node.reports(MemberCondition::NoSpace))
     };
     let finding = |(id, kind): (u64, &str)| {
-        let (impact, remedy) = match kind {
+        let (impact, hint) = match kind {
             "NOSPACE" if full(id) => (
                 "too few members have free disk space, so writes are rejected; linearizable \
                  reads also fail if this member's log is behind",
@@ -143,7 +143,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
                 "all members reject writes until the alarm is disarmed",
                 format!(
                     "{}; then run: trimaran ctl alarm disarm",
-                    QuotaUsage::of(cluster).remedy(cluster)
+                    QuotaUsage::of(cluster).hint(cluster)
                 ),
             ),
             _ => (
@@ -155,7 +155,7 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
             ),
         };
         let problem = format!("alarm {kind} is active on {}", cluster.name(id));
-        Severity::Critical.finding(problem, impact, remedy)
+        Severity::Critical.finding(problem, impact, hint)
     };
     Some(alarms.into_iter().map(finding).chain(keyspace_alarms(cluster)).collect())
 }
@@ -164,16 +164,19 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
 /// if it is compacted automatically.
 pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let usage = QuotaUsage::of(cluster);
-    let finding = |name: &str, held: u64, quota: u64, remedy: String| {
-        let percent = held.saturating_mul(100).checked_div(quota).filter(|it| *it >= NEARLY)?;
+    let finding = |name: &str, held: u64, quota: u64, hint: String| {
+        let percent = held
+            .saturating_mul(100)
+            .checked_div(quota)
+            .filter(|it| *it >= QUOTA_WARNING_PERCENT)?;
         let problem = format!("{name} has used {percent}% of its {} quota", size(quota));
         let impact = "writes will be rejected when the quota is reached";
-        Some(Severity::Warning.finding(problem, impact, remedy))
+        Some(Severity::Warning.finding(problem, impact, hint))
     };
     let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
     let held = usage.held.saturating_sub(gone);
     let mut findings =
-        Vec::from_iter(finding("default", held, usage.quota.unwrap_or(0), usage.remedy(cluster)));
+        Vec::from_iter(finding("default", held, usage.quota.unwrap_or(0), usage.hint(cluster)));
     let Some(status) = &cluster.health.cluster_status else { return Some(findings) };
     for keyspace in &status.keyspaces {
         let shards = keyspace.shards.iter().enumerate();
@@ -184,7 +187,7 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
                 &name,
                 held.stored,
                 held.quota,
-                keyspace_remedy(cluster, keyspace, held),
+                keyspace_hint(cluster, keyspace, held),
             ));
         }
     }
@@ -222,7 +225,7 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
             "{name} is limited to {limit_text} of memory, but needs {needed} to reach its \
                  quota"
         );
-        let remedy =
+        let hint =
             match ((quota_for(limit) as f64 / in_memory.max(0.01)) as u64).saturating_sub(shards) {
                 0 => "add more memory".to_owned(),
                 quota => format!(
@@ -232,7 +235,7 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         findings.push(severity.finding(
             problem,
             "writes will be rejected before the quota is reached",
-            remedy,
+            hint,
         ));
     }
     Some(findings)
@@ -256,7 +259,7 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
     }
     let amount = size(history);
     let now = format!("trimaran ctl compaction {}", cluster.revision());
-    let (problem, impact, remedy) = match auto_compacts {
+    let (problem, impact, hint) = match auto_compacts {
         true => (
             format!("history has grown to {amount}, and compaction is not keeping up"),
             "old revisions count towards the quota, leaving less space for live data",
@@ -268,7 +271,7 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
             format!("{now}, and start members with --auto-compaction-retention 1h"),
         ),
     };
-    Some(vec![Severity::Warning.finding(problem, impact, remedy)])
+    Some(vec![Severity::Warning.finding(problem, impact, hint)])
 }
 
 #[cfg(test)]
@@ -303,13 +306,13 @@ mod tests {
         }
         let mut full = some.clone();
         full[1].status.as_mut().unwrap().errors.push("the disk of this member is full".into());
-        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("free up disk space"));
+        assert!(alarms(&cluster(full)).unwrap()[0].hint.starts_with("free up disk space"));
         let found = alarms(&cluster(some)).unwrap();
         let reported: Vec<&str> = found.iter().map(|finding| finding.problem.as_str()).collect();
         assert_eq!(reported, ["alarm NOSPACE is active on n2", "alarm CORRUPT is active on n3"]);
         assert!(
             found[0]
-                .remedy
+                .hint
                 .ends_with("--quota-backend-bytes 2000; then run: trimaran ctl alarm disarm")
         );
     }
@@ -320,9 +323,9 @@ mod tests {
         assert_eq!(quota(&holding(900, 400.0, 3600.0)), Some(Vec::new()));
         let found = quota(&holding(850, 0.0, 3600.0)).unwrap();
         assert_eq!(found[0].problem, "default has used 85% of its 1.0 kB quota");
-        assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
+        assert!(found[0].hint.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
-        assert_eq!(found[0].remedy, "trimaran ctl compaction 500");
+        assert_eq!(found[0].hint, "trimaran ctl compaction 500");
     }
 
     #[test]
@@ -339,7 +342,7 @@ mod tests {
         assert_eq!(with(6 << 30, 0), None);
         let found = with(768 << 20, 0).unwrap();
         assert_eq!(found.severity, Severity::Notice);
-        assert!(found.remedy.ends_with("--quota-backend-bytes 213909504"), "{found:?}");
+        assert!(found.hint.ends_with("--quota-backend-bytes 213909504"), "{found:?}");
         assert_eq!(with(768 << 20, 600 << 20).unwrap().severity, Severity::Warning);
         assert_eq!(memory(&cluster(nodes(1))), None, "the limit is unknown");
     }

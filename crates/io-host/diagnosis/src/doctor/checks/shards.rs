@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const COPIES: usize = 3;
 
 /// The suggested fix when members may be running but are unreachable from the caller.
-const ASK_ELSEWHERE: &str = "run the command again from a machine that can reach all members";
+const QUERY_ELSEWHERE: &str = "run the command again from a machine that can reach all members";
 
 /// Reports groups that cannot accept writes because they have no quorum or no leader, and groups
 /// whose quorum is unknown.
@@ -39,7 +39,7 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
                 "start the unreachable members, or restore network connectivity to them; only \
                  if their data is permanently lost, see: trimaran {rescue}"
             ),
-            None if cluster.unreachable().next().is_some() => ASK_ELSEWHERE.to_owned(),
+            None if cluster.unreachable().next().is_some() => QUERY_ELSEWHERE.to_owned(),
             None if !served.awaited.is_empty() && served.awaited.iter().all(is_member) => {
                 "check the network between the members, and any errors they report".to_owned()
             }
@@ -56,9 +56,9 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         let stalled = (*stalled > 0).then(|| {
             let problem =
                 format!("too many disks are stalled or unreadable to write to {}", part(*stalled));
-            let remedy =
+            let hint =
                 "wait for the stalled disks to recover, or fix them; do not discard their data";
-            Severity::Critical.finding(problem, "writes to the affected keys block", remedy)
+            Severity::Critical.finding(problem, "writes to the affected keys block", hint)
         });
         let leaderless = (leaderless > 0).then(|| {
             let problem = served.with_awaited(format!("no leader for {}", part(leaderless)));
@@ -74,7 +74,7 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
             let problem =
                 format!("cannot determine whether there is a quorum for {}", part(*unknown));
             let impact = "too few replicas are reachable from this machine";
-            Severity::Warning.finding(problem, impact, ASK_ELSEWHERE)
+            Severity::Warning.finding(problem, impact, QUERY_ELSEWHERE)
         });
         lost.into_iter().chain(stalled).chain(leaderless).chain(unknown)
     };
@@ -86,9 +86,9 @@ pub(super) fn moves(cluster: &ClusterFacts) -> Found {
     let finding = |problem| {
         let impact = "the shard keeps its old replicas until the move completes, so replicas on failed \
              members are not replaced";
-        let remedy = "start or fix the member that is blocking the move, or wait if a large shard is \
+        let hint = "start or fix the member that is blocking the move, or wait if a large shard is \
              still being copied; see: trimaran events";
-        Severity::Warning.finding(problem, impact, remedy)
+        Severity::Warning.finding(problem, impact, hint)
     };
     Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
 }
@@ -100,14 +100,14 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
         let name = &it.name;
         let impact = "the shards take up space, and no other keyspace can be restored or recovered in \
              the meantime";
-        let remedy = format!(
+        let hint = format!(
             "if the restore command was interrupted, run it again, or run: trimaran keyspace \
              cancel {name}"
         );
         Severity::Notice.finding(
             format!("the new shards of {name} are waiting for a backup to be uploaded"),
             impact,
-            remedy,
+            hint,
         )
     };
     let rebuild = &cluster.health.cluster_status.as_ref()?.rebuild;
@@ -116,23 +116,23 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
     for KeyspaceHealth { name, paused, lock_delay_ms, .. } in &cluster.health.keyspaces {
         if *paused > 0 {
             let problem = format!("{name} is being copied into new shards");
-            let remedy =
+            let hint =
                 format!("wait for the copy to finish, or run: trimaran keyspace cancel {name}");
             found.push(Severity::Critical.finding(
                 problem,
                 "writes to the keyspace are paused",
-                remedy,
+                hint,
             ));
         }
         if *lock_delay_ms > 0 {
             let problem = lock_delay(name, *lock_delay_ms);
             let impact = "puts with a lease, ephemeral znode creation and Consul lock acquisition are \
                  rejected";
-            let remedy = format!(
+            let hint = format!(
                 "wait for the delay to expire, or stop all clients that previously held a lock \
                  and run: trimaran keyspace allow-locks {name}"
             );
-            found.push(Severity::Critical.finding(problem, impact, remedy));
+            found.push(Severity::Critical.finding(problem, impact, hint));
         }
     }
     Some(found)
@@ -170,8 +170,8 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
                 "{name} needs {replicas} replicas, but only {eligible} members can hold one"
             );
             let impact = "lost replicas cannot be replaced, and drains cannot complete";
-            let remedy = cluster.join();
-            return Some(Severity::Warning.finding(problem, impact, remedy));
+            let hint = cluster.join();
+            return Some(Severity::Warning.finding(problem, impact, hint));
         }
         if served.under_replicated > 0 && gone == 0 && served.moving == 0 {
             let problem = format!(
@@ -190,12 +190,12 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
             1 => format!("{name} has only one replica"),
             _ => format!("{name} has only {wanted} replicas"),
         };
-        let remedy = format!("trimaran keyspace set {name} --replicas {better}");
+        let hint = format!("trimaran keyspace set {name} --replicas {better}");
         let impact = "a single member failure would make some of its keys unavailable for writes";
         // Skip leaderless shards. They cannot gain replicas, and their lost replicas may already
         // have been removed.
         let is_led = cluster_status.led(keyspace) == keyspace.shards.len();
-        (wanted < better && is_led).then(|| Severity::Notice.finding(problem, impact, remedy))
+        (wanted < better && is_led).then(|| Severity::Notice.finding(problem, impact, hint))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
@@ -232,22 +232,22 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
         let mut taken = BTreeSet::new();
         let apart = order.filter(|node| taken.insert(host(node))).take(shard.nodes.len());
         let apart: Vec<String> = apart.map(|node| node.argument()).collect();
-        let remedy = match apart.len() == shard.nodes.len() {
+        let hint = match apart.len() == shard.nodes.len() {
             true => format!("trimaran shard move {name} {number} {}", apart.join(" ")),
             false => cluster.join(),
         };
-        Some(Severity::Notice.finding(problem, impact, remedy))
+        Some(Severity::Notice.finding(problem, impact, hint))
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
 
 /// The number of seconds after a member starts during which unbalanced leadership is expected.
-const SETTLING: f64 = 60.0;
+const SETTLING_SECONDS: f64 = 60.0;
 
 /// Reports members that lead more than twice their fair share of shards.
 pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
-    if cluster.with_metrics().any(|(_, it)| it.age.is_some_and(|age| age < SETTLING)) {
+    if cluster.with_metrics().any(|(_, it)| it.age.is_some_and(|age| age < SETTLING_SECONDS)) {
         return Some(Vec::new());
     }
     let eligible = eligible(cluster);
@@ -258,8 +258,8 @@ pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} leads {led} of {all} shards", node.name());
         let impact = "this member handles most of the load, and its failure would interrupt all of these \
              shards";
-        let remedy = "wait for automatic rebalancing; if this persists, check `trimaran events`";
-        (led > most).then(|| Severity::Notice.finding(problem, impact, remedy))
+        let hint = "wait for automatic rebalancing; if this persists, check `trimaran events`";
+        (led > most).then(|| Severity::Notice.finding(problem, impact, hint))
     });
     Some(findings.collect())
 }
@@ -284,11 +284,11 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
             );
             let impact = "this shard limits the keyspace's throughput, regardless of the number of \
                  members";
-            let remedy = format!(
+            let hint = format!(
                 "spread the busiest keys over more partitions, or read them with a weaker \
                  consistency level; see: trimaran shard list {name} --top"
             );
-            Severity::Notice.finding(problem, impact, remedy)
+            Severity::Notice.finding(problem, impact, hint)
         })
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(problem(copies(&cluster(nodes(3)))), NONE);
         let found = copies(&made(nodes(3), &[(1, &[1])])).unwrap();
         assert_eq!(found[0].problem, "orders has only one replica");
-        assert_eq!(found[0].remedy, "trimaran keyspace set orders --replicas 3");
+        assert_eq!(found[0].hint, "trimaran keyspace set orders --replicas 3");
         assert_eq!(
             problem(copies(&made(nodes(1), &[(1, &[1])]))),
             NONE,
@@ -406,7 +406,7 @@ mod tests {
         some[1].member.peer_urls = some[0].member.peer_urls.clone();
         let found = hosts(&made(some.clone(), &[(1, &[1, 2, 3])])).unwrap();
         assert_eq!(found[0].problem, "shard 0 of orders has several replicas on one machine");
-        assert_eq!(found[0].remedy, "trimaran shard move orders 0 n1 n3 n4");
+        assert_eq!(found[0].hint, "trimaran shard move orders 0 n1 n3 n4");
         assert_eq!(problem(hosts(&made(some.clone(), &[(1, &[1, 3, 4])]))), NONE);
         some.truncate(2);
         assert_eq!(

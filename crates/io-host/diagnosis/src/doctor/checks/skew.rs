@@ -7,7 +7,7 @@ use crate::upgrade::FINISH;
 use std::collections::BTreeMap;
 
 /// The maximum acceptable clock skew. Synchronized clocks differ by only milliseconds.
-const APART_SECONDS: f64 = 1.0;
+const CLOCK_SKEW_SECONDS_MAX: f64 = 1.0;
 
 /// Reports clock skew that is too large to be explained by round-trip times.
 pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
@@ -16,12 +16,12 @@ pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
     if clocks.len() < 2 && cluster.health.nodes.len() > 1 {
         return None;
     }
-    let most = |clock: &Clock| clock.ahead - clock.unsure;
-    let least = |clock: &Clock| clock.ahead + clock.unsure;
+    let most = |clock: &Clock| clock.ahead - clock.uncertainty;
+    let least = |clock: &Clock| clock.ahead + clock.uncertainty;
     let first = clocks.iter().max_by(|a, b| most(&a.1).total_cmp(&most(&b.1)))?;
     let last = clocks.iter().min_by(|a, b| least(&a.1).total_cmp(&least(&b.1)))?;
     let apart = most(&first.1) - least(&last.1);
-    let finding = (apart > APART_SECONDS).then(|| {
+    let finding = (apart > CLOCK_SKEW_SECONDS_MAX).then(|| {
         let problem = format!("the clock on {} is {apart:.0} s ahead of {}", first.0, last.0);
         let impact = "logs and events from these members cannot be ordered reliably, and they disagree \
              about when certificates expire";
@@ -45,8 +45,8 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     let runs = |(version, names): (&&str, &Vec<String>)| format!("{}: {version}", names.join(", "));
     let problem = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
     let impact = "members should only run different versions during an upgrade";
-    let remedy = "upgrade one member at a time, running `trimaran status --wait` after each";
-    Some(vec![Severity::Notice.finding(problem, impact, remedy)])
+    let hint = "upgrade one member at a time, running `trimaran status --wait` after each";
+    Some(vec![Severity::Notice.finding(problem, impact, hint)])
 }
 
 /// Reports an upgrade that was started but not finished.
@@ -55,11 +55,11 @@ pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
     let finding = upgrade.is_under_way().then(|| {
         let impact = "the new release's features are disabled, and members can still be rolled back to \
              the old release";
-        let remedy = match upgrade.awaited.as_slice() {
+        let hint = match upgrade.awaited.as_slice() {
             [] => FINISH.to_owned(),
             names => format!("upgrade or remove {}, then run: {FINISH}", names.join(", ")),
         };
-        Severity::Notice.finding(upgrade.to_string(), impact, remedy)
+        Severity::Notice.finding(upgrade.to_string(), impact, hint)
     });
     Some(finding.into_iter().collect())
 }
@@ -72,8 +72,8 @@ mod tests {
 
     fn with(reported: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(reported.len() as u64));
-        for (metrics, (ahead, unsure)) in cluster.metrics.values_mut().zip(reported) {
-            metrics.clock = Some(Clock { ahead: *ahead, unsure: *unsure });
+        for (metrics, (ahead, uncertainty)) in cluster.metrics.values_mut().zip(reported) {
+            metrics.clock = Some(Clock { ahead: *ahead, uncertainty: *uncertainty });
         }
         clocks(&cluster)
     }
@@ -93,8 +93,8 @@ mod tests {
         assert_eq!(upgrade(&cluster), Some(Vec::new()));
         cluster.health.upgrade =
             Some(Upgrade { current: 1, target: 2, awaited: vec!["n2".into()] });
-        let remedy = "upgrade or remove n2, then run: trimaran upgrade finish";
-        assert_eq!(upgrade(&cluster).unwrap()[0].remedy, remedy);
+        let hint = "upgrade or remove n2, then run: trimaran upgrade finish";
+        assert_eq!(upgrade(&cluster).unwrap()[0].hint, hint);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::doctor::finding::{Found, Severity};
 use std::collections::BTreeMap;
 
 /// A learner is considered caught up if it is at most this many entries behind.
-const NEAR: u64 = 1000;
+const CAUGHT_UP_ENTRIES: u64 = 1000;
 
 /// Reports a cluster with a single voter or an even number of voters.
 pub(super) fn count(cluster: &ClusterFacts) -> Found {
@@ -61,8 +61,8 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
             false => (Severity::Warning, "a failure of this host would stop all writes".to_owned()),
         };
         let last = nodes.last().map(|node| node.argument()).unwrap_or_default();
-        let remedy = format!("{}; then run: trimaran member remove {last}", cluster.join());
-        severity.finding(problem, impact, remedy)
+        let hint = format!("{}; then run: trimaran member remove {last}", cluster.join());
+        severity.finding(problem, impact, hint)
     });
     Some(findings.collect())
 }
@@ -70,7 +70,7 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
 /// Reports learners that have caught up but have not been promoted.
 pub(super) fn learners(cluster: &ClusterFacts) -> Found {
     let ready = cluster.responding().filter(|(node, status)| {
-        node.member.is_learner && cluster.health.entries_behind(status) <= NEAR
+        node.member.is_learner && cluster.health.entries_behind(status) <= CAUGHT_UP_ENTRIES
     });
     let findings = ready.map(|(node, _)| {
         let name = node.name();
@@ -143,7 +143,7 @@ mod tests {
         let mut some = nodes(4);
         some[3].member.is_learner = true;
         let found = learners(&cluster(some.clone())).unwrap();
-        assert_eq!(found[0].remedy, "trimaran member promote n4");
+        assert_eq!(found[0].hint, "trimaran member promote n4");
         some[3].status.as_mut().unwrap().raft_applied_index = 7;
         assert_eq!(learners(&cluster(some)), Some(Vec::new()));
     }

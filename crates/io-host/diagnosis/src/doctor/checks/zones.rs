@@ -49,7 +49,7 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
         if held.is_empty() {
             continue;
         }
-        let remedy = match live.len() {
+        let hint = match live.len() {
             3.. if voters.len() < 3 => "restart all members with --voters 3 or more".to_owned(),
             ..3 => format!("add members in another zone: {} --zone NAME", cluster.join()),
             _ => format!(
@@ -62,7 +62,7 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
         findings.push(Severity::Warning.finding(
             problem,
             "losing this zone would stop writes to the affected keyspaces",
-            remedy,
+            hint,
         ));
     }
     findings.extend(without_zone(&members));
@@ -75,8 +75,8 @@ fn without_zone(members: &[&Member]) -> Option<Finding> {
     let problem = format!("no zone is configured for {}", names.join(", "));
     let impact = "each of these members is treated as a separate zone, so replicas may be placed on \
          machines that fail together";
-    let remedy = "restart each of these members with --zone NAME";
-    (!names.is_empty()).then(|| Severity::Notice.finding(problem, impact, remedy))
+    let hint = "restart each of these members with --zone NAME";
+    (!names.is_empty()).then(|| Severity::Notice.finding(problem, impact, hint))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use proto::trimaranpb::exposure::Level;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, ListenerReport};
 pub(crate) use rights::AwaitedBootstrap;
-use rights::Circumstances;
+use rights::ListenerContext;
 pub use rights::{AnonymousRights, Power};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +87,7 @@ impl ClusterExposure {
 
     fn add(&mut self, node: &NodeHealth, member: &Exposure, status: &ClusterStatus) {
         self.level = Some(member.enforced().min(self.level.unwrap_or(Level::Closed)));
-        let circumstances = Circumstances { member, status, has_users: self.has_users };
+        let circumstances = ListenerContext { member, status, has_users: self.has_users };
         for report in &member.listeners {
             self.listeners.push(ExposedListener {
                 node: node.name(),

@@ -74,7 +74,7 @@ impl AnonymousRights {
 pub(crate) struct AwaitedBootstrap {
     /// True if the cluster previously had ACLs.
     pub(crate) are_acls_lost: bool,
-    pub(crate) remedy: String,
+    pub(crate) hint: String,
 }
 
 impl AwaitedBootstrap {
@@ -87,16 +87,16 @@ impl AwaitedBootstrap {
         if status.is_stale || shard(status, "consul")?.has_acls {
             return None;
         }
-        let mut remedy = "consul acl bootstrap".to_owned();
+        let mut hint = "consul acl bootstrap".to_owned();
         if member.refuses_bootstrap {
             let socket = &member.listeners.iter().find(|it| it.kind() == Kind::Socket)?.address;
             let name = status.name(*id);
-            remedy = format!(
+            hint = format!(
                 "restore a backup that includes the ACLs, or run this on {name}: curl -X PUT \
                  --unix-socket '{socket}' http://localhost/v1/acl/bootstrap"
             );
         }
-        Some(Self { are_acls_lost: member.remembers_acls, remedy })
+        Some(Self { are_acls_lost: member.remembers_acls, hint })
     }
 
     pub(crate) const fn problem(&self) -> &'static str {
@@ -109,13 +109,13 @@ impl AwaitedBootstrap {
 }
 
 /// The member and cluster state that determines the permissions on a member's listeners.
-pub(super) struct Circumstances<'a> {
+pub(super) struct ListenerContext<'a> {
     pub(super) member: &'a Exposure,
     pub(super) status: &'a ClusterStatus,
     pub(super) has_users: Option<bool>,
 }
 
-impl Circumstances<'_> {
+impl ListenerContext<'_> {
     pub(super) fn rights_at(&self, listener: &ListenerReport) -> AnonymousRights {
         let mut rights = AnonymousRights::none_at(listener);
         match listener.kind() {

@@ -78,7 +78,7 @@ pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Resu
     let mut keys = properties::read(path)?;
     let notices = launch.add_properties(path, &mut keys);
     let of_log = keys.clone();
-    keys.retain(|key, _| !table::matches(table::OF_LOG, key));
+    keys.retain(|key, _| !table::matches(table::LOG_KEYS, key));
     let myid = |dir: &Path| std::fs::read_to_string(dir.join("myid")).ok();
     let mut cfg = translate(keys, given, myid)
         .map_err(|why| format!("--zookeeper-config {}: {why}", path.display()))?;
@@ -143,20 +143,20 @@ fn translate(
         keys.remove("standaloneEnabled").is_none_or(|it| it.eq_ignore_ascii_case("true"));
     cfg.is_ensemble = servers.len() > 1 || !servers.is_empty() && !is_standalone_enabled;
     // Without `server.N` lines there is no peer port to protect, and ZooKeeper ignores `sslQuorum` too.
-    let mut refusals = cfg.add_tls(&mut keys, has_quorum_tls && !servers.is_empty(), given);
+    let mut rejections = cfg.add_tls(&mut keys, has_quorum_tls && !servers.is_empty(), given);
     cfg.add_peers(&mut keys, servers, number, given)?;
     cfg.add_listeners(&mut keys, given)?;
     cfg.add_timeouts(&mut keys)?;
     cfg.add_access(&mut keys);
     cfg.add_login(&mut keys)?;
     cfg.add_features(&mut keys)?;
-    cfg.sort_out(keys);
+    cfg.classify_remaining(keys);
     // An import does not report notices, so fail here. It must not begin a migration if the server
     // could not start afterward.
-    if given.is_offline || !refusals.is_empty() {
-        refusals.extend(cfg.notices.check().err());
+    if given.is_offline || !rejections.is_empty() {
+        rejections.extend(cfg.notices.check().err());
     }
-    if refusals.is_empty() { Ok(cfg) } else { Err(refusals.join("\n")) }
+    if rejections.is_empty() { Ok(cfg) } else { Err(rejections.join("\n")) }
 }
 
 /// Removes the `server.N` lines from `keys` and parses them.
@@ -228,13 +228,15 @@ fn address(host: &str, port: &str) -> String {
 
 impl ZooCfg {
     /// Records a notice for each key that the translation did not consume.
-    fn sort_out(&mut self, keys: Keys) {
+    fn classify_remaining(&mut self, keys: Keys) {
         let has_admin_server =
             !keys.get("admin.enableServer").is_some_and(|it| it.eq_ignore_ascii_case("false"));
         for (key, value) in keys {
             let treatment = match table::treatment(&key, &value) {
                 _ if !has_admin_server && key.starts_with("admin.") => table::UNUSED,
-                _ if !self.is_ensemble && table::matches(table::OF_ENSEMBLE, &key) => table::UNUSED,
+                _ if !self.is_ensemble && table::matches(table::ENSEMBLE_KEYS, &key) => {
+                    table::UNUSED
+                }
                 // The key only shares a prefix with a supported key.
                 Treatment::Obeyed(_) => table::NO_EFFECT,
                 other => other,
@@ -373,13 +375,13 @@ impl ZooCfg {
         let listed = keys.remove("4lw.commands.whitelist").unwrap_or_default();
         let listed: Vec<&str> = listed.split(',').map(str::trim).collect();
         // ZooKeeper always enables `srvr`, and clients in read-only mode need `isro`.
-        let is_answered = |word: &&str| {
+        let has_response = |word: &&str| {
             listed.contains(word)
                 || listed.contains(&"*")
                 || *word == "srvr"
                 || (*word == "isro" && is_read_only)
         };
-        let words: Vec<&str> = ZOOKEEPER_WORDS.into_iter().filter(is_answered).collect();
+        let words: Vec<&str> = ZOOKEEPER_WORDS.into_iter().filter(has_response).collect();
         self.values.insert("zookeeper-words", words.join(","));
         // ZooKeeper only recognizes the exact value `yes`.
         let skips_acls = keys.remove("skipACL").is_some_and(|it| it == "yes");

@@ -1,6 +1,6 @@
 //! Defines how each ZooKeeper setting is handled. The first rule that matches a key applies.
 
-use treatment::Treatment::{self, Ignored, Obeyed, Refused, Warned};
+use treatment::Treatment::{self, Ignored, Obeyed, Rejected, Warned};
 
 struct Rule {
     /// Space-separated `zoo.cfg` keys, and Java options including their leading dash. A trailing
@@ -23,10 +23,10 @@ const fn when(keys: &'static str, values: &'static str, treatment: Treatment) ->
 pub(super) const OPTIONS_FILE: &str = "@FILE";
 
 /// The keys that select the log level and the log file.
-pub(super) const OF_LOG: &str = "root.logger console.threshold log.threshold log.dir log.file";
+pub(super) const LOG_KEYS: &str = "root.logger console.threshold log.threshold log.dir log.file";
 
 /// The keys that have no effect on a standalone server.
-pub(super) const OF_ENSEMBLE: &str = "quorum.auth.* group.* weight.* oraclePath";
+pub(super) const ENSEMBLE_KEYS: &str = "quorum.auth.* group.* weight.* oraclePath";
 
 pub(super) const UNUSED: Treatment = Ignored("it configures a feature that is disabled");
 const ALWAYS: Treatment = Ignored("it matches what this server always does");
@@ -34,7 +34,7 @@ const ALWAYS: Treatment = Ignored("it matches what this server always does");
 pub(super) const NO_EFFECT: Treatment = Warned {
     why: "ZooKeeper 3.9 does not recognize this setting here, so it has no effect in ZooKeeper \
          or in Trimaran",
-    remedy: "check its spelling and where it is set, or remove it",
+    hint: "check its spelling and where it is set, or remove it",
 };
 
 #[rustfmt::skip]
@@ -59,7 +59,7 @@ const RULES: &[Rule] = &[
     rule("audit.enable", Obeyed("the audit log uses Trimaran's format and is written to stderr")),
     rule("metricsProvider.httpHost metricsProvider.httpPort", Obeyed("most metrics have Trimaran's names")),
     when("metricsProvider.className", "PrometheusMetricsProvider", Obeyed("")),
-    rule(OF_LOG, Obeyed("these select the log level, and a log file if an appender name contains `FILE` or `RFA`")),
+    rule(LOG_KEYS, Obeyed("these select the log level, and a log file if an appender name contains `FILE` or `RFA`")),
 
     when("authProvider.*", "SASLAuthenticationProvider X509AuthenticationProvider DigestAuthenticationProvider \
           IPAuthenticationProvider", ALWAYS),
@@ -77,73 +77,73 @@ const RULES: &[Rule] = &[
     rule("dataLogDir", Warned {
         why: "the write-ahead log is stored in dataDir, so it uses the space and I/O of that \
              disk instead",
-        remedy: "move DATADIR/trimaran to the faster disk, and keep this key for import and export" }),
+        hint: "move DATADIR/trimaran to the faster disk, and keep this key for import and export" }),
     rule("maxClientCnxns maxCnxns", Warned {
         why: "per-address limits only apply once seven eighths of the member's connection \
              capacity is in use",
-        remedy: "if you rely on this limit, enforce it in your firewall; then set it to 0" }),
+        hint: "if you rely on this limit, enforce it in your firewall; then set it to 0" }),
     rule("admin.*", Warned {
         why: "the ZooKeeper AdminServer is not implemented",
-        remedy: "use the four-letter words or /metrics, and set admin.enableServer=false" }),
+        hint: "use the four-letter words or /metrics, and set admin.enableServer=false" }),
     rule("requireClientAuthScheme -DrequireClientAuthScheme enforce.auth.scheme", Warned {
         why: "as in ZooKeeper, this setting has no effect and does not block anonymous clients",
-        remedy: "use sessionRequireClientSASLAuth=true to require authentication" }),
+        hint: "use sessionRequireClientSASLAuth=true to require authentication" }),
     rule("enforceQuota", Warned { why: "hard quotas are always enforced",
-        remedy: "delete any quotas that should not be enforced" }),
+        hint: "delete any quotas that should not be enforced" }),
     rule("fips-mode", Warned { why: "FIPS mode is not implemented",
-        remedy: "remove the setting if you do not require FIPS compliance" }),
+        hint: "remove the setting if you do not require FIPS compliance" }),
     rule("serverCnxnFactory", Warned { why: "Java plugins cannot be loaded",
-        remedy: "remove the setting if you do not depend on the plugin" }),
+        hint: "remove the setting if you do not depend on the plugin" }),
     rule("ssl.quorum.hostnameVerification ssl.quorum.clientHostnameVerification", Warned {
         why: "hostname verification is always enabled for peer certificates",
-        remedy: "issue certificates for the hosts in the server.N lines" }),
+        hint: "issue certificates for the hosts in the server.N lines" }),
     rule("log.* tracelog.* auditlog.*", Warned {
         why: "there is no trace log, and the server log and audit log are configured with flags",
-        remedy: "use --log-rotation-config-json and --audit-log" }),
+        hint: "use --log-rotation-config-json and --audit-log" }),
     rule("-javaagent -Dcom.sun.management.jmxremote.port", Warned {
         why: "Trimaran does not run on a JVM, so JMX and Java agents are not available",
-        remedy: "monitor the server with `mntr`, or scrape the metrics on metricsProvider.httpPort" }),
+        hint: "monitor the server with `mntr`, or scrape the metrics on metricsProvider.httpPort" }),
     rule("-Djavax.net.ssl.* -Djdk.tls.* -Dcom.sun.net.ssl.* -Djava.security.properties", Warned {
         why: "the JVM's TLS settings are not read",
-        remedy: "use the ssl.* and ssl.quorum.* keys" }),
+        hint: "use the ssl.* and ssl.quorum.* keys" }),
 
-    rule(OPTIONS_FILE, Refused {
+    rule(OPTIONS_FILE, Rejected {
         why: "Java options files are not read, and this one may contain settings that require \
              authentication",
-        remedy: "pass the options on the command line, or set the properties in zoo.cfg" }),
-    rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Refused {
+        hint: "pass the options on the command line, or set the properties in zoo.cfg" }),
+    rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Rejected {
         why: "members do not authenticate to each other with SASL",
-        remedy: "use sslQuorum=true with certificates instead" }),
-    rule("client.portUnification", Refused { why: "a port cannot serve both TLS and plaintext",
-        remedy: "use secureClientPort" }),
-    rule("group.* weight.* oraclePath", Refused {
+        hint: "use sslQuorum=true with certificates instead" }),
+    rule("client.portUnification", Rejected { why: "a port cannot serve both TLS and plaintext",
+        hint: "use secureClientPort" }),
+    rule("group.* weight.* oraclePath", Rejected {
         why: "a quorum is always a majority of the voters",
-        remedy: "remove the setting, and list non-voting servers as observers" }),
-    rule("DigestAuthenticationProvider.enabled DigestAuthenticationProvider.digestAlg", Refused {
+        hint: "remove the setting, and list non-voting servers as observers" }),
+    rule("DigestAuthenticationProvider.enabled DigestAuthenticationProvider.digestAlg", Rejected {
         why: "digest authentication is always enabled and always uses SHA-1",
-        remedy: "remove the setting, and use SHA-1 digests in ACLs" }),
+        hint: "remove the setting, and use SHA-1 digests in ACLs" }),
     rule("authProvider.* ssl.authProvider ssl.context.supplier.class ssl.quorum.context.supplier.class audit.impl.class \
-          metricsProvider.className", Refused { why: "Java plugins cannot be loaded", remedy: "remove the setting if you do not depend on the plugin" }),
-    rule("metricsProvider.httpsPort metricsProvider.ssl.*", Refused {
+          metricsProvider.className", Rejected { why: "Java plugins cannot be loaded", hint: "remove the setting if you do not depend on the plugin" }),
+    rule("metricsProvider.httpsPort metricsProvider.ssl.*", Rejected {
         why: "the metrics endpoint cannot have a separate certificate",
-        remedy: "use an https:// URL in --listen-metrics-urls instead" }),
-    rule("ssl.crl ssl.ocsp ssl.quorum.crl ssl.quorum.ocsp", Refused {
+        hint: "use an https:// URL in --listen-metrics-urls instead" }),
+    rule("ssl.crl ssl.ocsp ssl.quorum.crl ssl.quorum.ocsp", Rejected {
         why: "revocation status is not fetched over the network",
-        remedy: "use --client-crl-file or --peer-crl-file instead" }),
-    rule("ssl.clientHostnameVerification", Refused {
+        hint: "use --client-crl-file or --peer-crl-file instead" }),
+    rule("ssl.clientHostnameVerification", Rejected {
         why: "client certificates are not checked against the client's address",
-        remedy: "use ACLs with the ip scheme instead" }),
-    rule("db.autocreate", Refused {
+        hint: "use ACLs with the ip scheme instead" }),
+    rule("db.autocreate", Rejected {
         why: "if no server has any data, they always bootstrap a new ensemble",
-        remedy: "remove the setting, and use --initial-cluster-state existing after the first \
+        hint: "remove the setting, and use --initial-cluster-state existing after the first \
              startup" }),
-    rule("ensembleAuthName", Refused {
+    rule("ensembleAuthName", Rejected {
         why: "clients cannot verify the ensemble name",
-        remedy: "remove the setting, and use different certificates or users for each ensemble" }),
-    rule("letAnySaslUserDoX", Refused { why: "a sasl ACL entry always matches exactly one user",
-        remedy: "list each user in the ACLs" }),
-    rule("emulate353TTLNodes", Refused { why: "TTL nodes in the ZooKeeper 3.5.3 format are not implemented",
-        remedy: "remove the setting, and recreate the TTL nodes" }),
+        hint: "remove the setting, and use different certificates or users for each ensemble" }),
+    rule("letAnySaslUserDoX", Rejected { why: "a sasl ACL entry always matches exactly one user",
+        hint: "list each user in the ACLs" }),
+    rule("emulate353TTLNodes", Rejected { why: "TTL nodes in the ZooKeeper 3.5.3 format are not implemented",
+        hint: "remove the setting, and recreate the TTL nodes" }),
 
     rule("peerType", Ignored("as in ZooKeeper, the server.N line determines the server's role")),
     rule("version", Ignored("the cluster tracks the version of its member list")),
@@ -211,7 +211,7 @@ pub(super) fn treatment(key: &str, value: &str) -> Treatment {
 
 /// Returns true if the setting affects the node's behavior or prevents it from starting.
 pub(super) fn is_binding(key: &str, value: &str) -> bool {
-    matches!(treatment(key, value), Obeyed(_) | Refused { .. })
+    matches!(treatment(key, value), Obeyed(_) | Rejected { .. })
 }
 
 /// Returns the rows for the generated reference page.
@@ -223,7 +223,7 @@ pub(crate) fn rows() -> Vec<treatment::Row> {
         let values = Vec::from_iter(rule.values.split_whitespace()).join("` or `");
         rows.push(if values.is_empty() { row } else { row.when(format!("if `{values}`")) });
     }
-    let of_ensemble = treatment::Row::new(OF_ENSEMBLE.split_whitespace(), UNUSED);
+    let of_ensemble = treatment::Row::new(ENSEMBLE_KEYS.split_whitespace(), UNUSED);
     rows.push(of_ensemble.when("on a standalone server"));
     rows.push(treatment::Row::new(["*"], NO_EFFECT).when("if not listed elsewhere"));
     rows

@@ -77,8 +77,8 @@ fn all_unsupported_keys_are_reported_together() {
     let keys = ["authProvider.1", "db.autocreate", "quorum.auth.serverRequireSasl", "weight.1"];
     let text = keys.map(|key| format!("{key}=x\n")).concat()
         + "clientPort=1\nstandaloneEnabled=false\nserver.1=127.0.0.1:2:3";
-    let refusals = parsed(&text, None).unwrap().notices.refusals;
-    assert_eq!(Vec::from_iter(refusals.iter().map(|it| &it.setting)), keys);
+    let rejections = parsed(&text, None).unwrap().notices.rejections;
+    assert_eq!(Vec::from_iter(rejections.iter().map(|it| &it.setting)), keys);
     translated(&text, None, &GivenFlags { is_offline: true, ..GivenFlags::default() }).unwrap_err();
 }
 
@@ -89,7 +89,7 @@ fn ineffective_keys_produce_a_warning() {
     let lines = "skipAcl=yes requireClientAuthScheme=sasl superUsers=a maxClientCnxns=60 dataLogDir=/no/log enforceQuota=false";
     for line in lines.split(' ') {
         let notices = parsed(&format!("clientPort=1\n{line}"), None).unwrap().notices;
-        assert!(notices.refusals.is_empty(), "{line}");
+        assert!(notices.rejections.is_empty(), "{line}");
         assert!(line.starts_with(&notices.warnings[0].setting), "{line}");
     }
 }
@@ -100,7 +100,7 @@ fn the_keys_of_unused_features_are_ignored() {
                 quorum.auth.serverRequireSasl=true\nkerberos.removeHostFromPrincipal=true\njvm.pause.monitor=true\n\
                 authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let notices = parsed(text, None).unwrap().notices;
-    assert!(notices.warnings.is_empty() && notices.refusals.is_empty(), "{notices:?}");
+    assert!(notices.warnings.is_empty() && notices.rejections.is_empty(), "{notices:?}");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn advertised_peer_url_replaces_a_wildcard_address() {
             &GivenFlags { peer_url, is_offline: true, ..GivenFlags::default() },
         )
     };
-    assert!(offline(None).unwrap().servers.unwrap().lacks_own_address());
+    assert!(offline(None).unwrap().servers.unwrap().needs_own_address());
     assert_values(
         &offline(Some("http://a:2".into())).unwrap(),
         &[("initial-cluster", "zk1=http://a:2,zk2=http://b:2")],

@@ -81,8 +81,8 @@ impl Side {
         }
         if has_13 && !suites.is_empty() && !SUITES_OF_13.iter().all(|it| suites.contains(it)) {
             let why = "TLS 1.3 cipher suites cannot be restricted";
-            let remedy = format!("add {} to the list", SUITES_OF_13.join(","));
-            notices.warn(format!("{}ciphersuites", self.prefix), why, &remedy);
+            let hint = format!("add {} to the list", SUITES_OF_13.join(","));
+            notices.warn(format!("{}ciphersuites", self.prefix), why, &hint);
         }
         let mut port = PortTls::default();
         if has_12 {
@@ -108,11 +108,11 @@ impl ZooCfg {
         has_quorum_tls: bool,
         given: &GivenFlags,
     ) -> Vec<String> {
-        let mut refusals = Vec::new();
+        let mut rejections = Vec::new();
         if has_quorum_tls && !given.is_offline {
             match self.add_port(keys, &PEERS, given) {
                 Ok(port) => self.peer_tls = port,
-                Err(why) => refusals.push(why),
+                Err(why) => rejections.push(why),
             }
         } else {
             take_with_prefix(keys, PEERS.prefix);
@@ -120,13 +120,13 @@ impl ZooCfg {
         if keys.contains_key("secureClientPort") && !given.is_offline {
             match self.add_port(keys, &CLIENTS, given) {
                 Ok(port) => self.client_tls = port,
-                Err(why) => refusals.push(why),
+                Err(why) => rejections.push(why),
             }
         } else {
             let needs_certificates =
                 keys.get("ssl.clientAuth").is_some_and(|it| it.eq_ignore_ascii_case("need"));
             if needs_certificates && !given.is_offline {
-                refusals.push(
+                rejections.push(
                     "ssl.clientAuth=need has no effect without secureClientPort\n  \
                      try: set secureClientPort, or remove ssl.clientAuth"
                         .into(),
@@ -134,7 +134,7 @@ impl ZooCfg {
             }
             keys.retain(|key, _| !key.starts_with(CLIENTS.prefix) || key.starts_with(PEERS.prefix));
         }
-        refusals
+        rejections
     }
 
     fn add_port(

@@ -17,8 +17,8 @@ struct Rate {
     per_second: u64,
 }
 
-const OF_ONE: Rate = Rate { burst: 64 << 10, per_second: 1 << 10 };
-const OF_ALL: Rate = Rate { burst: 1 << 20, per_second: 16 << 10 };
+const PER_SOURCE_RATE: Rate = Rate { burst: 64 << 10, per_second: 1 << 10 };
+const TOTAL_RATE: Rate = Rate { burst: 1 << 20, per_second: 16 << 10 };
 
 /// Maximum number of tracked sources. At the limit, sources whose buckets have refilled are
 /// evicted.
@@ -81,12 +81,12 @@ impl LineBudget {
             Source::Address(_) => &mut self.addresses,
         };
         let mut own = self.sources.get(source).copied().unwrap_or_default();
-        if own.is_empty(OF_ONE, now) || all.is_empty(OF_ALL, now) {
+        if own.is_empty(PER_SOURCE_RATE, now) || all.is_empty(TOTAL_RATE, now) {
             return None;
         }
         let line = line();
-        own.take(OF_ONE, now, line.len());
-        all.take(OF_ALL, now, line.len());
+        own.take(PER_SOURCE_RATE, now, line.len());
+        all.take(TOTAL_RATE, now, line.len());
         if self.sources.len() >= SOURCES_MAX {
             self.sources.retain(|_, bucket| bucket.0 > now.0);
         }

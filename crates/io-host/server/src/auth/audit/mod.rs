@@ -295,16 +295,16 @@ impl Audit {
 
     /// Logs an operation with its result, if the policy selects it or access was denied.
     fn end(&self, record: AuditRecord, result: Result<(), &Status>) {
-        let is_refused = result.is_err_and(|why| why.cause.is_denial());
-        if !record.wanted && !is_refused {
+        let is_rejected = result.is_err_and(|why| why.cause.is_denial());
+        if !record.wanted && !is_rejected {
             return;
         }
         let result = shorten(result.err().map_or("ok", |why| &why.text));
         let source = match &record.user {
             Some(user) if !record.is_unauthenticated => {
-                is_refused.then(|| Source::User(user.clone()))
+                is_rejected.then(|| Source::User(user.clone()))
             }
-            _ => (is_refused || record.is_unauthenticated).then(|| Source::address(record.from)),
+            _ => (is_rejected || record.is_unauthenticated).then(|| Source::address(record.from)),
         };
         // An unauthenticated caller cannot access any key, so one line is enough. For other
         // callers, list every key, so that padding a request cannot hide one.

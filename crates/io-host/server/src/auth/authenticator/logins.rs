@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until};
 /// Limits on concurrent hash computations, on queued logins, and on queued logins per address.
 const HASHES_AT_ONCE: usize = 1;
 const WAITING_MAX: usize = 1024;
-const WAITING_FROM_ONE_MAX: usize = 256;
+const WAITING_PER_ADDRESS_MAX: usize = 256;
 
 /// After this many failed logins for a user from one address, attempts are limited to one per
 /// `PAUSE`.
@@ -35,10 +35,10 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// Maximum number of (user, address) pairs whose failures are tracked.
 const FAILURES_MAX: usize = 16_384;
 
-/// The lifetime of an entry in the cache of password checks. `REMEMBERED_MAX` is the capacity of
+/// The lifetime of an entry in the cache of password checks. `CACHE_ENTRIES_MAX` is the capacity of
 /// the cache.
-const REMEMBERED_FOR: Duration = Duration::from_secs(600);
-const REMEMBERED_MAX: usize = 16_384;
+const CACHE_TTL: Duration = Duration::from_secs(600);
+const CACHE_ENTRIES_MAX: usize = 16_384;
 
 /// Controls whether the result of a password check is cached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,7 +86,7 @@ impl From<LoginError> for Status {
 
 /// The user and source network under which failed logins are counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Claimant {
+struct ThrottleKey {
     name: String,
     from: Network,
 }
@@ -99,7 +99,7 @@ pub(crate) struct Logins {
     waiting: Semaphore,
     /// Each address runs one check at a time, so that it cannot starve the others.
     queues: Mutex<HashMap<Network, AddressQueue>>,
-    failures: Mutex<HashMap<Claimant, Failures>>,
+    failures: Mutex<HashMap<ThrottleKey, Failures>>,
     /// Cached check results with their timestamps, keyed by a hash of the user name, the stored
     /// password hash and the submitted password.
     remembered: Mutex<HashMap<ChunkId, (bool, Instant)>>,
@@ -164,27 +164,26 @@ impl Logins {
             return Err(LoginError::WrongPassword);
         }
         let from = Network::from(from);
-        let who = Claimant { name: name.to_owned(), from };
+        let who = ThrottleKey { name: name.to_owned(), from };
         let slot = self.enqueue(from)?;
         let _turn = self.await_turn(&who, &slot).await?;
         let parts = [name.as_bytes(), hash.as_deref().unwrap_or_default(), password.as_bytes()];
         let key = content_id(format!("{} {parts:?}", self.salt).as_bytes());
         let known = self.remembered.lock().get(&key).copied();
-        let is_right = match known
-            .filter(|(_, at)| memory == Memory::Remember && at.elapsed() < REMEMBERED_FOR)
-        {
-            Some((is_right, _)) => is_right,
-            None => {
-                // Count a failure up front. A client that disconnects early has still learned that
-                // its guess was not in the cache.
-                self.fail(who.clone());
-                let is_right = self.verify(password, hash).await?;
-                if memory == Memory::Remember {
-                    self.remember(key, is_right);
+        let is_right =
+            match known.filter(|(_, at)| memory == Memory::Remember && at.elapsed() < CACHE_TTL) {
+                Some((is_right, _)) => is_right,
+                None => {
+                    // Count a failure up front. A client that disconnects early has still learned that
+                    // its guess was not in the cache.
+                    self.fail(who.clone());
+                    let is_right = self.verify(password, hash).await?;
+                    if memory == Memory::Remember {
+                        self.remember(key, is_right);
+                    }
+                    is_right
                 }
-                is_right
-            }
-        };
+            };
         is_right.then(|| _ = self.failures.lock().remove(&who)).ok_or(LoginError::WrongPassword)
     }
 
@@ -199,7 +198,7 @@ impl Logins {
         let from = Network::from(from);
         // Use a separate counter, because a valid proof must not reset the failure count of the
         // user's password.
-        let who = Claimant { name: format!("\0{:?}", content_id(name.as_bytes())), from };
+        let who = ThrottleKey { name: format!("\0{:?}", content_id(name.as_bytes())), from };
         let record = || {
             if is_right { _ = self.failures.lock().remove(&who) } else { self.fail(who.clone()) }
         };
@@ -216,7 +215,7 @@ impl Logins {
 
     async fn await_turn<'a>(
         &self,
-        who: &Claimant,
+        who: &ThrottleKey,
         slot: &'a QueueSlot<'_>,
     ) -> Result<SemaphorePermit<'a>, Status> {
         let end = Instant::now() + WAIT_MAX;
@@ -248,20 +247,20 @@ impl Logins {
     /// evicted, so that guesses cannot displace correct passwords.
     fn remember(&self, key: ChunkId, is_right: bool) {
         let mut remembered = self.remembered.lock();
-        if remembered.len() >= REMEMBERED_MAX {
-            remembered.retain(|_, (is_right, at)| *is_right && at.elapsed() < REMEMBERED_FOR);
+        if remembered.len() >= CACHE_ENTRIES_MAX {
+            remembered.retain(|_, (is_right, at)| *is_right && at.elapsed() < CACHE_TTL);
         }
-        if remembered.len() < REMEMBERED_MAX {
+        if remembered.len() < CACHE_ENTRIES_MAX {
             remembered.insert(key, (is_right, Instant::now()));
         }
     }
 
     /// Returns the earliest time of the next attempt for this user and address.
-    fn pause(&self, who: &Claimant) -> Instant {
+    fn pause(&self, who: &ThrottleKey) -> Instant {
         self.failures.lock().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
 
-    fn fail(&self, who: Claimant) {
+    fn fail(&self, who: ThrottleKey) {
         let now = Instant::now();
         let mut failures = self.failures.lock();
         if failures.len() >= FAILURES_MAX {
@@ -280,7 +279,7 @@ impl Logins {
         let mut queues = self.queues.lock();
         let new = || AddressQueue { turn: Arc::new(Semaphore::new(1)), waiting: 0 };
         let queue = queues.entry(from).or_insert_with(new);
-        if queue.waiting >= WAITING_FROM_ONE_MAX {
+        if queue.waiting >= WAITING_PER_ADDRESS_MAX {
             return Err(Status::TOO_MANY_LOGINS);
         }
         queue.waiting += 1;
@@ -333,9 +332,9 @@ mod tests {
         }
         // The correct password waits briefly behind the guesses, one of which is checked meanwhile.
         let guesses = (0..100).map(|_| check("ann", "guess", Some(&hash)));
-        let mut refused = join_all(guesses).await;
-        refused.retain(|it| *it == Err(Status::TOO_MANY_LOGINS));
-        assert!(refused.len() > 90, "{}", refused.len());
+        let mut rejected = join_all(guesses).await;
+        rejected.retain(|it| *it == Err(Status::TOO_MANY_LOGINS));
+        assert!(rejected.len() > 90, "{}", rejected.len());
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert_eq!(check("bob", "s3cret \u{1f511}", None).await, Err(Status::AUTH_FAILED));
         assert_eq!(check("eve", "s3cret \u{1f511}", Some(&hash)).await, Ok(()), "not throttled");

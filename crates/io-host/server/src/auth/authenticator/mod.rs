@@ -319,7 +319,7 @@ impl Authenticator {
 
     /// Returns true if tokens are signed with the cluster's secret and that secret does not exist
     /// yet.
-    pub(in crate::auth) fn lacks_secret(&self) -> bool {
+    pub(in crate::auth) fn is_missing_secret(&self) -> bool {
         self.keys.is_none() && self.secret().is_none()
     }
 }

@@ -7,7 +7,7 @@ use agent_runtime::Runtime;
 use base::KeyspaceId;
 use config::{Listen, ServerConfig};
 use data_dir::admin_socket;
-use model::acl_memory::AclMemory;
+use model::acl_memory::AclRecord;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, ListenerReport, SettingWarning};
 use std::sync::{Arc, Weak};
@@ -118,12 +118,12 @@ impl OwnExposure {
     }
 
     /// Builds the report, or returns `None` if the protection level is not known yet.
-    pub(crate) fn report(&self, gate: &Gate, memory: AclMemory) -> Option<Exposure> {
+    pub(crate) fn report(&self, gate: &Gate, memory: AclRecord) -> Option<Exposure> {
         let mut report = self.configured.clone();
         report.set_enforced(level_of(gate.known_protection()?));
         report.remembers_acls = memory.requires_acls();
         report.requires_acls |= memory.requires_acls();
-        report.refuses_bootstrap |= memory != AclMemory::Never;
+        report.refuses_bootstrap |= memory != AclRecord::Never;
         if self.agent.upgrade().is_some_and(|it| !it.default_token().is_empty()) {
             for listener in &mut report.listeners {
                 let kind = listener.kind();
@@ -141,7 +141,7 @@ fn warnings(config: &ServerConfig) -> Vec<SettingWarning> {
         warnings.push(SettingWarning {
             setting: warning.setting.chars().take(SETTING_CHARS_MAX).collect(),
             why: warning.why.clone(),
-            remedy: warning.remedy.clone(),
+            hint: warning.hint.clone(),
         });
     }
     warnings

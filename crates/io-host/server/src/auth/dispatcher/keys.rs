@@ -13,7 +13,7 @@ use node::event::{EncryptionStatus, Event, Rotation};
 use proto::trimaranpb::EncryptionState;
 use std::sync::Arc;
 
-fn refusal(why: impl ToString) -> Status {
+fn rejection(why: impl ToString) -> Status {
     Status::new(Code::FailedPrecondition, format!("trimaran: {}", why.to_string()))
 }
 
@@ -56,10 +56,10 @@ impl Dispatcher {
     async fn rotate_alone(&self, renews_data_key: bool) -> Result<EncryptionState, Status> {
         let advice =
             "encryption is not enabled on this member; restart it with --encryption-key-file";
-        let keys = self.keys.clone().ok_or_else(|| refusal(advice))?;
+        let keys = self.keys.clone().ok_or_else(|| rejection(advice))?;
         let turn = Arc::clone(&keys.turn).try_lock_owned();
         let turn =
-            turn.map_err(|_| refusal("a key rotation is already in progress on this member"))?;
+            turn.map_err(|_| rejection("a key rotation is already in progress on this member"))?;
         let dispatcher = self.clone();
         // The rotation continues even if the caller disconnects.
         let rotation = task::uncancelled(async move {
@@ -77,26 +77,26 @@ impl Dispatcher {
     ) -> Result<EncryptionState, Status> {
         let in_use = self.node_view.encryption.borrow().master_key;
         let prepare = move || {
-            let master = keys.source.load().map_err(refusal)?;
+            let master = keys.source.load().map_err(rejection)?;
             // The key in use must still be listed. Otherwise, a crash during the rotation would
             // leave files that cannot be opened after a restart.
             let MasterKeys { current, former } = &master;
             if let Some(id) =
                 in_use.filter(|id| former.iter().chain([current]).all(|it| it.id() != *id))
             {
-                return Err(refusal(format!(
+                return Err(rejection(format!(
                     "master key {id} is still in use but is no longer listed; list it after the \
                      new key"
                 )));
             }
-            keys.agent_files.seal_under(&master).map_err(refusal)?;
+            keys.agent_files.seal_under(&master).map_err(rejection)?;
             Ok(Rotation { master: master.current, renews_data_key })
         };
         let rotation = task::blocking(prepare).await.ok_or(Status::STOPPED)??;
         let mut status = self.node_view.encryption.subscribe();
         let before = status.borrow().handled;
         self.inbox.push(InboxItem::Event(Event::RotateKeys(rotation.into())));
-        let after = status.wait_for(|it| it.handled > before).await.map_err(refusal)?;
-        after.failure.as_ref().map_or_else(|| Ok(to_wire(&after)), |why| Err(refusal(why)))
+        let after = status.wait_for(|it| it.handled > before).await.map_err(rejection)?;
+        after.failure.as_ref().map_or_else(|| Ok(to_wire(&after)), |why| Err(rejection(why)))
     }
 }

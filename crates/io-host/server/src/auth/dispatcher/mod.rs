@@ -506,9 +506,9 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn dropped_request_is_cancelled_in_the_lane() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let mut asking = Box::pin(dispatcher.request(status()));
-        tokio::select! { biased; _ = &mut asking => panic!("no lane is running"), () = async {} => {} }
-        drop(asking);
+        let mut querying = Box::pin(dispatcher.request(status()));
+        tokio::select! { biased; _ = &mut querying => panic!("no lane is running"), () = async {} => {} }
+        drop(querying);
         let items = taken(&inbox);
         let [InboxItem::Request { id: request, .. }, InboxItem::Forget(forgotten)] =
             items.as_slices().0
@@ -532,8 +532,8 @@ pub(crate) mod tests {
             dispatcher.gate.authenticate(&origin, &HeaderMap::new()).unwrap().request(revoke);
         let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone())));
         let mut all: Vec<_> = all.collect();
-        for asking in &mut all {
-            assert!(futures_util::FutureExt::now_or_never(asking).is_none());
+        for querying in &mut all {
+            assert!(futures_util::FutureExt::now_or_never(querying).is_none());
         }
         assert_eq!(taken(&dispatcher.inbox).len(), KEY_LISTS_MAX);
     }
@@ -541,12 +541,12 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn request_dropped_by_the_lane_fails_with_server_stopped() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let asking = tokio::spawn(async move { dispatcher.request(status()).await });
+        let querying = tokio::spawn(async move { dispatcher.request(status()).await });
         while taken(&inbox).is_empty() {
             tokio::task::yield_now().await;
         }
-        let refused = asking.await.unwrap().unwrap_err();
-        assert_eq!(refused.text, "etcdserver: server stopped");
+        let rejected = querying.await.unwrap().unwrap_err();
+        assert_eq!(rejected.text, "etcdserver: server stopped");
     }
 
     #[tokio::test(start_paused = true)]

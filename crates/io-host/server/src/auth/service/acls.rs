@@ -7,7 +7,7 @@
 //!
 //! [`AclSetup`]: api::consul::AclSetup
 
-use super::{CONSUL, ask};
+use super::{CONSUL, execute};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
@@ -173,7 +173,7 @@ impl AclKeeper {
             return Err(Unavailable::NoLeader.into());
         }
         let check = BootstrapCheck { is_by_user, is_open_by_default: self.is_open_by_default() };
-        Ok(check.refusal(&state, &dispatcher.settings.admin_socket).map_or(Ok(state), Err))
+        Ok(check.rejection(&state, &dispatcher.settings.admin_socket).map_or(Ok(state), Err))
     }
 
     /// Returns true if the cluster is open although this node was not started with `--open`.
@@ -209,7 +209,7 @@ impl AclKeeper {
                 self.submit_checked(request, 0).await?
             }
         };
-        if placed.response.refusal().is_some() {
+        if placed.response.rejection().is_some() {
             return Ok(placed);
         }
         *self.checked.lock() = None;
@@ -261,7 +261,7 @@ pub(crate) async fn remember_stored(dispatcher: &Dispatcher) -> bool {
     }
     let read = timeout(LOOKUP_TIMEOUT, read_state(dispatcher, Consistency::EVENTUAL));
     let Ok(Ok(state)) = read.await else { return false };
-    if let Some(seen) = state.unremembered() {
+    if let Some(seen) = state.unrecorded() {
         _ = remember(dispatcher, seen).await;
     }
     state.stored.is_some()
@@ -312,7 +312,7 @@ async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
                 }
             }
             left => {
-                if let Some(seen) = state.unremembered() {
+                if let Some(seen) = state.unrecorded() {
                     remember(dispatcher, seen).await?;
                 }
                 return Ok(left);
@@ -326,7 +326,8 @@ async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
 /// metadata replica has routed a request to a group, it has all reports about the earlier groups.
 async fn read_state(dispatcher: &Dispatcher, level: Consistency) -> Result<AclState, RequestError> {
     let PlacedResponse { response, at } = read_policy(dispatcher, level).await?;
-    let memory = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Acls), level).await;
+    let memory =
+        execute(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Acls), level).await;
     let Response::Acls(memory) = memory.map_err(without_effect)? else {
         return Err(BadRequest::NoSuchKeyspace.into());
     };
@@ -345,12 +346,12 @@ async fn read_policy(
 /// it is a second bootstrap.
 async fn write(dispatcher: &Dispatcher, action: Action) -> Result<bool, RequestError> {
     let request = Call::of_node(CONSUL.id()).request(Body::Write(Command::from(action).into()));
-    Ok(submit(dispatcher, request, 0).await?.response.refusal().is_none())
+    Ok(submit(dispatcher, request, 0).await?.response.rejection().is_none())
 }
 
 async fn remember(dispatcher: &Dispatcher, seen: SeenAcls) -> Result<(), RequestError> {
     let change = Body::ChangeKeyspaces(KeyspaceChange::RememberAcls(seen));
-    match ask(dispatcher, KeyspaceId::DEFAULT, change, Consistency::LINEARIZABLE).await {
+    match execute(dispatcher, KeyspaceId::DEFAULT, change, Consistency::LINEARIZABLE).await {
         Ok(Response::Keyspaces(_)) => Ok(()),
         Ok(_) => Err(Unavailable::Rebuilding.into()),
         Err(why) => Err(why),

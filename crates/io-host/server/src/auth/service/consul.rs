@@ -17,7 +17,7 @@ use api::consul::{
 };
 use api::etcd::error::Status;
 use consul::{
-    Action, Command, DefaultPolicy, Op, Query, Read, Refusal, Secret, Service, Target, Verb,
+    Action, Command, DefaultPolicy, Op, Query, Read, Rejection, Secret, Service, Target, Verb,
 };
 use http::{HeaderMap, HeaderValue, Uri};
 use metadata::member::{Presence, Role};
@@ -97,7 +97,7 @@ pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: &str) -> boo
     let request = Call::of_node(CONSUL.id()).read(query).with(Consistency::LINEARIZABLE);
     let Ok(served) = submit(dispatcher, request, 0).await else { return false };
     let response = Served::from(served).response;
-    if response.refusal().is_some() {
+    if response.rejection().is_some() {
         return false;
     }
     let permit = consul::Permit::of(response.rows);
@@ -187,7 +187,7 @@ impl ConsulKeyspace {
             *caller = ConsulCaller::of_token(&caller.call, CallerToken { holder, ..token.clone() });
         }
         if let Err(why @ RequestError::Forbidden(_)) = verdict {
-            self.dispatcher.gate.audit_refusal(&caller.call, operation, &why.into());
+            self.dispatcher.gate.audit_rejection(&caller.call, operation, &why.into());
         }
         verdict.map(drop)
     }
@@ -320,7 +320,7 @@ impl ConsulKeyspace {
         let mut token = None;
         if let Owner::Token(secret) = owner {
             let Ok(mut caller) = self.recognize_secret(Ipv4Addr::LOCALHOST.into(), &secret) else {
-                return Refusal::UnknownToken.into();
+                return Rejection::UnknownToken.into();
             };
             if let Err(why) = self.confirm(&mut caller, link::PATH, false).await {
                 return why.into();

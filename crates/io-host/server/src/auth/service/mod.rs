@@ -46,7 +46,7 @@ pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace {
 };
 
 /// Sends a request with the node's own permissions.
-pub(super) async fn ask(
+pub(super) async fn execute(
     dispatcher: &Dispatcher,
     keyspace: KeyspaceId,
     body: Body,
@@ -60,7 +60,7 @@ pub(crate) async fn members(
     dispatcher: &Dispatcher,
     level: Consistency,
 ) -> Result<Vec<Member>, RequestError> {
-    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members), level).await? {
+    match execute(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members), level).await? {
         Response::Members(members) => Ok(members),
         _ => Err(BadRequest::NoSuchKeyspace.into()),
     }
@@ -70,7 +70,7 @@ pub(super) async fn servers(
     dispatcher: &Dispatcher,
     level: Consistency,
 ) -> Result<ServerList, RequestError> {
-    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Servers), level).await? {
+    match execute(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Servers), level).await? {
         Response::Servers(list) => Ok(list),
         _ => Err(BadRequest::NoSuchKeyspace.into()),
     }
@@ -86,7 +86,7 @@ impl ServiceKeyspace {
     pub(crate) async fn exists(self, dispatcher: &Dispatcher) -> Result<bool, NoKeyspace> {
         let all = Body::Read(StateQuery::Keyspaces);
         let Ok(Response::Keyspaces(all)) =
-            ask(dispatcher, KeyspaceId::DEFAULT, all, Consistency::EVENTUAL).await
+            execute(dispatcher, KeyspaceId::DEFAULT, all, Consistency::EVENTUAL).await
         else {
             return Err(NoKeyspace::Unavailable(self.name));
         };
@@ -135,7 +135,7 @@ impl ServiceKeyspace {
             Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {
                 Ok(())
             }
-            Err(RequestError::Forbidden(_)) => Err(NoKeyspace::NoRight(self.name)),
+            Err(RequestError::Forbidden(_)) => Err(NoKeyspace::NotPermitted(self.name)),
             _ => Err(NoKeyspace::Unavailable(self.name)),
         }
     }

@@ -1,7 +1,7 @@
 //! Creates an API's keyspace when its first client arrives, and keeps the member list in that
 //! keyspace up to date. [`Setup`] decides when to do so.
 
-use super::{ServiceKeyspace, ask};
+use super::{ServiceKeyspace, execute};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
@@ -112,17 +112,18 @@ impl KeyspaceSetup {
     /// `None` if that could not be determined.
     pub(super) async fn list_members(&self, level: Consistency) -> Option<bool> {
         let Self { dispatcher, keyspace, list, .. } = self;
-        let stored = ask(dispatcher, keyspace.id(), Body::Read((list.query)()), level).await;
+        let stored = execute(dispatcher, keyspace.id(), Body::Read((list.query)()), level).await;
         let Ok(Response::Service(stored)) = stored else { return None };
-        let members =
-            |level| ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(list.members.clone()), level);
+        let members = |level| {
+            execute(dispatcher, KeyspaceId::DEFAULT, Body::Read(list.members.clone()), level)
+        };
         if (list.update)(&stored, &members(Consistency::EVENTUAL).await.ok()?).is_none() {
             return Some(true);
         }
         // The local metadata may be the stale side, so confirm with a linearizable read.
         let update = (list.update)(&stored, &members(Consistency::LINEARIZABLE).await.ok()?)?;
         for write in update {
-            match ask(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await {
+            match execute(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await {
                 Ok(_) | Err(model::RequestError::Bad(model::BadRequest::NeedsUpgrade)) => {}
                 Err(_) => return None,
             }

@@ -2,7 +2,7 @@
 //! changing the membership, reporting keyspace statistics, and authenticating clients as users.
 
 use super::setup::{KeyspaceSetup, MemberList};
-use super::{ZOOKEEPER, ask, members, servers};
+use super::{ZOOKEEPER, execute, members, servers};
 use crate::auth::authenticator::logins::{Attempt, LoginError, Memory};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -43,7 +43,10 @@ pub(crate) fn keyspace() -> KeyspaceId {
 }
 
 async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
-    match ask(dispatcher, keyspace(), Body::Read(query.into()), Consistency::EVENTUAL).await.ok()? {
+    match execute(dispatcher, keyspace(), Body::Read(query.into()), Consistency::EVENTUAL)
+        .await
+        .ok()?
+    {
         Response::Service(ServiceResponse::ZooKeeper(mut response)) => {
             response.replies.pop().and_then(|mut it| Some((it.zxid.0, it.outcomes.pop()?)))
         }
@@ -162,7 +165,7 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
     };
     let me = dispatcher.header().member_id;
     // ZooKeeper monitoring tools assume that every follower can vote.
-    let is_ready = !status.lacks_vote && !status.lacks_space;
+    let is_ready = !status.is_missing_vote && !status.is_missing_space;
     let leads = status.leader.filter(|_| is_ready).map(|leader| leader == me);
     let followers = status
         .followers
@@ -184,7 +187,8 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
 }
 
 async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
-    match ask(dispatcher, keyspace(), Body::Watches { bytes_max }, Consistency::LINEARIZABLE).await
+    match execute(dispatcher, keyspace(), Body::Watches { bytes_max }, Consistency::LINEARIZABLE)
+        .await
     {
         Ok(Response::Watches(report)) => report,
         _ => WatchReport::default(),

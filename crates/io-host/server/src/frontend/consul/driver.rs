@@ -202,7 +202,7 @@ impl Driver<'_> {
         let lists_results = matches!(command.action, Action::Txn { wants_rows: true, .. });
         let result =
             self.observe(self.service.keyspace.write(self.caller, command, self.bytes).await);
-        progress.written = result.as_ref().ok().map(|it| match it.response.refusal() {
+        progress.written = result.as_ref().ok().map(|it| match it.response.rejection() {
             None if lists_results => Written::Transaction,
             _ => Written::Other,
         });

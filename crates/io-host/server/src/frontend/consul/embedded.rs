@@ -16,7 +16,7 @@ use api::consul::{
 use api::etcd::error::{Code, Status};
 use base::NodeId;
 use config::ServerConfig;
-use consul::{Permit, Read, Refusal, Resource, Response, Secret};
+use consul::{Permit, Read, Rejection, Resource, Response, Secret};
 use futures_util::future::BoxFuture;
 use node::event::Consistency;
 use std::collections::BTreeSet;
@@ -116,10 +116,10 @@ impl ConsulService {
         self.setup.exists().await.then_some(())?;
         let acls = &self.keyspace.acls;
         if let Ok(step @ AclStep::AwaitAdministrator) = acls.check().await {
-            let refusal = step.refusal(&self.dispatcher().settings.admin_socket)?;
+            let rejection = step.rejection(&self.dispatcher().settings.admin_socket)?;
             return Some(format!(
                 "rejecting Consul requests: {}",
-                String::from_utf8_lossy(&refusal.body)
+                String::from_utf8_lossy(&rejection.body)
             ));
         }
         if remember_stored(self.dispatcher()).await && acls.is_open_by_default() {
@@ -154,7 +154,7 @@ impl ConsulService {
         // The keyspace may have just been created for this request, so let the agent retry
         // immediately.
         if self.agent.inspect(|it| matches!(it.contact(), Contact::Lost(CallError::NoKeyspace))) {
-            self.agent.hurry();
+            self.agent.retry_now();
         }
         let permit = self.permit(caller, local.writes());
         Ok(match local {
@@ -174,7 +174,7 @@ impl ConsulService {
             }
             Local::Control(control) => {
                 if !permit.await?.writes(Resource::Agent, &self.node) {
-                    return Err(Refusal::Denied.into());
+                    return Err(Rejection::Denied.into());
                 }
                 self.control(control).await?;
                 Reply::done()
@@ -204,7 +204,7 @@ impl ConsulService {
             }
             _ => fetch(Consistency::EVENTUAL).await?.response,
         };
-        match response.refusal() {
+        match response.rejection() {
             Some(why) => Err(why.clone().into()),
             None => Ok(Permit::of(response.rows)),
         }
@@ -236,8 +236,8 @@ impl ConsulService {
         others.retain(|other| {
             other.id != me && cluster.groups.iter().any(|it| it.available.contains(&other.id))
         });
-        let suffice = |answered: &BTreeSet<NodeId>| {
-            cluster.can_stop(me.0, |id| answered.contains(&NodeId(id)))
+        let suffice = |responded: &BTreeSet<NodeId>| {
+            cluster.can_stop(me.0, |id| responded.contains(&NodeId(id)))
         };
         if !suffice(&ping_members(&dispatcher.peer_tls, &others, suffice).await) {
             let why = "Cannot leave the cluster: the other servers would have no quorum, because too \
@@ -249,16 +249,16 @@ impl ConsulService {
 
     /// Leaves the cluster or stops the server. A node that is removed stops automatically.
     async fn leave(&self) -> Result<(), Reply> {
-        let refusal = "This server cannot leave the cluster through the Consul API; use `trimaran member \
+        let rejection = "This server cannot leave the cluster through the Consul API; use `trimaran member \
              remove`";
-        let kept = self.servers_kept.ok_or_else(|| Reply::error(501, refusal))?;
+        let kept = self.servers_kept.ok_or_else(|| Reply::error(501, rejection))?;
         if self.keyspace.leave(kept).await? == Departure::Stop {
             // Announce the stop before pinging the others, so that if two servers leave at once, at
             // least one learns about the other.
             let request = self.keyspace.dispatcher.node_view().stop_requests.subscribe();
             self.check_stop().await?;
             std::mem::forget(request);
-            self.agent.ask_to_stop();
+            self.agent.request_stop();
         }
         Ok(())
     }

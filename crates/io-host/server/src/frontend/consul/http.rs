@@ -13,7 +13,7 @@ use api::consul::{
 };
 use api::setup::NoKeyspace;
 use bytes::{Bytes, BytesMut};
-use consul::Refusal;
+use consul::Rejection;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use http::request::Parts;
@@ -36,7 +36,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const DISCARDED_BYTES_MAX: usize = 64 << 20;
 
 /// How much of the body is read and discarded when the caller is rejected.
-const REFUSED_BYTES_MAX: usize = 1 << 20;
+const REJECTED_BYTES_MAX: usize = 1 << 20;
 
 /// The memory charged for a blocking query, which covers its task and its watch.
 const BLOCKING_BYTES: usize = 16 << 10;
@@ -91,7 +91,7 @@ impl ConsulService {
                 self.dispatcher().gate.audit_unauthenticated(consul_api::PREFIX, from, &why);
                 let is_token = why == api::etcd::error::Status::INVALID_TOKEN;
                 let reply = if is_token {
-                    Refusal::UnknownToken.into()
+                    Rejection::UnknownToken.into()
                 } else {
                     Reply::error(400, why.text)
                 };
@@ -143,11 +143,11 @@ impl ConsulService {
 
     /// Validates the caller's token, as far as possible without reading the request body.
     async fn confirm(&self, caller: &mut ConsulCaller, parts: &Parts) -> Result<(), Reply> {
-        let refusal =
-            consul_api::refusal_without_write_right(parts.method.as_str(), parts.uri.path());
-        let verdict = self.keyspace.confirm(caller, consul_api::PREFIX, refusal.is_some()).await;
-        verdict.map_err(|why| match refusal {
-            Some(refusal) if why == Forbidden::Denied.into() => refusal(),
+        let rejection =
+            consul_api::rejection_without_write_right(parts.method.as_str(), parts.uri.path());
+        let verdict = self.keyspace.confirm(caller, consul_api::PREFIX, rejection.is_some()).await;
+        verdict.map_err(|why| match rejection {
+            Some(rejection) if why == Forbidden::Denied.into() => rejection(),
             _ => why.into(),
         })
     }
@@ -231,9 +231,9 @@ impl ConsulService {
         if ended.reply.status == 403
             && !ended.has_written
             && (!self.keyspace.acls.is_checked() || parts.uri.path() == BOOTSTRAP_PATH)
-            && let Ok(Some(refusal)) = self.refusal_for_acls(caller, parts.uri.path()).await
+            && let Ok(Some(rejection)) = self.rejection_for_acls(caller, parts.uri.path()).await
         {
-            return Err(refusal);
+            return Err(rejection);
         }
         Ok(ended)
     }
@@ -241,19 +241,19 @@ impl ConsulService {
     async fn prepare(&self, caller: &ConsulCaller, path: &str) -> Result<(), Reply> {
         self.setup.prepare(Some(caller.call())).await.map_err(|why| match why {
             NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
-            NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
+            NoKeyspace::NotPermitted(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
-        let refusal = self.refusal_for_acls(caller, path).await;
-        if matches!(refusal, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
+        let rejection = self.rejection_for_acls(caller, path).await;
+        if matches!(rejection, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
             self.setup.on_deleted();
         }
-        refusal?.map_or(Ok(()), Err)
+        rejection?.map_or(Ok(()), Err)
     }
 
     /// Returns the rejection to send if the current ACL state prevents the keyspace from serving
     /// the request.
-    async fn refusal_for_acls(
+    async fn rejection_for_acls(
         &self,
         caller: &ConsulCaller,
         path: &str,
@@ -268,7 +268,7 @@ impl ConsulService {
         {
             return Ok(None);
         }
-        Ok(acls.set_up().await?.refusal(&settings.admin_socket))
+        Ok(acls.set_up().await?.rejection(&settings.admin_socket))
     }
 
     /// Decodes a request, on a converter thread if the body is large. KV values are not parsed, so
@@ -280,14 +280,15 @@ impl ConsulService {
         body: Bytes,
         context: Context,
     ) -> Result<T, Reply> {
-        let is_costly = body.len() > INLINE_BYTES_MAX && !parts.uri.path().starts_with("/v1/kv/");
+        let is_expensive =
+            body.len() > INLINE_BYTES_MAX && !parts.uri.path().starts_with("/v1/kv/");
         let method = parts.method.clone();
         let uri = parts.uri.clone();
         let route = move || {
             let target = uri.path_and_query().map_or("", |it| it.as_str());
             route(method.as_str(), target, body, &context)
         };
-        if is_costly { self.converters.run(route).await.ok_or_else(busy)? } else { route() }
+        if is_expensive { self.converters.run(route).await.ok_or_else(busy)? } else { route() }
     }
 }
 
@@ -323,7 +324,7 @@ async fn read_body(
 async fn discard(mut body: RequestBody) {
     let read = async {
         let mut bytes = 0;
-        while bytes < REFUSED_BYTES_MAX
+        while bytes < REJECTED_BYTES_MAX
             && let Some(Some(piece)) = body.next_piece().await
         {
             bytes += piece.len();

@@ -51,13 +51,13 @@ impl LoneServer {
 
     /// Responds to a member list request if the lane is running but still waiting for the other
     /// initial members. Returns `None` otherwise.
-    pub(in crate::frontend) fn answer_as_founder(
+    pub(in crate::frontend) fn respond_as_initial_member(
         &self,
         parts: &Parts,
         view: &NodeView,
     ) -> Option<Response<Bytes>> {
         let is_leaderless = || view.leaderless().borrow().contains_key(&KeyspaceId::DEFAULT);
-        (asks_for_members(parts) && is_leaderless() && data_dir::awaits_peers(&self.data_dir))
+        (requests_members(parts) && is_leaderless() && data_dir::awaits_peers(&self.data_dir))
             .then(|| self.members.clone())
     }
 
@@ -69,7 +69,7 @@ impl LoneServer {
         // reach the lane once it runs.
         if !stream.fill_buf().await.ok()?.starts_with(b"PRI ") {
             let service =
-                service_fn(|it| ok::<_, Infallible>(self.answer(it, is_secure).map(whole)));
+                service_fn(|it| ok::<_, Infallible>(self.respond(it, is_secure).map(whole)));
             let mut builder = http1::Builder::new();
             builder.keep_alive(false).max_buf_size(HEAD_BYTES_MAX as usize);
             return builder.serve_connection(TokioIo::new(stream), service).await.ok();
@@ -79,7 +79,7 @@ impl LoneServer {
         let mut connection = builder.handshake(stream).await.ok()?;
         loop {
             let (request, mut sender) = connection.accept().await?.ok()?;
-            let (head, body) = self.answer(request, is_secure).into_parts();
+            let (head, body) = self.respond(request, is_secure).into_parts();
             let head = Response::from_parts(head, ());
             sender.send_response(head, false).ok()?.send_data(body, true).ok()?;
             connection.graceful_shutdown();
@@ -88,17 +88,17 @@ impl LoneServer {
 
     /// Responds to a member list request. All other requests fail, so that no readiness probe can
     /// pass.
-    fn answer<B>(&self, request: Request<B>, is_secure: bool) -> Response<Bytes> {
+    fn respond<B>(&self, request: Request<B>, is_secure: bool) -> Response<Bytes> {
         let (parts, _) = request.into_parts();
-        let refusal = match self.guard.check(&parts, Target::Api, is_secure) {
-            Ok(_) if asks_for_members(&parts) => return self.members.clone(),
+        let rejection = match self.guard.check(&parts, Target::Api, is_secure) {
+            Ok(_) if requests_members(&parts) => return self.members.clone(),
             Ok(_) => RequestError::from(Unavailable::NoLeader).into(),
-            Err(refused) => Reply::error(refused.status().as_u16(), ""),
+            Err(rejected) => Reply::error(rejected.status().as_u16(), ""),
         };
-        head_and_body(refusal, None)
+        head_and_body(rejection, None)
     }
 }
 
-fn asks_for_members(parts: &Parts) -> bool {
+fn requests_members(parts: &Parts) -> bool {
     parts.method == Method::GET && parts.uri.path() == "/v1/agent/members"
 }

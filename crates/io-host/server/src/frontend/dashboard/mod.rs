@@ -64,13 +64,13 @@ impl Dashboard {
         call: Option<Call>,
     ) -> Response<Bytes> {
         let endpoint = self.endpoints.iter().find(|(name, _)| KeyspaceId::named(name) == keyspace);
-        let refuses = |class| {
+        let rejects = |class| {
             call.as_ref()
                 .is_some_and(|it| !RouteClass::is_served_at(class, dispatcher.gate.level_for(it)))
         };
         let closed = json!({
-            "etcd": refuses(RouteClass::EtcdData),
-            "views": refuses(RouteClass::Administration),
+            "etcd": rejects(RouteClass::EtcdData),
+            "views": rejects(RouteClass::Administration),
         });
         let mut user = None;
         let mut is_confirmed = true;
@@ -78,9 +78,9 @@ impl Dashboard {
             && let Caller::User { name, .. } = call.caller().clone()
         {
             // The user may have been deleted or changed their password since logging in.
-            let refusal = check_user(dispatcher, call).await.err().map(|(status, _)| status);
-            is_confirmed = refusal != Some(StatusCode::SERVICE_UNAVAILABLE);
-            user = (refusal.is_none() || !is_confirmed)
+            let rejection = check_user(dispatcher, call).await.err().map(|(status, _)| status);
+            is_confirmed = rejection != Some(StatusCode::SERVICE_UNAVAILABLE);
+            user = (rejection.is_none() || !is_confirmed)
                 .then(|| String::from_utf8_lossy(&name).into_owned());
         }
         let session = json!({

@@ -6,7 +6,7 @@ use super::report::report;
 use crate::auth::probe::Probe;
 use crate::os::clock;
 use crate::peer::PeerConnections;
-use crate::peer::report::{REPORT_TIMEOUT, ask};
+use crate::peer::report::{REPORT_TIMEOUT, query};
 use base::NodeId;
 use bytes::Bytes;
 use dashboard::view::Survey;
@@ -69,13 +69,13 @@ impl Surveyor {
     }
 
     async fn refresh(&self, hash_revision: u64) -> Result<CachedView, String> {
-        let mut survey = timeout(REPORT_TIMEOUT, self.own_knowledge())
+        let mut survey = timeout(REPORT_TIMEOUT, self.local_survey())
             .await
             .map_err(|_| "this member is too busy to respond")??;
         let report_of = async |id: u64| {
             let report = match id == survey.me {
                 true => timeout(REPORT_TIMEOUT, report(&self.probe, hash_revision)).await.ok()?,
-                false => ask(&self.peers, NodeId(id), hash_revision).await,
+                false => query(&self.peers, NodeId(id), hash_revision).await,
             };
             Some((id, (clock::wall_ms(), report?)))
         };
@@ -94,7 +94,7 @@ impl Surveyor {
         })
     }
 
-    async fn own_knowledge(&self) -> Result<Survey, String> {
+    async fn local_survey(&self) -> Result<Survey, String> {
         let (_, members) = self.probe.members().await?;
         let (keyspaces, drained) = self.probe.placement().await?;
         let mut members: Vec<_> = members.into_iter().map(member_to_wire).collect();

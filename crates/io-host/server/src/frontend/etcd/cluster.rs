@@ -124,7 +124,7 @@ async fn check_peer_urls(
     moved.peer_urls =
         peer_urls.iter().filter(|url| !(has_remote && is_local(url))).cloned().collect();
     let voter_set = VoterSet::majority(voters.iter().map(|it| it.id));
-    let suffice = |answered: &BTreeSet<NodeId>| voter_set.has_quorum(|id| answered.contains(&id));
+    let suffice = |responded: &BTreeSet<NodeId>| voter_set.has_quorum(|id| responded.contains(&id));
     if voters.len() == 1 || suffice(&ping_members(&dispatcher.peer_tls, &voters, suffice).await) {
         Ok(())
     } else {

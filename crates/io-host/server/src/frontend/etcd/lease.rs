@@ -28,8 +28,8 @@ pub(crate) async fn lease_grant(
     call: &Call,
     request: wire::LeaseGrantRequest,
 ) -> Result<wire::LeaseGrantResponse, Status> {
-    let ask = etcd_api::grant(request)?;
-    let (response, header) = dispatcher.kv(call, ask).await?;
+    let lease_request = etcd_api::grant(request)?;
+    let (response, header) = dispatcher.kv(call, lease_request).await?;
     let granted = etcd_api::granted(response, header)?;
     dispatcher.metrics().counted.leases_granted.inc();
     Ok(granted)
@@ -41,8 +41,8 @@ pub(crate) async fn lease_revoke(
     request: wire::LeaseRevokeRequest,
 ) -> Result<wire::LeaseRevokeResponse, Status> {
     let id = request.id;
-    let ask = etcd_api::revoke(request);
-    let (response, header) = dispatcher.kv(call, ask).await?;
+    let lease_request = etcd_api::revoke(request);
+    let (response, header) = dispatcher.kv(call, lease_request).await?;
     if response.result == Err(KvError::LeaseNotFound) {
         check_not_elsewhere(dispatcher, call, &[id]).await?;
     }
@@ -55,7 +55,7 @@ pub(crate) async fn lease_time_to_live(
     request: wire::LeaseTimeToLiveRequest,
 ) -> Result<wire::LeaseTimeToLiveResponse, Status> {
     let query = LeaseQuery { id: request.id, renew: false };
-    let (status, keys, header) = ask(dispatcher, call, query).await?;
+    let (status, keys, header) = lease_request(dispatcher, call, query).await?;
     Ok(etcd_api::time_to_live(request, status, keys, header))
 }
 
@@ -73,19 +73,20 @@ pub(crate) async fn lease_leases(
 }
 
 pub(super) async fn renew(dispatcher: &Dispatcher, call: &Call, id: i64) -> Renewed {
-    let (status, _, header) = ask(dispatcher, call, LeaseQuery { id, renew: true }).await?;
+    let (status, _, header) =
+        lease_request(dispatcher, call, LeaseQuery { id, renew: true }).await?;
     dispatcher.metrics().counted.leases_renewed.inc_by((status.ttl_s > 0).into());
     Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
 }
 
-async fn ask(
+async fn lease_request(
     dispatcher: &Dispatcher,
     call: &Call,
-    ask: LeaseQuery,
+    lease_request: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let (status, keys, header) = query(dispatcher, call, ask).await?;
+    let (status, keys, header) = query(dispatcher, call, lease_request).await?;
     if status.ttl_s == 0 {
-        Box::pin(check_not_elsewhere(dispatcher, call, &[ask.id])).await?;
+        Box::pin(check_not_elsewhere(dispatcher, call, &[lease_request.id])).await?;
     }
     Ok((status, keys, call.header(header)))
 }
@@ -93,9 +94,9 @@ async fn ask(
 async fn query(
     dispatcher: &Dispatcher,
     call: &Call,
-    ask: LeaseQuery,
+    lease_request: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let request = call.read(Query::Lease(ask));
+    let request = call.read(Query::Lease(lease_request));
     match dispatcher.etcd(request).await? {
         (etcd::Response { result: Ok(OpResult::Lease { status, keys }), .. }, header) => {
             Ok((status, keys, header))

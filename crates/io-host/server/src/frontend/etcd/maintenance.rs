@@ -14,7 +14,7 @@ use http::{HeaderValue, Response};
 use metadata::users::{Need, UsersQuery};
 use node::event;
 use node::event::{Body, Consistency, Summary};
-use proto::cause::condition::REFUSES_OWN_CERTIFICATE;
+use proto::cause::condition::REJECTS_OWN_CERTIFICATE;
 use proto::etcdserverpb as wire;
 use proto::metadata::{IDENTITY, PROTOCOL};
 
@@ -161,7 +161,7 @@ pub(in crate::frontend) fn status_to_wire(
         dispatcher.node_view().starter.machine().problems().iter().map(ToString::to_string),
     );
     response.errors.extend(
-        (counted.peer_certificate_refused.get() != 0).then(|| REFUSES_OWN_CERTIFICATE.into()),
+        (counted.peer_certificate_rejected.get() != 0).then(|| REJECTS_OWN_CERTIFICATE.into()),
     );
     response
 }
@@ -188,10 +188,10 @@ fn to_api(status: &event::Status) -> NodeStatus {
         disk_full: status.disk_full,
         disk_missing: status.disk_missing,
         disk_stalled: status.disk_stalled,
-        lacks_value: status.queues.values.stuck_shards > 0,
+        is_missing_value: status.queues.values.stuck_shards > 0,
         has_unreadable_values: status.queues.values.unreadable > 0
             || status.queues.values.damaged_chunks > 0,
-        healing: status.healing.as_deref().map(String::from),
+        repairing: status.repairing.as_deref().map(String::from),
         diverged: status.diverged.as_deref().map(String::from),
     }
 }

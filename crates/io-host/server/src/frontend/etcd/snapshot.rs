@@ -141,8 +141,8 @@ fn metadata_in(snapshot: &mut Snapshot) -> Result<Metadata, Status> {
 /// Takes a snapshot of the call's group.
 async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Snapshot, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
-    let asked = dispatcher.try_request(state, 0).await;
-    let (response, _) = asked.map_err(|why| snapshot_error(why, partial))?;
+    let requested = dispatcher.try_request(state, 0).await;
+    let (response, _) = requested.map_err(|why| snapshot_error(why, partial))?;
     let Response::Snapshot(snapshot) = response else { return Err(Status::WRONG_RESPONSE) };
     Ok(snapshot)
 }

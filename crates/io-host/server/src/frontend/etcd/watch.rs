@@ -142,7 +142,7 @@ impl WatchBody {
             Some(RequestUnion::CreateRequest(create))
                 if self.charge.try_resize(self.stream.bytes() + watch_bytes(create)).is_err() =>
             {
-                self.stream.refuse(&Status::TOO_MANY_REQUESTS.text, header)
+                self.stream.reject(&Status::TOO_MANY_REQUESTS.text, header)
             }
             // Rate limit progress requests, because their cost grows with the number of watches.
             // Clients retry if they get no response.
@@ -212,12 +212,12 @@ impl WatchBody {
     }
 
     fn on_opened(&mut self, Opening { record, held }: Opening) {
-        let refused = match held.first().map(|it| &it.payload) {
+        let rejected = match held.first().map(|it| &it.payload) {
             Some(WatchPayload::Event(event::WatchEvent::Error(why))) => Some(Status::from(*why)),
             _ => None,
         };
         if let Some(mut record) = record {
-            record.end(refused.as_ref().map_or(Ok(()), Err));
+            record.end(rejected.as_ref().map_or(Ok(()), Err));
         }
         held.into_iter().for_each(|update| self.on_update(update));
     }

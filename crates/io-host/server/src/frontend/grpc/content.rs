@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn only_grpc_content_types_are_accepted() {
-        for good in ["application/grpc", "application/grpc+proto", "application/grpc;charset=x"] {
-            assert!(is_grpc(good.as_bytes()), "{good}");
+        for valid in ["application/grpc", "application/grpc+proto", "application/grpc;charset=x"] {
+            assert!(is_grpc(valid.as_bytes()), "{valid}");
         }
         for bad in ["", "application/json", "application/grpc-web", "text/application/grpc"] {
             assert!(!is_grpc(bad.as_bytes()), "{bad}");

@@ -155,9 +155,9 @@ mod tests {
             (&[b"\0\xff\xff\xff\xff"], Code::ResourceExhausted, "(4294967295 vs. 2097152)"),
         ];
         for (pieces, code, text) in table {
-            let refused = read(pieces).unwrap_err();
-            assert_eq!(refused.code, code, "{pieces:?}");
-            assert!(refused.text.contains(text), "{refused:?}");
+            let rejected = read(pieces).unwrap_err();
+            assert_eq!(rejected.code, code, "{pieces:?}");
+            assert!(rejected.text.contains(text), "{rejected:?}");
         }
     }
 

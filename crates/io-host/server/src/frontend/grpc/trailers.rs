@@ -64,7 +64,7 @@ pub(crate) fn ok() -> HeaderMap {
 }
 
 /// Builds a trailers-only error response.
-pub(crate) fn refusal(status: &Status) -> Response<()> {
+pub(crate) fn rejection(status: &Status) -> Response<()> {
     let mut head = head();
     head.headers_mut().extend(failed(status));
     head
@@ -95,7 +95,7 @@ fn status_headers(status: &Status, text_bytes_max: usize) -> HeaderMap {
 
 /// Builds the error response for a request that is not gRPC.
 pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
-    let mut head = refusal(status);
+    let mut head = rejection(status);
     *head.status_mut() = http;
     head
 }
@@ -169,9 +169,9 @@ mod tests {
 
     #[test]
     fn grpc_error_is_http_200_with_status_headers() {
-        let refusal = refusal(&Status::EMPTY_KEY);
-        assert_eq!(refusal.status(), StatusCode::OK);
-        assert_eq!(refusal.headers()["grpc-status"], "3");
-        assert_eq!(refusal.headers()["grpc-message"], "etcdserver: key is not provided");
+        let rejection = rejection(&Status::EMPTY_KEY);
+        assert_eq!(rejection.status(), StatusCode::OK);
+        assert_eq!(rejection.headers()["grpc-status"], "3");
+        assert_eq!(rejection.headers()["grpc-message"], "etcdserver: key is not provided");
     }
 }

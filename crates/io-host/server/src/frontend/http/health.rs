@@ -1,6 +1,6 @@
 //! Health checks for load balancers and kubelets.
 
-use crate::auth::probe::{LACKS_SPACE, LACKS_VOTE, Probe};
+use crate::auth::probe::{NOT_VOTING, OUT_OF_SPACE, Probe};
 use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
@@ -102,7 +102,7 @@ impl HealthCheck {
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => probe.read().await,
             Self::RevocationList => match &probe.dispatcher.peer_tls.clients {
-                Some(tls) if tls.refuses_all() => {
+                Some(tls) if tls.rejects_all() => {
                     Err("the revocation list cannot be loaded, so all client certificates are \
                          rejected"
                         .into())
@@ -181,8 +181,8 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     }
     // Check disk space first. A full replica may give up its vote to free space, in which case the
     // full disk is the root cause.
-    if status.lacks_space && !excluded(word(AlarmKind::NoSpace)) {
-        return Err(LACKS_SPACE.into());
+    if status.is_missing_space && !excluded(word(AlarmKind::NoSpace)) {
+        return Err(OUT_OF_SPACE.into());
     }
     check_vote(&status)?;
     in_time(probe, until, probe.read()).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
@@ -214,7 +214,7 @@ async fn in_time<T>(
 /// Fails if this member cannot vote yet. A rolling restart stops the next member as soon as this
 /// one is healthy, and then depends on its vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
-    if status.lacks_vote { Err(LACKS_VOTE.into()) } else { Ok(()) }
+    if status.is_missing_vote { Err(NOT_VOTING.into()) } else { Ok(()) }
 }
 
 async fn check_corruption(probe: &Probe) -> Result<(), String> {
@@ -243,8 +243,8 @@ fn check_disk_space(status: &Status) -> Result<(), String> {
 /// Checks that the local disk is responsive, and that enough other disks are responsive to commit
 /// writes.
 fn check_disk_stall(status: &Status) -> Result<(), String> {
-    if let Some(silent) = status.disk_stalled {
-        return Err(format!("the disk has been unresponsive for {} s", silent.as_secs()));
+    if let Some(unresponsive) = status.disk_stalled {
+        return Err(format!("the disk has been unresponsive for {} s", unresponsive.as_secs()));
     }
     if status.stalled_disks.is_empty() {
         return Ok(());

@@ -73,19 +73,19 @@ impl HttpRoutes {
         let is_secure = self.endpoint.security.is_some();
         let (mut headers, early) = match self.guard.check(&parts, target, is_secure) {
             // The Consul router checks the route's access class itself, using the decoded path.
-            Ok(headers) if consul.is_some() => (headers, self.lone_answer(&parts)),
+            Ok(headers) if consul.is_some() => (headers, self.lone_response(&parts)),
             Ok(headers)
                 if self.endpoint.dashboard.is_some() && site::is_browser_at_root(&parts) =>
             {
                 (headers, Some(site::redirect().map(whole)))
             }
-            Ok(headers) => (headers, self.closed_refusal(&client.origin, &parts)),
-            Err(refused) => (http::HeaderMap::new(), Some(*refused)),
+            Ok(headers) => (headers, self.closed_rejection(&client.origin, &parts)),
+            Err(rejected) => (http::HeaderMap::new(), Some(*rejected)),
         };
         let (share, response) = match (early, consul) {
             (Some(early), _) => (None, ready(early).boxed()),
             (None, Some(consul)) => {
-                let parts = if self.endpoint.is_of_agent {
+                let parts = if self.endpoint.is_agent_listener {
                     consul.with_default_token(parts)
                 } else {
                     parts
@@ -110,14 +110,14 @@ impl HttpRoutes {
         (share, completed.boxed())
     }
 
-    fn lone_answer(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+    fn lone_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
         let lone = self.endpoint.lone_server.as_ref()?;
-        Some(lone.answer_as_founder(parts, self.dispatcher.node_view())?.map(whole))
+        Some(lone.respond_as_initial_member(parts, self.dispatcher.node_view())?.map(whole))
     }
 
     /// Returns a rejection if the cluster is closed to this request. A route without an access
     /// class is treated as administrative.
-    fn closed_refusal(&self, origin: &Origin, parts: &Parts) -> Option<Response<ResponseBody>> {
+    fn closed_rejection(&self, origin: &Origin, parts: &Parts) -> Option<Response<ResponseBody>> {
         let path = parts.uri.path();
         let listed = RouteClass::of_route(path);
         let class = listed.unwrap_or(RouteClass::Administration);
@@ -128,13 +128,13 @@ impl HttpRoutes {
         // A token can only be invalid if authentication is enabled, and in that case the route
         // itself rejects it.
         let call = gate.authenticate(origin, &parts.headers).ok()?;
-        if !gate.refuses_route(&call, class) {
+        if !gate.rejects_route(&call, class) {
             return None;
         }
         if listed.is_none() {
             return Some(probes::not_found().map(whole));
         }
-        let why = gate.refuse_closed(&call, path);
+        let why = gate.reject_closed(&call, path);
         Some(site::error(StatusCode::FORBIDDEN, &why.text).map(whole))
     }
 

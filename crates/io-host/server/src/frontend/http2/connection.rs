@@ -232,7 +232,7 @@ impl Connection {
             match done {
                 Slow::Read(unary, read) => self.on_read(unary, read),
                 Slow::Admitted(unary, Ok((request, bytes))) => self.enqueue(unary, *request, bytes),
-                Slow::Admitted(unary, Err(why)) => unary.refuse(&why),
+                Slow::Admitted(unary, Err(why)) => unary.reject(&why),
                 Slow::Ended => {}
                 Slow::Next(requests) => {
                     self.requests.extend(requests);
@@ -246,7 +246,7 @@ impl Connection {
             debug!(from = %self.client.origin.from, "closed connection because the client is not reading its responses");
             return Poll::Ready(ServeOutcome::Over);
         }
-        self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
+        self.keepalives.poll_timed_out(context).map(|()| ServeOutcome::Over)
     }
 
     /// Polls the HTTP/2 library for I/O and starts any new calls. Returns false if the connection
@@ -289,7 +289,7 @@ impl Connection {
             Err(why) => {
                 let from = self.client.origin.caller_address(headers);
                 self.shared.dispatcher.gate.audit_unauthenticated(path, from, &why);
-                return self.refuse_caller(counted, respond, &why);
+                return self.reject_caller(counted, respond, &why);
             }
         };
         let gate = &self.shared.dispatcher.gate;
@@ -298,9 +298,9 @@ impl Connection {
         // Skip the table lookup for the hot calls.
         let class =
             if method.is_some() { Some(Method::CLASS) } else { RouteClass::of_method(path) };
-        let Some(class) = class else { return refuse_unread(counted, respond, &unknown(path)) };
+        let Some(class) = class else { return reject_unread(counted, respond, &unknown(path)) };
         if !class.is_served_at(level) {
-            return self.refuse_closed(call, counted, share, &parts, body, respond);
+            return self.reject_closed(call, counted, share, &parts, body, respond);
         }
         let Some(method) = method else {
             return self.relay(call, counted, share, Request::from_parts(parts, body), respond);
@@ -314,7 +314,7 @@ impl Connection {
         });
         let (call, rules, consistency) = match parsed {
             Ok(parsed) => parsed,
-            Err(why) => return refuse_unread(counted, respond, &why),
+            Err(why) => return reject_unread(counted, respond, &why),
         };
         let overhead = CALL_BYTES + consistency.as_ref().map_or(0, |it| it.bytes());
         let unary = UnaryCall {
@@ -350,7 +350,7 @@ impl Connection {
         }
     }
 
-    fn refuse_closed(
+    fn reject_closed(
         &mut self,
         call: Call,
         counted: CountedCall,
@@ -362,31 +362,31 @@ impl Connection {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
         let path = parts.uri.path();
         if Method::of(path) != Some(Method::Range) {
-            return refuse_unread(counted, respond, &dispatcher.gate.refuse_closed(&call, path));
+            return reject_unread(counted, respond, &dispatcher.gate.reject_closed(&call, path));
         }
         let rules = MessageRules::of(&parts.headers, share.message_bytes_max).ok();
         let reader = rules.map(|rules| MessageReader::new(body, rules, CALL_BYTES));
         self.slow.push(Box::pin(async move {
             let why = health_error(&dispatcher, &call, &share, reader).await;
             let why =
-                why.unwrap_or_else(|| dispatcher.gate.refuse_closed(&call, &Method::Range.path()));
-            refuse_unread(counted, respond, &why);
+                why.unwrap_or_else(|| dispatcher.gate.reject_closed(&call, &Method::Range.path()));
+            reject_unread(counted, respond, &why);
             Slow::Ended
         }));
     }
 
-    fn refuse_caller(
+    fn reject_caller(
         &self,
         mut counted: CountedCall,
         mut respond: SendResponse<Bytes>,
         why: &Status,
     ) {
         counted.code = why.code as i32;
-        let mut refusal = trailers::refusal(why);
-        refusal
+        let mut rejection = trailers::rejection(why);
+        rejection
             .headers_mut()
             .insert(proto::metadata::MEMBER, self.shared.dispatcher.header().member_id.0.into());
-        let _ = respond.send_response(refusal, true);
+        let _ = respond.send_response(rejection, true);
     }
 
     /// Serves a request that is not gRPC. Probes are charged to the budgets for unauthenticated
@@ -450,7 +450,7 @@ impl Connection {
                 let path = unary.method.path();
                 let from = unary.call.address().unwrap_or(self.client.origin.from);
                 self.shared.dispatcher.gate.audit_unauthenticated(&path, from, &why);
-                unary.refuse(&why);
+                unary.reject(&why);
             }
             Ok(request) => self.admit(unary, request, bytes),
         }
@@ -459,11 +459,11 @@ impl Connection {
     /// Submits a call, first waiting as needed for a leader, for this member's status, or for a
     /// slot for a response that can be as large as a keyspace.
     fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
-        let lacks_leader =
+        let is_missing_leader =
             unary.wants_leader && !self.shared.dispatcher.leaders.has_leader(unary.call.keyspace);
         let is_large = request.has_large_response();
         let needs_vote = is_health_check(&request);
-        let must_wait = lacks_leader || needs_vote;
+        let must_wait = is_missing_leader || needs_vote;
         if is_large && !must_wait {
             unary.large = unary.share.large.try_take(1);
         }
@@ -473,7 +473,7 @@ impl Connection {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
             let wait = async {
-                if lacks_leader {
+                if is_missing_leader {
                     leader::wait(&dispatcher, unary.call.keyspace, unary.call.deadline).await?;
                 }
                 if needs_vote {
@@ -522,9 +522,9 @@ impl Connection {
         // Do not run the lane inline on the watch runtime, whose threads have a lower priority.
         let is_watching = self.watches == WatchPresence::Served;
         let execution = if is_watching { Execution::Deferred } else { Execution::Inline };
-        for refused in self.shared.dispatcher.submit(execution, &mut self.requests) {
-            if let Some(unary) = self.waiting.remove(&refused) {
-                unary.refuse(&Status::TOO_MANY_REQUESTS);
+        for rejected in self.shared.dispatcher.submit(execution, &mut self.requests) {
+            if let Some(unary) = self.waiting.remove(&rejected) {
+                unary.reject(&Status::TOO_MANY_REQUESTS);
             }
         }
     }
@@ -548,7 +548,7 @@ impl Connection {
         if matches!(response, node::event::Response::Error(_))
             && deadline::has_passed(unary.call.deadline)
         {
-            return unary.refuse(&deadline::exceeded());
+            return unary.reject(&deadline::exceeded());
         }
         if let Some((consistency, served)) = unary.consistency.as_mut().zip(served)
             && let Some(level) = consistency.on_served(&served)
@@ -579,7 +579,7 @@ impl Connection {
         match response.and_then(|response| response.frame()) {
             Ok(frame) => unary.send_small(frame, self.watchdog.token()),
             Err(why) if why.cause == Cause::LeaseNotFound => self.look_for_leases(unary),
-            Err(why) => unary.refuse(&why),
+            Err(why) => unary.reject(&why),
         }
     }
 
@@ -594,7 +594,7 @@ impl Connection {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
             let found = check_not_elsewhere(&dispatcher, &unary.call, &unary.leases).await;
-            unary.refuse(&found.err().unwrap_or(Status::LEASE_NOT_FOUND));
+            unary.reject(&found.err().unwrap_or(Status::LEASE_NOT_FOUND));
             Slow::Ended
         }));
     }
@@ -620,7 +620,7 @@ impl Connection {
             for (id, unary) in ended {
                 self.shared.dispatcher.forget(id);
                 if unary.call.deadline.is_some_and(|deadline| deadline <= now) {
-                    unary.refuse(&deadline::exceeded());
+                    unary.reject(&deadline::exceeded());
                 }
             }
             self.rearm(now);
@@ -638,9 +638,9 @@ impl Connection {
 }
 
 /// Rejects a call without reading its request message.
-fn refuse_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why: &Status) {
+fn reject_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why: &Status) {
     counted.code = why.code as i32;
-    let _ = respond.send_response(trailers::refusal(why), true);
+    let _ = respond.send_response(trailers::rejection(why), true);
 }
 
 impl Drop for Connection {

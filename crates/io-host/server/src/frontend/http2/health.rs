@@ -9,7 +9,7 @@
 use super::unary::MessageReader;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::probe::{LACKS_SPACE, LACKS_VOTE, Probe};
+use crate::auth::probe::{NOT_VOTING, OUT_OF_SPACE, Probe};
 use crate::frontend::grpc::frame::decoded;
 use crate::transport::budget::share::Share;
 use api::etcd::error::{Code, Status};
@@ -34,9 +34,9 @@ pub(super) async fn require_vote(dispatcher: &Dispatcher) -> Result<(), Status> 
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
     let status = probe.node_status().await.map_err(|why| Status::new(Code::Unavailable, why))?;
     if status.disk_missing > 0 {
-        return Err(Status::new(Code::Unavailable, LACKS_SPACE));
+        return Err(Status::new(Code::Unavailable, OUT_OF_SPACE));
     }
-    if status.lacks_vote { Err(Status::new(Code::Unavailable, LACKS_VOTE)) } else { Ok(()) }
+    if status.is_missing_vote { Err(Status::new(Code::Unavailable, NOT_VOTING)) } else { Ok(()) }
 }
 
 /// Returns the error that a closed cluster gives to a health check, after performing the same read

@@ -19,7 +19,7 @@ use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
-use crate::transport::http2::send::{self, Patience};
+use crate::transport::http2::send::{self, SendTimeout};
 use api::etcd::error::{Code, Status};
 use base::KeyspaceId;
 use bytes::Bytes;
@@ -52,7 +52,7 @@ const LARGE: [&str; 7] = [
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
 /// The services whose state is in the metadata group, regardless of the call's keyspace.
-const OF_METADATA: [&str; 4] = [
+const METADATA_SERVICES: [&str; 4] = [
     "/etcdserverpb.Auth/",
     "/etcdserverpb.Cluster/",
     "/trimaranpb.Keyspaces/",
@@ -117,7 +117,7 @@ impl Relay {
         let outcome = self.read_and_serve(call, kind, request).await;
         outcome.unwrap_or_else(|why| {
             // The client may have disconnected.
-            let _ = self.respond.send_response(trailers::refusal(&why), true);
+            let _ = self.respond.send_response(trailers::rejection(&why), true);
             why.code as i32
         })
     }
@@ -138,8 +138,8 @@ impl Relay {
             self.respond(response.as_mut(), request.shape, None, pin!(pending())).await
         };
         if let Err(why) = outcome.await {
-            let refusal = trailers::not_grpc(http::StatusCode::TOO_MANY_REQUESTS, &why);
-            let _ = self.respond.send_response(refusal, true);
+            let rejection = trailers::not_grpc(http::StatusCode::TOO_MANY_REQUESTS, &why);
+            let _ = self.respond.send_response(rejection, true);
         }
     }
 
@@ -171,7 +171,7 @@ impl Relay {
         // Do not pass the deadline on for streams. They do not time out, and a lock must be able to
         // leave its queue even after the deadline.
         let call = call.until(deadline.filter(|_| !is_stream));
-        let demands = Demands::of(&parts, call.keyspace, is_stream, deadline);
+        let demands = CallRequirements::of(&parts, call.keyspace, is_stream, deadline);
         let dispatcher = Arc::clone(&self.dispatcher);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
@@ -203,7 +203,7 @@ impl Relay {
         &mut self,
         response: Responding<'_>,
         shape: Shape,
-        Demands { deadline, needs_leader_of, watches, is_endless, goes_on }: Demands,
+        CallRequirements { deadline, needs_leader_of, watches, is_endless, survives_leader_loss }: CallRequirements,
     ) -> Result<i32, Status> {
         let dispatcher = Arc::clone(&self.dispatcher);
         // Start a watch even without a leader, so that it does not miss writes made right after the
@@ -214,7 +214,7 @@ impl Relay {
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let needs_leader_of = needs_leader_of.filter(|_| !goes_on);
+        let needs_leader_of = needs_leader_of.filter(|_| !survives_leader_loss);
         let cut_off = pin!(cut_off(&dispatcher, needs_leader_of, shape, watches, is_endless));
         self.respond(response, shape, deadline, cut_off).await
     }
@@ -243,8 +243,8 @@ impl Relay {
             () = deadline::until(deadline) => return Err(deadline::exceeded()),
             why = &mut cut_off => return Err(why),
         };
-        let patience =
-            if shape == Shape::Stream { Patience::UntilScarce } else { Patience::Limited };
+        let send_timeout =
+            if shape == Shape::Stream { SendTimeout::UntilScarce } else { SendTimeout::Limited };
         let sent = async {
             // A handler error is sent as a trailers-only response.
             let (parts, mut body) = response.into_parts();
@@ -268,7 +268,7 @@ impl Relay {
                         if slot.take().is_some() {
                             shape = Shape::Small;
                         }
-                        send::send(&mut stream, data, share, patience).await?;
+                        send::send(&mut stream, data, share, send_timeout).await?;
                     }
                     Some(Ok(Err(other))) => {
                         let trailers = other.into_trailers().unwrap_or_default();
@@ -289,7 +289,7 @@ impl Relay {
 
 /// The requirements of a call, derived from its path and headers.
 #[derive(Clone, Copy, Debug)]
-struct Demands {
+struct CallRequirements {
     deadline: Option<Instant>,
     /// The keyspace that must have a leader, or `None` if the call does not require a leader.
     needs_leader_of: Option<KeyspaceId>,
@@ -299,18 +299,18 @@ struct Demands {
     is_endless: bool,
     /// True if the call continues after the leader is lost. A unary call may be a write, and a
     /// write that has started must not be reported as having had no effect.
-    goes_on: bool,
+    survives_leader_loss: bool,
 }
 
-impl Demands {
+impl CallRequirements {
     fn of(parts: &Parts, keyspace: KeyspaceId, is_stream: bool, deadline: Option<Instant>) -> Self {
         let path = parts.uri.path();
-        let is_of_metadata = OF_METADATA.iter().any(|it| path.starts_with(it));
+        let is_of_metadata = METADATA_SERVICES.iter().any(|it| path.starts_with(it));
         let keyspace = if is_of_metadata { KeyspaceId::METADATA } else { keyspace };
         let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;
-        Self { deadline, needs_leader_of, watches, is_endless, goes_on: !is_stream }
+        Self { deadline, needs_leader_of, watches, is_endless, survives_leader_loss: !is_stream }
     }
 }
 
@@ -439,7 +439,7 @@ mod tests {
             (keep_alive::PATH, own),
         ] {
             let request = Request::post(path).header("hasleader", "true").body(()).unwrap();
-            let demands = Demands::of(&request.into_parts().0, own, false, None);
+            let demands = CallRequirements::of(&request.into_parts().0, own, false, None);
             assert_eq!(demands.needs_leader_of, Some(keyspace), "{path}");
         }
     }

@@ -16,7 +16,7 @@ use crate::frontend::grpc::frame::outgoing;
 use crate::frontend::grpc::trailers;
 use crate::metrics::LiveMetrics;
 use crate::transport::budget::{Account, Reservation};
-use crate::transport::http2::send::{Patience, send};
+use crate::transport::http2::send::{SendTimeout, send};
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, signed};
 use api::etcd::kv::response;
@@ -202,7 +202,7 @@ async fn take(
         () = deadline::until(deadline) => deadline::exceeded(),
         () = sleep(timeout) => timed_out,
     };
-    account.count_refusal();
+    account.count_rejection();
     Err(why)
 }
 
@@ -362,7 +362,7 @@ impl Delivery {
             Some(stream) => stream,
             None => self.stream.insert(self.unary.begin().map_err(|_| gone())?),
         };
-        send(stream, guarded(data, reserved), &self.unary.share, Patience::Limited)
+        send(stream, guarded(data, reserved), &self.unary.share, SendTimeout::Limited)
             .await
             .map_err(|_| gone())
     }
@@ -379,7 +379,7 @@ impl Delivery {
                 self.unary.counted.code = why.code as i32;
                 _ = stream.send_trailers(trailers::failed(&why));
             }
-            (None, outcome) => self.unary.refuse(&outcome.err().unwrap_or(Status::WRONG_RESPONSE)),
+            (None, outcome) => self.unary.reject(&outcome.err().unwrap_or(Status::WRONG_RESPONSE)),
         }
     }
 }

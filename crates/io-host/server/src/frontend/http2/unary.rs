@@ -76,11 +76,11 @@ impl Method {
 }
 
 /// Allows a large range to be read and sent in parts.
-fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
-    if let etcd_api::KvRequest::Read { query: Query::Range(query), .. } = &mut ask {
+fn in_parts(mut request: etcd_api::KvRequest) -> etcd_api::KvRequest {
+    if let etcd_api::KvRequest::Read { query: Query::Range(query), .. } = &mut request {
         query.in_parts = true;
     }
-    ask
+    request
 }
 
 /// A hot call that is waiting for its response.
@@ -113,7 +113,7 @@ impl UnaryCall {
         limits: RequestLimits,
     ) -> Result<Authenticated<Request>, Status> {
         let Self { method, call, charge, consistency, .. } = self;
-        let mut ask = match method {
+        let mut query = match method {
             Method::Range | Method::RangeStream => etcd_api::range(decoded(message)?).map(in_parts),
             Method::Put => etcd_api::put(decoded(message)?, limits),
             Method::DeleteRange => etcd_api::delete_range(decoded(message)?, limits),
@@ -124,9 +124,9 @@ impl UnaryCall {
             }
         }?;
         if let Some(levels) = consistency.as_ref().and_then(|it| it.levels) {
-            ask = ask.with(levels)?;
+            query = query.with(levels)?;
         }
-        let mut request = call.kv(ask);
+        let mut request = call.kv(query);
         if let Some(seen) = consistency.as_mut().and_then(|it| it.on_request(&request)) {
             request = request.in_session(seen);
         }
@@ -164,12 +164,12 @@ impl UnaryCall {
     }
 
     /// Responds with an error.
-    pub(super) fn refuse(mut self, why: &Status) {
+    pub(super) fn reject(mut self, why: &Status) {
         self.counted.code = why.code as i32;
         if let Some(record) = &mut self.record {
             record.end(Err(why));
         }
-        let _ = self.respond.send_response(trailers::refusal(why), true);
+        let _ = self.respond.send_response(trailers::rejection(why), true);
     }
 }
 
@@ -228,7 +228,7 @@ impl MessageReader {
             () = deadline::until(deadline) => deadline::exceeded(),
             () = sleep(TRANSFER_TIMEOUT) => deadline::exceeded(),
             () = share.too_slow(Traffic::read, is_scarce) => {
-                share.calls.account.count_refusal();
+                share.calls.account.count_rejection();
                 Status::TOO_MANY_REQUESTS
             }
         };

@@ -12,7 +12,7 @@ use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
-use api::zookeeper::{Answer, Connection, Disconnect, Login, Peer, Step};
+use api::zookeeper::{ClientReply, Connection, Disconnect, Login, Peer, Step};
 use base::codec::Codec;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
@@ -314,10 +314,10 @@ impl<'a> Client<'a> {
     }
 
     fn takes_requests(&self) -> bool {
-        (self.protocol.is_reading() || self.protocol.takes_ping(&self.input)) && self.has_room()
+        (self.protocol.is_reading() || self.protocol.takes_ping(&self.input)) && self.has_capacity()
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.requests.len() + self.pings.unanswered < REQUESTS_MAX
             && self.request_bytes < REQUEST_BYTES_MAX
             && self.output.len() < REQUEST_BYTES_MAX
@@ -353,7 +353,7 @@ impl<'a> Client<'a> {
     /// Passes the remaining steps of the last frame to the lane, a few at a time. Each step has a
     /// bounded size.
     fn take_steps(&mut self) {
-        while self.has_room()
+        while self.has_capacity()
             && self.request_bytes < PARTS_BYTES_MAX
             && let Some(step) = self.protocol.next_step()
         {
@@ -443,7 +443,7 @@ impl<'a> Client<'a> {
             // Outstanding requests will free up budget when they complete.
             return if self.requests.is_empty() { Err(OVER_BUDGET) } else { Ok(false) };
         }
-        make_room(&mut self.input, wanted, self.requests.len() > 1);
+        reserve_input(&mut self.input, wanted, self.requests.len() > 1);
         // Do not read while a complete frame is buffered. That frame was waiting for a response,
         // whose reply must now be written first.
         Ok(self.takes_requests() && (wanted == 0 || unread < wanted))
@@ -469,8 +469,8 @@ impl<'a> Client<'a> {
                     _ => Err(BadRequest::NoSuchKeyspace.into()),
                 });
                 self.request_bytes -= self.requests.pop_front().unwrap_or(0);
-                if let Some(answer) = self.protocol.answer(response, &mut self.output)? {
-                    self.encode(answer, bytes)?;
+                if let Some(reply) = self.protocol.respond(response, &mut self.output)? {
+                    self.encode(reply, bytes)?;
                 }
             }
             ClientOutput::Event(Change::ZooKeeper(change)) => {
@@ -499,8 +499,8 @@ impl<'a> Client<'a> {
     ///
     /// If the budget cannot cover the wait for a converter, the reply is encoded inline. The
     /// protocol has no way to reject it, and it uses less memory once encoded.
-    fn encode(&mut self, answer: Answer, bytes: usize) -> Result<(), Disconnect> {
-        let memory = bytes + answer.list_bytes();
+    fn encode(&mut self, response: ClientReply, bytes: usize) -> Result<(), Disconnect> {
+        let memory = bytes + response.list_bytes();
         let account = &self.share.responses;
         if memory > INLINE_BYTES_MAX
             && bytes <= account.item_max()
@@ -508,12 +508,12 @@ impl<'a> Client<'a> {
         {
             self.encoding = Some(Box::pin(self.service.converters.run(move || {
                 let mut reply = Vec::with_capacity(bytes);
-                Encoded { outcome: answer.append_to(&mut reply), reply, _reserved: reserved }
+                Encoded { outcome: response.append_to(&mut reply), reply, _reserved: reserved }
             })));
             return Ok(());
         }
         self.reserve(bytes)?;
-        answer.append_to(&mut self.output)
+        response.append_to(&mut self.output)
     }
 
     fn on_encoded(&mut self, encoded: Option<Encoded>) -> Result<(), Disconnect> {
@@ -542,7 +542,7 @@ impl<'a> Client<'a> {
 }
 
 /// Reserves capacity in `input` for the next read, and for a frame of `wanted` bytes at its start.
-fn make_room(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
+fn reserve_input(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
     if input.is_empty() && input.capacity() > 32 * BUFFER_BYTES {
         *input = BytesMut::new();
     }
@@ -587,7 +587,7 @@ mod tests {
     #[test]
     fn large_read_buffer_is_only_for_pipelining_clients_and_is_filled_first() {
         let mut input = BytesMut::new();
-        make_room(&mut input, 0, false);
+        reserve_input(&mut input, 0, false);
         assert!(input.capacity() <= BUFFER_BYTES);
         let mut frames = Vec::new();
         let mut buffers = 0;
@@ -595,7 +595,7 @@ mod tests {
             input.extend([0; 300]);
             frames.push(input.split().freeze());
             let before = input.capacity();
-            make_room(&mut input, 0, true);
+            reserve_input(&mut input, 0, true);
             buffers += usize::from(input.capacity() > before);
         }
         assert_eq!(buffers, 5);

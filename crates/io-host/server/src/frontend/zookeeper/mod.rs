@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
-pub(crate) use words::answer_without_lane;
+pub(crate) use words::respond_without_lane;
 
 /// Timeout for the TLS handshake and the first four bytes. The same timeout applies to serving a
 /// four-letter word.
@@ -92,14 +92,14 @@ async fn serve_connection(
         stream.read_exact(&mut prefix).await.map(|_| (stream, prefix))
     };
     let begun =
-        service.slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
+        service.slots.unresponsive.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
     let (stream, prefix) =
         begun.inspect_err(|why| service.dispatcher.gate.log_tls_failure(from, why)).ok()?;
     let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
-        let answer =
-            timeout(HANDSHAKE_TIMEOUT, words::answer(stream, word, &origin, number, service));
-        return service.slots.probes.run(from.ip(), answer).await?.ok()?;
+        let response =
+            timeout(HANDSHAKE_TIMEOUT, words::respond(stream, word, &origin, number, service));
+        return service.slots.probes.run(from.ip(), response).await?.ok()?;
     }
     let Some(_slot) = service.slots.client(from.ip()) else {
         warn!(%from, "rejected client connection: too many connections; raise the open file limit");

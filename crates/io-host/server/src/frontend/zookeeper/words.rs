@@ -4,7 +4,7 @@
 use super::service::Service;
 use crate::auth::service::zookeeper::{RootView, report};
 use crate::transport::identity::Origin;
-use api::zookeeper::{Report, Settings, answer_word, is_restricted_word, word_in};
+use api::zookeeper::{Report, Settings, is_restricted_word, respond_to_word, word_in};
 use ingress::task;
 use std::path::Path;
 use tls::Stream;
@@ -18,7 +18,7 @@ const LISTED_MAX: usize = 10_000;
 const WATCH_BYTES_MAX: usize = 2 << 20;
 
 /// Responds to a four-letter word received on `port`, and closes the connection.
-pub(super) async fn answer(
+pub(super) async fn respond(
     stream: Stream,
     word: &str,
     origin: &Origin,
@@ -27,12 +27,16 @@ pub(super) async fn answer(
 ) -> Option<()> {
     let dispatcher = &service.dispatcher;
     let settings = &service.settings;
-    let text = if !settings.answers(word) || matches!(word, "ruok" | "envi") {
-        answer_word(word, settings, &Report::default())
+    let text = if !settings.responds(word) || matches!(word, "ruok" | "envi") {
+        respond_to_word(word, settings, &Report::default())
     } else if !is_restricted_word(word) {
-        answer_word(word, settings, &Report { port, ..execute(word, service, None).await })
+        respond_to_word(word, settings, &Report { port, ..execute(word, service, None).await })
     } else if let Some(root) = RootView::of(dispatcher, origin, word).await {
-        answer_word(word, settings, &Report { port, ..execute(word, service, Some(root)).await })
+        respond_to_word(
+            word,
+            settings,
+            &Report { port, ..execute(word, service, Some(root)).await },
+        )
     } else {
         format!(
             "{word} is not executed because it requires the client certificate of a user with \
@@ -44,10 +48,10 @@ pub(super) async fn answer(
 
 /// Responds to a four-letter word before the lane has started. Any other connection is closed. The
 /// caller must enforce a timeout.
-pub(crate) async fn answer_without_lane(mut stream: Stream, settings: &Settings) -> Option<()> {
+pub(crate) async fn respond_without_lane(mut stream: Stream, settings: &Settings) -> Option<()> {
     let mut prefix = [0; 4];
     stream.read_exact(&mut prefix).await.ok()?;
-    finish(stream, &answer_word(word_in(&prefix)?, settings, &Report::default())).await
+    finish(stream, &respond_to_word(word_in(&prefix)?, settings, &Report::default())).await
 }
 
 async fn finish(mut stream: Stream, text: &str) -> Option<()> {
@@ -64,7 +68,7 @@ async fn execute(word: &str, service: &Service, root: Option<RootView<'_>>) -> R
     let meters = &dispatcher.metrics().zookeeper;
     // Monitoring tools send `stat` without credentials, so it only lists clients if `cons` would
     // reveal them to anyone.
-    let is_public = service.settings.answers("cons") && !dispatcher.gate.requires_users();
+    let is_public = service.settings.responds("cons") && !dispatcher.gate.requires_users();
     let clients_max = if word == "cons" || (word == "stat" && is_public) { LISTED_MAX } else { 0 };
     // Ignore errors. Without the keyspace, the report shows that the node is not serving requests.
     let _ = service.setup.prepare(None).await;

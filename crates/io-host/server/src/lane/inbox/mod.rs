@@ -39,12 +39,12 @@ pub(crate) struct Inbox {
     /// One byte budget per [`Class`], so that bulk traffic never blocks votes.
     frame_capacity: [Semaphore; Class::COUNT],
     /// Locked only by the thread that runs the turn, so never contended.
-    event_loop: Mutex<Option<Driven>>,
+    event_loop: Mutex<Option<EventLoopState>>,
 }
 
 /// The event loop and its batch buffer, which is reused across turns.
 #[derive(Debug)]
-struct Driven {
+struct EventLoopState {
     event_loop: Box<dyn EventLoop>,
     batch: VecDeque<InboxItem>,
 }

@@ -1,7 +1,7 @@
 //! Decides which thread runs the event loop: the calling thread if the loop is idle and the request
 //! is small, and otherwise the lane thread.
 
-use super::{Driven, INLINE_TURNS_MAX, Inbox, InboxState, Sleep};
+use super::{EventLoopState, INLINE_TURNS_MAX, Inbox, InboxState, Sleep};
 use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
 use crate::os::clock;
@@ -47,7 +47,9 @@ impl Inbox {
     fn turn(&self, execution: Execution) -> MutexGuard<'_, InboxState> {
         let panic_guard = PanicGuard(self);
         let mut driven = self.event_loop.lock();
-        let Some(Driven { event_loop, batch }) = &mut *driven else { return self.queue.lock() };
+        let Some(EventLoopState { event_loop, batch }) = &mut *driven else {
+            return self.queue.lock();
+        };
         self.take(batch);
         let outcome = event_loop.turn(execution, batch);
         let deadline = event_loop.deadline();
@@ -115,7 +117,7 @@ struct PanicGuard<'a>(&'a Inbox);
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if panicking() {
-            let queue = self.0.release_loop(Err(ServerError::BrokeDown("lane")), None, false);
+            let queue = self.0.release_loop(Err(ServerError::ThreadPanicked("lane")), None, false);
             self.0.wake_lane_thread(queue);
         }
     }
@@ -130,7 +132,7 @@ impl LaneEnd {
     /// Installs the event loop in the inbox.
     pub(crate) fn new(inbox: &Arc<Inbox>, event_loop: impl EventLoop + 'static) -> Self {
         inbox.queue.lock().deadline = event_loop.deadline();
-        let driven = Driven { event_loop: Box::new(event_loop), batch: VecDeque::new() };
+        let driven = EventLoopState { event_loop: Box::new(event_loop), batch: VecDeque::new() };
         *inbox.event_loop.lock() = Some(driven);
         Self(Arc::clone(inbox))
     }
@@ -376,6 +378,6 @@ mod tests {
         let broken = catch_unwind(AssertUnwindSafe(|| lane.bring(Execution::Inline)));
         assert!(broken.is_err());
         let result = lane.lane.join().unwrap();
-        assert!(matches!(result, Err(ServerError::BrokeDown("lane"))), "{result:?}");
+        assert!(matches!(result, Err(ServerError::ThreadPanicked("lane"))), "{result:?}");
     }
 }

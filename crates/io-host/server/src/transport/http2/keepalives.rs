@@ -22,7 +22,7 @@ impl Keepalives {
     }
 
     /// Returns `Ready` when the client has failed to acknowledge a ping in time.
-    pub(crate) fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_timed_out(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(ping_pong) = &mut self.ping_pong else { return Poll::Pending };
         loop {
             if self.ping_sent && ping_pong.poll_pong(context).is_ready() {
@@ -68,7 +68,7 @@ mod tests {
         let begun = Instant::now();
         let gone = poll_fn(|context| {
             let _ = ping_pong.poll_accept(context);
-            keepalives.poll_gone(context)
+            keepalives.poll_timed_out(context)
         });
         let _ = tokio::time::timeout(10 * INTERVAL, gone).await;
         client.abort();
@@ -78,8 +78,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_client_that_ignores_keepalive_pings_times_out() {
         // Uses simulated time.
-        let silent = gone_after(false, INTERVAL).await;
-        assert!(silent < INTERVAL + 2 * TIMEOUT, "{silent:?}");
+        let unresponsive = gone_after(false, INTERVAL).await;
+        assert!(unresponsive < INTERVAL + 2 * TIMEOUT, "{unresponsive:?}");
         assert!(gone_after(true, INTERVAL).await >= 10 * INTERVAL);
         assert!(
             gone_after(false, Duration::ZERO).await >= 10 * INTERVAL,

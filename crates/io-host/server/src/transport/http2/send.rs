@@ -14,7 +14,7 @@ const BYTES_PER_SECOND_MIN: usize = 16 << 10;
 
 /// How long a client may take to read a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Patience {
+pub(crate) enum SendTimeout {
     /// Until a deadline that depends on the message size.
     Limited,
     /// Indefinitely, as long as no other client needs the memory. This lets a streaming client
@@ -27,12 +27,12 @@ pub(crate) async fn send(
     stream: &mut SendStream<Bytes>,
     data: Bytes,
     share: &Share,
-    patience: Patience,
+    send_timeout: SendTimeout,
 ) -> Result<(), h2::Error> {
     let time = TRANSFER_TIMEOUT + Duration::from_secs((data.len() / BYTES_PER_SECOND_MIN) as u64);
     let late = async {
         sleep(time).await;
-        while patience == Patience::UntilScarce && !share.holds_scarce_output() {
+        while send_timeout == SendTimeout::UntilScarce && !share.holds_scarce_output() {
             sleep(TRANSFER_TIMEOUT).await;
         }
     };
@@ -42,7 +42,7 @@ pub(crate) async fn send(
         () = share.too_slow(Traffic::written, Share::holds_scarce_output) => {}
         () = late => {}
     }
-    share.output.account.count_refusal();
+    share.output.account.count_rejection();
     // This error code makes clients resume their watches, and does not suggest that a write had no
     // effect.
     stream.send_reset(Reason::INTERNAL_ERROR);

@@ -43,8 +43,8 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
     let world = World::with_consul("consul-probes", 1, |_| {});
     let consul = world.consul(0);
     let http = |status| format!("http://{}/", target(Arc::new(AtomicU16::new(status))));
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let silent = silent.local_addr().unwrap();
+    let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+    let unresponsive = unresponsive.local_addr().unwrap();
     let own = consul.address;
     let cases = [
         (json!({ "HTTP": http(200) }), "passing", ": 200 "),
@@ -52,12 +52,12 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
         (json!({ "HTTP": http(302) }), "critical", "redirects"),
         (json!({ "HTTP": http(302), "DisableRedirects": true }), "critical", "302"),
         (
-            json!({ "HTTP": format!("http://{silent}/"), "Timeout": "100ms" }),
+            json!({ "HTTP": format!("http://{unresponsive}/"), "Timeout": "100ms" }),
             "critical",
             "no response",
         ),
         (json!({ "HTTP": "file://x/etc/passwd" }), "critical", "must begin with"),
-        (json!({ "TCP": format!("localhost:{}", silent.port()) }), "passing", "Success"),
+        (json!({ "TCP": format!("localhost:{}", unresponsive.port()) }), "passing", "Success"),
         (json!({ "TCP": "127.0.0.1:1" }), "critical", "refused"),
         (json!({ "GRPC": own.to_string() }), "passing", "success"),
         (json!({ "GRPC": format!("{own}/no.such.Service") }), "critical", "code = 5"),

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 /// Sends a request with these header lines and no body, and returns the response status.
 fn status(address: SocketAddr, line: &str, headers: &str) -> u16 {
-    send(address, line, headers, "").answer().status
+    send(address, line, headers, "").respond().status
 }
 
 /// Regression test: only the JSON gateway checked `Origin`, so a web page could register a health
@@ -108,7 +108,7 @@ fn a_blocking_query_for_a_local_service_ends_when_its_token_is_deleted() {
     });
     root.ok("DELETE", &format!("acl/token/{}", token["AccessorID"].as_str().unwrap()), "");
     root.ok("PUT", "agent/service/register", r#"{"Name":"web","Port":80}"#);
-    assert_eq!(held.answer().status, 403);
+    assert_eq!(held.respond().status, 403);
 }
 
 /// Regression test: the agent syncs most changes to the catalog with the node's own permissions, so

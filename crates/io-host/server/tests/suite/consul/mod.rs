@@ -53,7 +53,7 @@ fn blocking_queries_sessions_and_services_survive_a_leader_crash() {
     assert_eq!(other.ok("GET", "health/service/web?passing", "")[0]["Node"]["Node"], name);
     for (key, query) in held.into_iter().enumerate() {
         other.ok("PUT", &format!("kv/k{key}"), "v");
-        assert_eq!(query.answer().json()[0]["Key"], format!("k{key}"));
+        assert_eq!(query.respond().json()[0]["Key"], format!("k{key}"));
     }
     assert_eq!(
         other.call("GET", "kv/lock?index=999999&wait=10ms", "").json()[0]["Session"],
@@ -70,8 +70,8 @@ fn a_node_without_a_leader_ends_its_blocking_queries_and_serves_stale_reads() {
     let held = consul.send("GET", "kv/k?consistent&index=999999", "");
     eventually("it is held", || consul.metric("trimaran_consul_blocking_queries") == 1);
     world.nodes[1..].iter_mut().for_each(|node| node.kill());
-    let answer = held.answer();
-    assert_eq!((answer.status, answer.body.as_str()), (500, "No cluster leader"));
+    let response = held.respond();
+    assert_eq!((response.status, response.body.as_str()), (500, "No cluster leader"));
     let stale = consul.call("GET", "kv/k?stale&raw", "");
     assert_eq!((stale.body.as_str(), stale.header("x-consul-knownleader")), ("v", Some("false")));
 }
@@ -152,7 +152,7 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     assert_eq!(anonymous.ok("PUT", &format!("kv/by-token?token={secret}"), ""), true);
     let held = anonymous.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
     root.ok("PUT", "kv/later", "");
-    assert_eq!(held.answer().status, 200);
+    assert_eq!(held.respond().status, 200);
     assert_ne!(
         anonymous
             .with("authorization", secret)

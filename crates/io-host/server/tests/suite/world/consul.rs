@@ -1,6 +1,6 @@
 //! Nodes that serve the Consul API, and an HTTP/1 client for it.
 
-use super::http1::{Answer, Sent, send};
+use super::http1::{Reply, Sent, send};
 use super::{LONG, World};
 use serde_json::Value as Json;
 use server::ServerConfig;
@@ -68,18 +68,18 @@ impl Consul {
         send(self.address, &format!("{method} {prefix}{path}"), &self.headers, body)
     }
 
-    pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> Answer {
-        self.send(method, path, body).answer()
+    pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> Reply {
+        self.send(method, path, body).respond()
     }
 
     /// Retries a call while the cluster has no leader, and returns the JSON response.
     #[track_caller]
     pub(crate) fn ok(&self, method: &str, path: &str, body: &str) -> Json {
-        let mut answer = None;
+        let mut response = None;
         eventually("there is a leader", || {
-            answer.insert(self.call(method, path, body)).header("x-consul-reason").is_none()
+            response.insert(self.call(method, path, body)).header("x-consul-reason").is_none()
         });
-        answer.unwrap().json()
+        response.unwrap().json()
     }
 
     /// Returns the value of a metric without labels.

@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 pub(crate) struct Sent(TcpStream);
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
@@ -27,14 +27,14 @@ pub(crate) fn send(address: SocketAddr, line: &str, headers: &str, body: &str) -
 }
 
 impl Sent {
-    pub(crate) fn answer(self) -> Answer {
+    pub(crate) fn respond(self) -> Reply {
         let text = io::read_to_string(self.0).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        Answer { status: head[9..12].parse().unwrap(), head: head.into(), body: body.into() }
+        Reply { status: head[9..12].parse().unwrap(), head: head.into(), body: body.into() }
     }
 }
 
-impl Answer {
+impl Reply {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }

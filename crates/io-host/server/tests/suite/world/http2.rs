@@ -61,9 +61,9 @@ pub(crate) async fn send(
     let (response, mut stream) = client.send_request(head, body.is_empty()).unwrap();
     while !body.is_empty() {
         stream.reserve_capacity(body.len());
-        let room = std::future::poll_fn(|context| stream.poll_capacity(context)).await;
-        let Some(Ok(room)) = room else { break };
-        let piece = body.split_to(room.min(body.len()));
+        let capacity = std::future::poll_fn(|context| stream.poll_capacity(context)).await;
+        let Some(Ok(capacity)) = capacity else { break };
+        let piece = body.split_to(capacity.min(body.len()));
         if stream.send_data(piece, body.is_empty()).is_err() {
             break;
         }

@@ -200,8 +200,8 @@ impl World {
 
     pub(crate) fn page(&self, method: &str, target: &str) -> (String, String) {
         let address = self.nodes[0].config.listen_client[0].address.tcp().unwrap();
-        let answer = http1::send(address, &format!("{method} {target}"), "", "").answer();
-        (answer.head.lines().next().unwrap().to_owned(), answer.body)
+        let response = http1::send(address, &format!("{method} {target}"), "", "").respond();
+        (response.head.lines().next().unwrap().to_owned(), response.body)
     }
 }
 

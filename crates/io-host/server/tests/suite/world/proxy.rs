@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 use super::World;
-use super::http1::{Answer, send};
+use super::http1::{Reply, send};
 use proxy::{Config, Proxy};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -38,9 +38,9 @@ impl Front {
         Endpoint::from_shared(format!("http://{}", self.0)).unwrap().connect().await.unwrap()
     }
 
-    pub(crate) async fn page(self, path: &str) -> Answer {
+    pub(crate) async fn page(self, path: &str) -> Reply {
         let sent = send(self.0, &format!("GET {path}"), "", "");
-        spawn_blocking(|| sent.answer()).await.unwrap()
+        spawn_blocking(|| sent.respond()).await.unwrap()
     }
 
     /// Returns the values of a metric, one per label set.

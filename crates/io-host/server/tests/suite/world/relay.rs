@@ -30,8 +30,8 @@ impl Relay {
                 tokio::spawn(async move {
                     let Ok(far) = TcpStream::connect(target).await else { return };
                     let (from, back) = near.into_split();
-                    let (answers, to) = far.into_split();
-                    tokio::join!(carry(from, to, &forgotten), carry(answers, back, &forgotten));
+                    let (responses, to) = far.into_split();
+                    tokio::join!(carry(from, to, &forgotten), carry(responses, back, &forgotten));
                 });
             }
         });

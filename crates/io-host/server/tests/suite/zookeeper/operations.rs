@@ -68,8 +68,8 @@ fn view(world: &World, target: &str, token: &str) -> (u16, Value) {
         if token.is_empty() { String::new() } else { format!("authorization: {token}\r\n") };
     let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
     let line = format!("GET /ui/api/view/zookeeper/{target}");
-    let answer = send(address, &line, &format!("trimaran-dashboard: 1\r\n{login}"), "").answer();
-    (answer.status, serde_json::from_str(&answer.body).unwrap())
+    let response = send(address, &line, &format!("trimaran-dashboard: 1\r\n{login}"), "").respond();
+    (response.status, serde_json::from_str(&response.body).unwrap())
 }
 
 fn at(route: &str, path: &str) -> String {

@@ -13,22 +13,22 @@ pub(crate) enum Then {
     /// Respond with this message. The flag selects whether to echo the sequence number.
     Respond(Vec<u8>, bool),
     /// Reject the call with this status code and message.
-    Refuse(u8, &'static str),
+    Reject(u8, &'static str),
     /// Close the connection.
     HangUp,
     /// Never respond to this call.
     Silence,
     /// Keep the connection open, but stop all traffic on it.
-    Deafness,
+    Blackhole,
 }
 
 /// A received call: its method name and its sequence number, if any.
-pub(crate) type Heard = (String, Option<String>);
+pub(crate) type ReceivedCall = (String, Option<String>);
 
 /// A fake member that records the calls it receives.
 pub(crate) struct Member {
     pub(crate) address: String,
-    heard: Arc<Mutex<Vec<Heard>>>,
+    heard: Arc<Mutex<Vec<ReceivedCall>>>,
 }
 
 impl Member {
@@ -55,7 +55,7 @@ impl Member {
     }
 }
 
-async fn serve<S>(socket: TcpStream, script: Arc<S>, heard: Arc<Mutex<Vec<Heard>>>)
+async fn serve<S>(socket: TcpStream, script: Arc<S>, heard: Arc<Mutex<Vec<ReceivedCall>>>)
 where
     S: Fn(&str, usize) -> Then + Send + Sync + 'static,
 {
@@ -87,12 +87,12 @@ where
             };
             match script(&method, nth) {
                 Then::Respond(message, counts) => {
-                    answer(respond, &message, number.filter(|_| counts))
+                    send_reply(respond, &message, number.filter(|_| counts))
                 }
-                Then::Refuse(code, words) => refuse(respond, code, words),
+                Then::Reject(code, words) => reject(respond, code, words),
                 Then::HangUp => over.notify_one(),
                 Then::Silence => std::future::pending().await,
-                Then::Deafness => deaf.notify_one(),
+                Then::Blackhole => deaf.notify_one(),
             }
         });
     }
@@ -104,7 +104,7 @@ fn head() -> Response<()> {
     head
 }
 
-fn answer(mut respond: SendResponse<Bytes>, message: &[u8], number: Option<HeaderValue>) {
+fn send_reply(mut respond: SendResponse<Bytes>, message: &[u8], number: Option<HeaderValue>) {
     let mut head = head();
     number.map(|number| head.headers_mut().insert("trimaran-number", number));
     let length = u32::try_from(message.len()).expect("message too large").to_be_bytes();
@@ -118,7 +118,7 @@ fn answer(mut respond: SendResponse<Bytes>, message: &[u8], number: Option<Heade
     stream.send_trailers(ok).expect("client disconnected");
 }
 
-fn refuse(mut respond: SendResponse<Bytes>, code: u8, words: &'static str) {
+fn reject(mut respond: SendResponse<Bytes>, code: u8, words: &'static str) {
     let mut head = head();
     head.headers_mut().insert("grpc-status", HeaderValue::from(u16::from(code)));
     head.headers_mut().insert("grpc-message", HeaderValue::from_static(words));
@@ -126,6 +126,6 @@ fn refuse(mut respond: SendResponse<Bytes>, code: u8, words: &'static str) {
 }
 
 /// Responds with `message` and echoes the sequence number.
-pub(crate) fn told(message: &impl Message) -> Then {
+pub(crate) fn respond_with(message: &impl Message) -> Then {
     Then::Respond(message.encode_to_vec(), true)
 }

@@ -60,7 +60,7 @@ impl Keyspaces {
     }
 
     /// Returns true if the keyspace does not exist. The keyspace `default` always exists.
-    pub fn lacks(&self, id: KeyspaceId) -> bool {
+    pub fn is_missing(&self, id: KeyspaceId) -> bool {
         id != KeyspaceId::DEFAULT && !self.all.contains_key(&id)
     }
 
@@ -149,7 +149,7 @@ impl Keyspaces {
         let mut keyspace = keyspace;
         for shard in &mut keyspace.shards {
             shard.group = self.next;
-            shard.found(index);
+            shard.bootstrap(index);
             self.next = self.next.next();
         }
         self.places.extend(places(&keyspace));
@@ -185,7 +185,7 @@ impl Keyspaces {
         is_member: impl Fn(NodeId) -> bool,
     ) {
         let fit = nodes.contains(&leader) && nodes.iter().all(|node| is_member(*node));
-        let has_room = |shard: &Shard| {
+        let has_space = |shard: &Shard| {
             let added = nodes.iter().filter(|node| shard.since(**node).is_none());
             shard.holders.len() + added.count() <= HOLDERS_MAX
         };
@@ -196,7 +196,7 @@ impl Keyspaces {
             nodes.len() >= complete.count().min(replicas)
         };
         if let Some(shard) =
-            self.shard_mut(group).filter(|it| fit && has_room(it) && keeps_enough(it))
+            self.shard_mut(group).filter(|it| fit && has_space(it) && keeps_enough(it))
         {
             if shard.nodes != nodes {
                 shard.moving = true;
@@ -343,7 +343,7 @@ impl Keyspaces {
 impl Keyspaces {
     /// Assigns shards and leaders to `members` round-robin, as of `index`. The groups keep their
     /// IDs, because those are embedded in their state.
-    pub(super) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
+    pub(super) fn rebootstrapped(mut self, index: Index, members: &[NodeId]) -> Self {
         self.tombstones = Tombstones::default();
         let mut first = 0;
         for keyspace in self.all.values_mut() {
@@ -354,7 +354,7 @@ impl Keyspaces {
                 let leader = nodes.first().copied().unwrap_or_default();
                 nodes.sort_unstable();
                 *shard = Shard { group: shard.group, ..Shard::new(nodes, leader) };
-                shard.found(index);
+                shard.bootstrap(index);
                 first = (first + 1) % members.len().max(1);
             }
         }
@@ -375,7 +375,7 @@ impl Keyspaces {
 /// Encodes the fields of a shard that [`Planned`] omits.
 struct Created;
 base::record!(Shard as Created {
-    group, made, assigned, settled, founders: Nodes, moving: Flag, holders: List<Usual, HOLDERS_MAX>,
+    group, made, assigned, settled, initial_members: Nodes, moving: Flag, holders: List<Usual, HOLDERS_MAX>,
     ..Shard::default()
 });
 base::record!(Holder { node: Fixed, since });
@@ -406,11 +406,11 @@ fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, us
 impl Shard {
     /// Creates a placement for a shard that has not been added to the metadata yet.
     pub fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
-        Self { founders: nodes.clone(), nodes, leader, ..Self::default() }
+        Self { initial_members: nodes.clone(), nodes, leader, ..Self::default() }
     }
 
     /// Records that the entry at `index` created the shard on its assigned nodes.
-    fn found(&mut self, index: Index) {
+    fn bootstrap(&mut self, index: Index) {
         self.made = index;
         self.assigned = index;
         self.settled = index;

@@ -6,10 +6,10 @@ use crate::member::{Member, Transition};
 use alloc::vec::Vec;
 use base::Incarnation;
 use base::codec::{Codec, Fixed, Flag, Format, List, Read, Reader, ZeroAsNone, invalid};
-use base::limits::{GONE_MAX, MEMBERS_MAX};
+use base::limits::{MEMBERS_MAX, REMOVED_MEMBERS_MAX};
 
-type Gone = List<(Fixed, Urls), GONE_MAX>;
-type Retired = List<Fixed, { MEMBERS_MAX + GONE_MAX }>;
+type Gone = List<(Fixed, Urls), REMOVED_MEMBERS_MAX>;
+type Retired = List<Fixed, { MEMBERS_MAX + REMOVED_MEMBERS_MAX }>;
 
 impl Membership {
     /// Encodes the first section. The member count that precedes it is written by the caller,
@@ -62,7 +62,7 @@ fn put_record(bytes: &mut Vec<u8>, member: &Member, incarnation: Incarnation) {
     Address::put(member, bytes);
     Urls::put(&member.client_urls, bytes);
     Fixed::put(&incarnation, bytes);
-    bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
+    bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_unresponsive)]);
     member.site.put(bytes);
     member.listing.put(bytes);
 }
@@ -73,7 +73,7 @@ fn take_record(reader: &mut Reader) -> Read<(Member, Incarnation)> {
     let incarnation = Fixed::take(reader)?;
     member.role = Codec::take(reader)?;
     member.presence = Codec::take(reader)?;
-    member.is_silent = Flag::take(reader)?;
+    member.is_unresponsive = Flag::take(reader)?;
     member.site = Codec::take(reader)?;
     member.listing = Codec::take(reader)?;
     Ok((member, incarnation))

@@ -17,7 +17,7 @@ use crate::version::Version;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::limits::{GONE_MAX, LEARNERS_MAX, MEMBERS_MAX, VOTERS_MAX};
+use base::limits::{LEARNERS_MAX, MEMBERS_MAX, REMOVED_MEMBERS_MAX, VOTERS_MAX};
 use base::{Incarnation, Index, NodeId, invariant};
 
 /// The maximum total size of all members' URLs, in bytes. They have to fit in one chunk together
@@ -43,7 +43,7 @@ pub struct Membership {
     /// The members that must not hold any shards. All are current members (I210).
     drained: BTreeSet<NodeId>,
     /// The removed members, with the URLs to send removal notices to. There are at most
-    /// [`GONE_MAX`], and none is a current member (I210).
+    /// [`REMOVED_MEMBERS_MAX`], and none is a current member (I210).
     gone: BTreeMap<NodeId, Vec<String>>,
     /// The current and removed members whose last change may not have been committed by every
     /// group. Learners never have a transition (I210).
@@ -95,7 +95,7 @@ impl Membership {
     }
 
     /// Returns the IDs of the removed members that are still remembered.
-    pub fn all_gone(&self) -> impl Iterator<Item = NodeId> {
+    pub fn all_removed(&self) -> impl Iterator<Item = NodeId> {
         self.gone.keys().copied()
     }
 
@@ -172,7 +172,7 @@ impl Membership {
                 self.current.get_mut(&node)?.presence =
                     if on { Presence::Dead } else { Presence::Up };
             }
-            Change::Silent { node, on } => self.current.get_mut(&node)?.is_silent = on,
+            Change::Unresponsive { node, on } => self.current.get_mut(&node)?.is_unresponsive = on,
             Change::LimitVoters(count) => self.voters_limit = Some(count.max(1)),
             // Ignore the confirmation if the member has changed again since the entry that it
             // refers to.
@@ -243,7 +243,7 @@ impl Membership {
         if let Some(member) = self.current.remove(&node) {
             self.gone.insert(node, member.peer_urls);
         }
-        if self.gone.len() > GONE_MAX {
+        if self.gone.len() > REMOVED_MEMBERS_MAX {
             // Avoid evicting this node or one that still holds shards, because the groups have not
             // acted on their removal yet.
             let others = self.gone.keys().filter(|other| **other != node);
@@ -321,7 +321,10 @@ impl Membership {
 
     /// Checks the invariants, and panics if one is violated. `last` is the last applied entry.
     pub(super) fn validate(&self, last: CurrentEntry) {
-        invariant!(I210, self.current.len() <= MEMBERS_MAX && self.gone.len() <= GONE_MAX);
+        invariant!(
+            I210,
+            self.current.len() <= MEMBERS_MAX && self.gone.len() <= REMOVED_MEMBERS_MAX
+        );
         invariant!(I210, self.urls_bytes() <= URLS_BYTES_MAX);
         invariant!(I210, self.is_empty() || (1..=VOTERS_MAX).contains(&self.voters()));
         let mut numbers = BTreeSet::new();

@@ -15,7 +15,7 @@ use crate::state::change::Change;
 use crate::version::Version;
 use alloc::vec::Vec;
 use base::NodeId;
-use base::limits::REPLICAS_USUAL;
+use base::limits::REPLICAS_DEFAULT;
 use placement::plan::PlanError;
 use placement::risk::{KeyspaceLayout, Layout, Risk, Risks};
 
@@ -81,7 +81,7 @@ impl Metadata {
         let outcome = after.apply_change(change.clone());
         for risk in self.risks_added_by(&after) {
             if !self.is_named(risk, &change) {
-                return self.refusal(risk, &change);
+                return self.rejection(risk, &change);
             }
         }
         *self = after;
@@ -156,7 +156,9 @@ impl Metadata {
             ) => true,
             // A recovery explicitly lists the lost members, so it accepts every consequence for the
             // existing keyspaces.
-            (Risk::TooFewHolders(id), Change::BeginRebuild(..)) if self.keyspaces.lacks(id) => {
+            (Risk::TooFewHolders(id), Change::BeginRebuild(..))
+                if self.keyspaces.is_missing(id) =>
+            {
                 false
             }
             (_, Change::BeginRebuild(_, plan, _)) => plan.kind == RebuildKind::Recover,
@@ -165,7 +167,7 @@ impl Metadata {
     }
 
     /// Converts a risk into the error for the client that requested the change.
-    fn refusal(&self, risk: Risk, change: &Change) -> Option<ChangeOutcome> {
+    fn rejection(&self, risk: Risk, change: &Change) -> Option<ChangeOutcome> {
         let of_members = |why| Some(ChangeOutcome::Members(Err(why)));
         let of_keyspaces = |why| Some(ChangeOutcome::Keyspaces(Err(why)));
         match (risk, change) {
@@ -198,9 +200,9 @@ impl Metadata {
         if !keyspace.has_automatic_replicas {
             keyspace.replicas
         } else if keyspace.service.is_sharded() {
-            REPLICAS_USUAL
+            REPLICAS_DEFAULT
         } else {
-            REPLICAS_USUAL.min(self.members.voters_limit())
+            REPLICAS_DEFAULT.min(self.members.voters_limit())
         }
     }
 
@@ -243,7 +245,7 @@ const fn may_add_risk(change: &Change) -> bool {
         | Change::LimitVoters(_)
         | Change::Offline { .. }
         | Change::Dead { .. }
-        | Change::Silent { .. }
+        | Change::Unresponsive { .. }
         | Change::Confirm(_)
         | Change::Move { .. }
         | Change::Moved { .. }

@@ -10,7 +10,7 @@ use crate::state::keyspaces::Keyspaces;
 use crate::state::members::Membership;
 use alloc::vec::Vec;
 use base::NodeId;
-use base::limits::REPLICAS_USUAL;
+use base::limits::REPLICAS_DEFAULT;
 use placement::tolerance::{VoterSet, majority};
 
 pub(crate) fn check_removal(
@@ -68,12 +68,12 @@ pub(crate) fn check_participants(
     let participants = || members.all().filter(|it| it.is_participant());
     // A new address takes effect immediately, and the groups must be able to make progress before
     // any vote has moved.
-    let answers = |it: &Member| it.is_up() && !has_moved(it);
+    let responses = |it: &Member| it.is_up() && !has_moved(it);
     let has_majority =
-        |all: Vec<&Member>| all.iter().filter(|it| answers(it)).count() >= majority(all.len());
+        |all: Vec<&Member>| all.iter().filter(|it| responses(it)).count() >= majority(all.len());
     let is_missed = |it: &Member| {
-        let is_up = |node| members.get(node).is_some_and(answers);
-        is_lost(it) && !answers(it) && is_needed(keyspaces, it.id, is_up)
+        let is_up = |node| members.get(node).is_some_and(responses);
+        is_lost(it) && !responses(it) && is_needed(keyspaces, it.id, is_up)
     };
     let has_quorums = has_majority(participants().collect())
         && has_majority(members.with_role(Role::Voter).collect())
@@ -120,7 +120,7 @@ pub(crate) fn check_drain(
     // An automatic replication factor shrinks with the cluster, but a drain must not reduce it to
     // an unsafe level.
     let needed = |it: &Keyspace| match it.has_automatic_replicas {
-        true => it.replicas.min(REPLICAS_USUAL),
+        true => it.replicas.min(REPLICAS_DEFAULT),
         false => it.replicas,
     };
     let replicas = keyspaces.all().map(needed).max().unwrap_or_default();

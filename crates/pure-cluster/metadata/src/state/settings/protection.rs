@@ -17,17 +17,17 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::{Codec, Format, Read, Reader};
 use base::{NodeId, invariant};
-use model::acl_memory::{AclMemory, SeenAcls};
+use model::acl_memory::{AclRecord, SeenAcls};
 
 /// The cluster's access control state: the users, the protection level, and the recorded state of
 /// Consul ACLs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AccessControl {
     pub(in crate::state) users: Users,
-    pub(super) acls: AclMemory,
+    pub(super) acls: AclRecord,
     /// The level that each member has requested. Only a removed member's request can be above the
     /// recorded level (I213).
-    asked_levels: BTreeMap<NodeId, Protection>,
+    requested_levels: BTreeMap<NodeId, Protection>,
     /// True if the data comes from cluster version 1, and no node has recorded yet whether it
     /// contains ACLs.
     pub(super) inherits_protection: bool,
@@ -35,7 +35,7 @@ pub struct AccessControl {
 
 impl AccessControl {
     /// Returns the recorded state of Consul ACLs.
-    pub const fn acls(&self) -> AclMemory {
+    pub const fn acls(&self) -> AclRecord {
         self.acls
     }
 
@@ -44,21 +44,21 @@ impl AccessControl {
     pub fn is_restricted(&self) -> bool {
         !self.users.is_untouched()
             || self.users.protection > Protection::Open
-            || self.acls != AclMemory::Never
+            || self.acls != AclRecord::Never
     }
 
     /// Returns the level that a member requests, or `None` if that is unknown. In an open cluster,
     /// a member that has not reported a level is assumed to request `Open`.
-    pub(crate) fn asked_level(&self, node: NodeId) -> Option<Protection> {
+    pub(crate) fn requested_level(&self, node: NodeId) -> Option<Protection> {
         let unreported = (self.users.protection == Protection::Open).then_some(Protection::Open);
-        self.asked_levels.get(&node).copied().or(unreported)
+        self.requested_levels.get(&node).copied().or(unreported)
     }
 
     pub(crate) fn protect(&mut self, members: &Membership, node: NodeId, level: Protection) {
         if members.has(node) {
             self.users.close(level);
-            self.asked_levels.insert(node, level);
-            self.asked_levels.retain(|node, _| members.has(*node));
+            self.requested_levels.insert(node, level);
+            self.requested_levels.retain(|node, _| members.has(*node));
         }
     }
 
@@ -76,7 +76,7 @@ impl AccessControl {
         change: UsersChange,
     ) -> Result<(), UsersError> {
         if change == UsersChange::Open {
-            if members.all().any(|it| self.asked_level(it.id) != Some(Protection::Open)) {
+            if members.all().any(|it| self.requested_level(it.id) != Some(Protection::Open)) {
                 return Err(UsersError::ClosedByMember);
             }
             self.inherits_protection = false;
@@ -97,7 +97,7 @@ impl AccessControl {
     }
 
     /// Returns the Consul ACL state that a new cluster with these keyspaces must inherit.
-    pub(super) fn inherited_acls(&self, keyspaces: &Keyspaces) -> AclMemory {
+    pub(super) fn inherited_acls(&self, keyspaces: &Keyspaces) -> AclRecord {
         self.acls.inherited(keyspaces.all().any(|it| it.service == ServiceKind::Consul))
     }
 
@@ -106,21 +106,21 @@ impl AccessControl {
         if version >= Version::V2 {
             self.acls = self.inherited_acls(keyspaces);
         }
-        self.asked_levels.clear();
+        self.requested_levels.clear();
     }
 
     /// Encodes the fields other than the users. They are part of the checkpoint from cluster
     /// version 2 on.
     pub(crate) fn put_v2(&self, bytes: &mut Vec<u8>) {
         bytes.extend([self.users.protection as u8, u8::from(self.inherits_protection)]);
-        ByMember::put(&self.asked_levels, bytes);
+        ByMember::put(&self.requested_levels, bytes);
         self.acls.put(bytes);
     }
 
     pub(crate) fn take_v2(&mut self, reader: &mut Reader) -> Read<()> {
         self.users.protection = Protection::take(reader)?;
         self.inherits_protection = reader.u8()? != 0;
-        self.asked_levels = ByMember::take(reader)?;
+        self.requested_levels = ByMember::take(reader)?;
         self.acls = Codec::take(reader)?;
         Ok(())
     }
@@ -128,9 +128,9 @@ impl AccessControl {
     /// Checks the invariants, and panics if one is violated.
     pub(crate) fn validate(&self, members: &Membership, version: Version) {
         let level = self.users.protection();
-        invariant!(I213, members.all().all(|it| self.asked_level(it.id) <= Some(level)));
+        invariant!(I213, members.all().all(|it| self.requested_level(it.id) <= Some(level)));
         invariant!(I213, version >= Version::V2 || level == Protection::Open);
-        invariant!(I237, version >= Version::V2 || self.asked_levels.is_empty());
+        invariant!(I237, version >= Version::V2 || self.requested_levels.is_empty());
         self.users.validate();
     }
 }

@@ -128,7 +128,7 @@ impl Metadata {
 
     /// Returns the nodes that receive log entries, including those that are currently down.
     fn readers(&self) -> impl Iterator<Item = NodeId> {
-        let leaving = self.members.all_gone().filter(|node| self.keyspaces.has_holder(*node));
+        let leaving = self.members.all_removed().filter(|node| self.keyspaces.has_holder(*node));
         self.members.all().map(|it| it.id).chain(leaving)
     }
 }

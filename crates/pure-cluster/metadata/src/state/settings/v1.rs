@@ -75,7 +75,7 @@ mod tests {
         };
         let mut old = Metadata::default();
         old.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));
-        let current = old.refounded(bootstrap, false);
+        let current = old.rebootstrapped(bootstrap, false);
         let of_v1 = Metadata { versions: Default::default(), ..current.clone() };
         for (mut metadata, counts_acls) in [(current, false), (of_v1, true)] {
             assert_eq!(metadata.inherits_protection(), counts_acls);

@@ -233,7 +233,7 @@ impl MembershipReconciler {
         for member in &joining {
             known.entry(member.id).or_insert(member.into());
         }
-        if metadata.members().all_gone().next().is_some() {
+        if metadata.members().all_removed().next().is_some() {
             let participants = host.groups.awake().flat_map(|it| it.log.participants());
             for id in participants.chain(self.former_members.keys().copied()) {
                 if let Some(urls) = metadata.members().gone(id) {
@@ -303,8 +303,8 @@ impl MembershipReconciler {
         group: GroupId,
         nonce: u64,
     ) {
-        let Some(asked) = self.former_members.get_mut(&from) else { return };
-        *asked = nonce;
+        let Some(requested) = self.former_members.get_mut(&from) else { return };
+        *requested = nonce;
         let is_done = |it: &Metadata| {
             it.keyspaces().is_gone(group)
                 || it.keyspaces().shard(group).is_some_and(|it| it.since(from).is_none())
@@ -572,8 +572,8 @@ fn propose_next_change(
     }
     // The new replica may be repairing its log, which requires a response from every voter. A
     // retired voter will never respond, so eventually remove it first.
-    let patience = replica.log.election_timeout * RETIRED_VOTER_ELECTIONS;
-    if replica.move_wait.is_some_and(|it| turn.now.since(it.since) >= patience) {
+    let timeout = replica.log.election_timeout * RETIRED_VOTER_ELECTIONS;
+    if replica.move_wait.is_some_and(|it| turn.now.since(it.since) >= timeout) {
         changes.extend(retired.map(members::Change::Remove));
     }
     for change in &changes {
@@ -613,7 +613,7 @@ fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: T
     }
     let is_confirmed = |id| id == log.me || is_live(id) && links.heard(id) > Some(since);
     let next = log.members().changed(members::Change::Remove(node));
-    next.is_ok_and(|next| next.settled().are_enough(is_confirmed))
+    next.is_ok_and(|next| next.settled().is_quorum(is_confirmed))
 }
 
 /// Orders the changes of a shard move. New replicas are added before old ones are removed, and
@@ -667,8 +667,8 @@ fn obstacle_to(
     replica: &Replica,
     turn: &TurnContext<'_>,
 ) -> MoveObstacle {
-    let refusal = next.and_then(|it| replica.log.protocol().would(turn.group_time, it).err());
-    match refusal {
+    let rejection = next.and_then(|it| replica.log.protocol().would(turn.group_time, it).err());
+    match rejection {
         Some(ChangeError::Behind(node)) if !turn.connectivity.reaches(turn.now, node) => {
             MoveObstacle::Unreachable(node)
         }

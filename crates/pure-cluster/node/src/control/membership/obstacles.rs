@@ -132,8 +132,8 @@ impl<'a> Obstacles<'a> {
         if !self.responds(member.id) {
             return Some((member, ChangeObstacle::Down));
         }
-        let can_store = self.host.has_room(member.id)
-            && !self.host.disk.has_refused_copy(member.id, GroupId::DEFAULT);
+        let can_store = self.host.has_space(member.id)
+            && !self.host.disk.has_rejected_copy(member.id, GroupId::DEFAULT);
         (!can_store).then_some((member, ChangeObstacle::CannotStore))
     }
 
@@ -142,6 +142,6 @@ impl<'a> Obstacles<'a> {
     fn responds(&self, node: NodeId) -> bool {
         let is_listed_as_up = self.metadata.members().get(node).is_some_and(Member::is_up);
         self.host.net.reaches(self.now, node)
-            || is_listed_as_up && !self.host.net.links.is_silent(self.now, node)
+            || is_listed_as_up && !self.host.net.links.is_unresponsive(self.now, node)
     }
 }

@@ -43,8 +43,8 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
     }
     let is_copying = |replica: &Replica| {
         let group_time = replica.quiescence.group_time(now);
-        let refusal = replica.log.protocol().would(group_time, Change::Promote(node)).err();
-        refusal == Some(ChangeError::Behind(node))
+        let rejection = replica.log.protocol().would(group_time, Change::Promote(node)).err();
+        rejection == Some(ChangeError::Behind(node))
     };
     host.groups.awake().any(is_copying) || group == GroupId::DEFAULT && awaits_replicas(host, node)
 }
@@ -52,13 +52,13 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
 /// Returns true if an under-replicated shard is being copied to this member, or is likely to be.
 pub(crate) fn awaits_replicas(host: &ReplicaHost, node: NodeId) -> bool {
     let Some(metadata) = host.metadata() else { return false };
-    metadata.is_getting_replicas(node) || host.has_room(node) && metadata.may_get_replicas(node)
+    metadata.is_getting_replicas(node) || host.has_space(node) && metadata.may_get_replicas(node)
 }
 
 /// Returns true if this node can see that a learner has not caught up with the `default` group. As
 /// in etcd, promoting such a learner is rejected. If this node cannot tell, the promotion is
 /// accepted and waits for the learner to catch up.
-pub(crate) fn lacks_data(groups: &Groups, node: NodeId) -> bool {
+pub(crate) fn is_learner_behind(groups: &Groups, node: NodeId) -> bool {
     let is_learner = groups.metadata().is_some_and(|it| it.members().has_role(node, Role::Learner));
     let Some(Replica { log, leadership, .. }) = groups.get(GroupId::DEFAULT) else {
         return false;

@@ -97,6 +97,6 @@ fn awaits_listed_server(host: &ReplicaHost, members: &Membership) -> bool {
         addresses.any(|address| host.own.servers.iter().any(|it| it.address() == address))
     };
     members.all().any(|it| {
-        members.is_arriving(it.id) && it.is_up() && host.has_room(it.id) && is_in_file(it)
+        members.is_arriving(it.id) && it.is_up() && host.has_space(it.id) && is_in_file(it)
     })
 }

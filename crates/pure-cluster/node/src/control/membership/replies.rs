@@ -137,7 +137,7 @@ fn outcome(
         MemberChange::Promote(node) => !members.is_arriving(node) && !members.awaits_vote(node),
         MemberChange::Remove(node) => !members.is_departing(node),
         MemberChange::Drain(node) if members.has(node) && !members.is_drained(node) => {
-            return Err(MemberError::CalledOff);
+            return Err(MemberError::DrainCancelled);
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
@@ -163,10 +163,10 @@ fn has_finished_drain(host: &ReplicaHost, metadata: &Metadata, node: NodeId) -> 
     let members = metadata.members();
     let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;
     let can_take =
-        |it: &Member| is_present(it) && host.has_room(it.id) && !members.is_drained(it.id);
-    let will_hand_over = members.has_role(node, Role::Voter)
+        |it: &Member| is_present(it) && host.has_space(it.id) && !members.is_drained(it.id);
+    let will_transfer = members.has_role(node, Role::Voter)
         && members.with_role(Role::Standby).any(can_take)
         && members.with_role(Role::Voter).all(is_present);
-    let is_handing_over = members.transition(node).is_some() && !members.is_arriving(node);
-    !metadata.keyspaces().has_holder(node) && !will_hand_over && !is_handing_over
+    let is_transferring = members.transition(node).is_some() && !members.is_arriving(node);
+    !metadata.keyspaces().has_holder(node) && !will_transfer && !is_transferring
 }

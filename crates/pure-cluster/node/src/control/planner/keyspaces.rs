@@ -11,7 +11,7 @@ use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
 use crate::host::ReplicaHost;
 use crate::host::space::fill_cost;
-use crate::job::{MemberRoom, PlanScope, Planning, Unplanned};
+use crate::job::{MemberSpace, PlanScope, Planning, Unplanned};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -53,13 +53,13 @@ impl Planner {
         let is_away = |node: &NodeId| {
             !host.net.peers.has(*node)
                 || host.net.links.is_up(*node) == Some(false)
-                || host.net.links.is_silent(now, *node)
+                || host.net.links.is_unresponsive(now, *node)
         };
         if unheard.peek().is_none() {
             steps.push(PlannerStep::Change(id, Change::Place { group, nodes }));
         } else if let Some(away) = unheard.find(is_away) {
-            let refusal = Response::KeyspaceUnchanged(KeyspaceError::Away(away));
-            steps.push(PlannerStep::Respond(id, refusal));
+            let rejection = Response::KeyspaceUnchanged(KeyspaceError::Away(away));
+            steps.push(PlannerStep::Respond(id, rejection));
         } else if host.requests.has(id) {
             steps.push(PlannerStep::Monitor(nodes.clone()));
             self.moves.push((id, group, nodes));
@@ -166,7 +166,8 @@ impl Planner {
         // members for the replication factor.
         let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
         new.replicas = new.replicas.map(|it| if is_recovery { it.min(able) } else { it });
-        let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
+        let replicas =
+            new.replicas.unwrap_or(view.metadata.default_replicas(new.service).min(able));
 
         let nodes = candidates(view, rebuild.as_deref(), replicas);
         let there = nodes.iter().filter(|node| node.stays).count();
@@ -179,7 +180,7 @@ impl Planner {
             new: Unplanned { keyspace: new, rebuild: rebuild.clone(), check: *check },
             there,
             replicas,
-            room: member_room(view, &nodes, replicas),
+            capacity: member_space(view, &nodes, replicas),
         };
         Ok(Some(Planning { nodes, wanted }))
     }
@@ -195,14 +196,14 @@ fn unheard_members(view: &PlannerView<'_>, unplaced: &Unplaced) -> Vec<NodeId> {
         it.may_hold()
             && it.presence == Presence::Up
             && !view.host.net.reaches(view.now, it.id)
-            && !view.host.net.links.is_silent(view.now, it.id)
+            && !view.host.net.links.is_unresponsive(view.now, it.id)
     };
     view.members.all().filter(is_awaited).map(|it| it.id).collect()
 }
 
-fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> MemberRoom {
+fn member_space(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> MemberSpace {
     let host = view.host;
-    MemberRoom {
+    MemberSpace {
         headrooms: nodes
             .iter()
             .filter_map(|it| Some((it.id, host.disk.headroom(it.id)?)))
@@ -217,9 +218,9 @@ enum Availability {
     Up,
     Undecided,
     Full,
-    Silent,
+    Unresponsive,
     Offline,
-    Emptied,
+    Wiped,
     Dead,
 }
 
@@ -228,11 +229,11 @@ enum Availability {
 fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: usize) -> Vec<Node> {
     let availability = |node: &Node| match view.members.get(node.id) {
         Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
-        Some(_) if view.host.net.links.emptied.contains(&node.id) => Availability::Emptied,
+        Some(_) if view.host.net.links.wiped.contains(&node.id) => Availability::Wiped,
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
         // A rebuild pauses writes until all its shards have a quorum, so it avoids unresponsive
         // members. For other keyspaces, zone diversity matters more.
-        Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
+        Some(it) if it.is_unresponsive && rebuild.is_some() => Availability::Unresponsive,
         Some(_) if view.host.disk.is_full(node.id) => Availability::Full,
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
         Some(_) => Availability::Up,

@@ -20,10 +20,10 @@
 //! newcomer is most likely its replacement. The missing voter is then declared dead after only
 //! [`NEWCOMER_ELECTIONS`] election timeouts, and the newcomer takes over its vote instead of
 //! becoming an additional voter. The same applies if the newcomer joined before the voter was
-//! stopped (see [`RepairPolicy::expected_voters`]).
+//! stopped (see [`ReplacementPolicy::expected_voters`]).
 
-use super::{Planner, PlannerStep, PlannerView, RepairPolicy};
-use crate::event::{Member, Note, RepairStep};
+use super::{Planner, PlannerStep, PlannerView, ReplacementPolicy};
+use crate::event::{AutomaticStep, Member, Note};
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -34,7 +34,7 @@ use placement::tolerance::majority;
 
 /// The number of election timeouts after which an unresponsive member is reported to clients as
 /// failed.
-const SILENT_ELECTIONS: u32 = 3;
+const UNRESPONSIVE_ELECTIONS: u32 = 3;
 
 /// The number of election timeouts after which an unresponsive voter is replaced by a newcomer.
 const NEWCOMER_ELECTIONS: u32 = 10;
@@ -67,7 +67,7 @@ impl Liveness {
 }
 
 impl Planner {
-    /// Raises [`RepairPolicy::expected_voters`]. Lowering it requires a restart, because the
+    /// Raises [`ReplacementPolicy::expected_voters`]. Lowering it requires a restart, because the
     /// configuration file may have been read while it was half written.
     pub(crate) fn expect_voters(&mut self, count: usize) {
         self.policy.expected_voters = self.policy.expected_voters.map(|it| it.max(count));
@@ -75,21 +75,25 @@ impl Planner {
 
     /// Records in the metadata which members are unresponsive. This triggers no repair, so it
     /// continues during an outage.
-    pub(super) fn mark_silent(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+    pub(super) fn mark_unresponsive(
+        &mut self,
+        view: &PlannerView<'_>,
+        steps: &mut Vec<PlannerStep>,
+    ) {
         let Some(log) = view.led_log() else { return };
-        let patience = view.host.election_timeout() * SILENT_ELECTIONS;
+        let timeout = view.host.election_timeout() * UNRESPONSIVE_ELECTIONS;
         let change = |member: &Member| {
             let node = member.id;
-            let is_due = if member.is_silent {
+            let is_due = if member.is_unresponsive {
                 view.is_heard_anywhere(node)
             } else {
-                view.host.net.links.silence_everywhere(view.now, node) >= patience
+                view.host.net.links.silence_everywhere(view.now, node) >= timeout
             };
-            is_due.then_some(Change::Silent { node, on: !member.is_silent })
+            is_due.then_some(Change::Unresponsive { node, on: !member.is_unresponsive })
         };
         let changes: Vec<Change> = view.members.all().filter_map(change).collect();
         let mut pending = pending_changes(log, view.metadata.applied());
-        if !changes.is_empty() && !pending.any(|it| matches!(it, Change::Silent { .. })) {
+        if !changes.is_empty() && !pending.any(|it| matches!(it, Change::Unresponsive { .. })) {
             steps.push(PlannerStep::Announce(changes));
         }
     }
@@ -121,19 +125,19 @@ impl Planner {
         let expected =
             || started().filter(|it| !view.metadata.is_replaced(it) && !has_given_up(it));
         let members = expected().count();
-        let silent = expected().filter(|it| !view.is_reachable(it.id)).count();
+        let unresponsive = expected().filter(|it| !view.is_reachable(it.id)).count();
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
-        let is_outage = members - silent < majority(members);
+        let is_outage = members - unresponsive < majority(members);
         self.liveness = match (core::mem::take(&mut self.liveness), is_outage) {
             // A new leader needs a moment to contact the members that it did not monitor before.
             (Liveness::Outage { since, is_reported: false }, true)
                 if since + view.host.election_timeout() <= view.now =>
             {
-                report(RepairStep::Paused { silent, members });
+                report(AutomaticStep::Paused { unresponsive, members });
                 Liveness::Outage { since, is_reported: true }
             }
             (Liveness::Outage { is_reported: true, .. }, false) => {
-                report(RepairStep::Resumed);
+                report(AutomaticStep::Resumed);
                 Liveness::Judging(BTreeMap::new())
             }
             (same @ Liveness::Outage { .. }, true) | (same @ Liveness::Judging(_), false) => same,
@@ -155,8 +159,8 @@ impl Planner {
             let (_, since) = *seen.entry(member.id).or_insert((member.presence, view.now));
             let mut policy = self.policy;
             if is_displacing && member.role == Role::Voter {
-                let patience = view.host.election_timeout() * NEWCOMER_ELECTIONS;
-                policy.replace_after = policy.replace_after.map(|it| it.min(patience));
+                let timeout = view.host.election_timeout() * NEWCOMER_ELECTIONS;
+                policy.replace_after = policy.replace_after.map(|it| it.min(timeout));
             }
             let Some((change, step)) = judge(view, policy, since, member) else { continue };
             is_displacing = false;
@@ -191,30 +195,32 @@ fn is_or_will_be_drained(view: &PlannerView<'_>, node: NodeId) -> bool {
 /// Returns the next liveness change for a member, if one is due.
 fn judge(
     view: &PlannerView<'_>,
-    policy: RepairPolicy,
+    policy: ReplacementPolicy,
     since: Time,
     member: &Member,
-) -> Option<(Change, RepairStep)> {
+) -> Option<(Change, AutomaticStep)> {
     let node = member.id;
-    let silent_for =
+    let unresponsive_for =
         view.host.net.links.silence_everywhere(view.now, node).min(view.now.since(since));
     match member.presence {
         Presence::Offline => None,
-        Presence::Up => (silent_for >= policy.replace_after?)
-            .then_some((Change::Dead { node, on: true }, RepairStep::Dead { node, silent_for })),
+        Presence::Up => (unresponsive_for >= policy.replace_after?).then_some((
+            Change::Dead { node, on: true },
+            AutomaticStep::Dead { node, unresponsive_for },
+        )),
         Presence::Dead if view.is_heard_anywhere(node) => {
-            Some((Change::Dead { node, on: false }, RepairStep::Returned(node)))
+            Some((Change::Dead { node, on: false }, AutomaticStep::Returned(node)))
         }
         Presence::Dead if is_or_will_be_drained(view, node) => None,
         Presence::Dead => {
-            let is_due = silent_for >= policy.remove_after?;
+            let is_due = unresponsive_for >= policy.remove_after?;
             let log = view.led_log().filter(|_| is_due && member.role != Role::Voter)?;
             let is_spare = view.host.votes.moving(log, view.metadata)?.is_empty()
                 && !view.keyspaces.has_holder(node)
                 && log.protocol().roster().since() <= log.protocol().status().commit;
             is_spare.then_some((
                 Change::Remove { node, dead: false },
-                RepairStep::Removed { node, silent_for },
+                AutomaticStep::Removed { node, unresponsive_for },
             ))
         }
     }

@@ -55,7 +55,7 @@ use crate::replica::log::ReplicatedLog;
 use crate::replica::log::pending_changes::pending_changes;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::REPLICAS_USUAL;
+use base::limits::REPLICAS_DEFAULT;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::keyspace::Shard;
@@ -67,7 +67,7 @@ use model::Version;
 /// The settings for automatic cluster repair. Only the settings of the current metadata leader are
 /// in effect.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct RepairPolicy {
+pub struct ReplacementPolicy {
     /// The maximum number of voters, from 1 to [`base::limits::VOTERS_MAX`]. `None` keeps the
     /// cluster's current limit.
     pub voters: Option<u8>,
@@ -85,10 +85,10 @@ pub struct RepairPolicy {
     pub remove_after: Option<Duration>,
 }
 
-impl RepairPolicy {
+impl ReplacementPolicy {
     /// Returns true if `voters` exceeds [`Self::expected_voters`].
     fn has_surplus(self, voters: usize, metadata: &Metadata) -> bool {
-        let is_exceeded = |expected: usize| voters > expected.max(REPLICAS_USUAL);
+        let is_exceeded = |expected: usize| voters > expected.max(REPLICAS_DEFAULT);
         metadata.version() >= Version::V2 && self.expected_voters.is_some_and(is_exceeded)
     }
 }
@@ -124,7 +124,7 @@ pub(crate) enum PlannerStep {
     /// Computes a shard placement in a background job.
     Plan(Planning),
     /// Transfers a group's leadership to the given node.
-    HandOver(GroupId, NodeId),
+    TransferLeadership(GroupId, NodeId),
     /// Responds to a request.
     Respond(RequestId, Response),
     /// Starts monitoring these nodes.
@@ -137,7 +137,7 @@ pub(crate) enum PlannerStep {
 /// proposed only once (I241).
 #[derive(Debug, Default)]
 pub(crate) struct Planner {
-    policy: RepairPolicy,
+    policy: ReplacementPolicy,
     liveness: liveness::Liveness,
     placement: placement::Placement,
     /// Shard move requests that are waiting for heartbeats from their target nodes.
@@ -154,7 +154,7 @@ pub(crate) struct Planner {
 
 /// The planner's duties, in the order in which they run on each tick.
 pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 13] = [
-    Planner::mark_silent,
+    Planner::mark_unresponsive,
     Planner::track_liveness,
     Planner::assign_votes,
     Planner::balance_leaders,
@@ -170,7 +170,7 @@ pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerSte
 ];
 
 impl Planner {
-    pub(crate) fn new(policy: RepairPolicy) -> Self {
+    pub(crate) fn new(policy: ReplacementPolicy) -> Self {
         Self { policy, ..Self::default() }
     }
 
@@ -215,13 +215,13 @@ impl PlannerView<'_> {
     /// Returns true if a member is reachable, has been given its role, and has a working disk with
     /// space for another replica.
     fn can_take_replica(&self, node: NodeId) -> bool {
-        self.is_reachable(node) && self.host.has_room(node) && !self.undecided.contains(&node)
+        self.is_reachable(node) && self.host.has_space(node) && !self.undecided.contains(&node)
     }
 
     /// Returns true if a member can take a replica of this shard. The member must not have recently
     /// rejected the shard as too large.
     fn can_take(&self, shard: &Shard, node: NodeId) -> bool {
-        self.can_take_replica(node) && !self.host.disk.has_refused_copy(node, shard.group)
+        self.can_take_replica(node) && !self.host.disk.has_rejected_copy(node, shard.group)
     }
 
     /// Returns true if a shard is moving to a member that cannot store it. A disk stall may be
@@ -231,13 +231,13 @@ impl PlannerView<'_> {
         shard.moving
             && !shard.is_complete_on(node)
             && (disk.is_full(node)
-                || disk.has_refused_copy(node, shard.group)
-                || disk.stall.has(self.host.own.me, node) && self.lacks_replica(shard))
+                || disk.has_rejected_copy(node, shard.group)
+                || disk.stall.has(self.host.own.me, node) && self.is_under_replicated(shard))
     }
 
     /// Returns true if a shard is under-replicated, meaning that fewer live members have a complete
     /// copy than it is assigned to.
-    fn lacks_replica(&self, shard: &Shard) -> bool {
+    fn is_under_replicated(&self, shard: &Shard) -> bool {
         let living = self.members.all().filter(|it| it.presence != Presence::Dead);
         living.filter(|it| shard.is_complete_on(it.id)).count() < shard.nodes.len()
     }

@@ -39,7 +39,7 @@ use placement::place::{Node, Placed, domains};
 
 /// The maximum number of leadership transfers to preferred leaders that a node starts per heartbeat
 /// interval.
-const HANDOVERS_MAX: usize = 32;
+const TRANSFERS_MAX: usize = 32;
 
 /// The state of shard rebalancing.
 #[derive(Debug, Default)]
@@ -163,7 +163,7 @@ impl Planner {
     pub(super) fn balance_leaders(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let now = view.now;
         let me = view.host.own.me;
-        let patience = view.host.election_timeout();
+        let timeout = view.host.election_timeout();
         if now < self.placement.next_leader_check || view.leaving {
             return;
         }
@@ -179,12 +179,13 @@ impl Planner {
             // A new member's links are saturated while it copies data, so requests to it would be
             // slow.
             let fit = fit && !view.members.is_arriving(leader);
-            (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
+            (fit && since + timeout * 6 <= now)
+                .then_some(PlannerStep::TransferLeadership(group, leader))
         };
         let before = steps.len();
-        steps.extend(view.host.groups.iter().filter_map(due).take(HANDOVERS_MAX));
+        steps.extend(view.host.groups.iter().filter_map(due).take(TRANSFERS_MAX));
         if steps.len() == before {
-            self.placement.next_leader_check = now + patience;
+            self.placement.next_leader_check = now + timeout;
         }
     }
 
@@ -272,7 +273,7 @@ fn with_substitutes(
             }
             *is_waiting |= has_late_member;
             *is_waiting |=
-                view.members.all().any(|it| view.host.disk.has_refused_copy(it.id, shard.group));
+                view.members.all().any(|it| view.host.disk.has_rejected_copy(it.id, shard.group));
             let placed = substitutes.place(shard, keyspace.replicas);
             if placed.replicas == shard.nodes {
                 changes.remove(&shard.group);

@@ -38,13 +38,13 @@ impl Planner {
         if !view.host.requests.has(id) {
             return;
         }
-        match (check.refusal(view), &check.change) {
+        match (check.rejection(view), &check.change) {
             (None, &Change::Remove { node, .. }) => {
                 self.remove_member(view, id, node, check.until, steps);
             }
             (None, _) => steps.push(PlannerStep::Change(id, check.change)),
-            (Some(refusal), _) if view.now.since(check.began) > view.host.election_timeout() => {
-                steps.push(PlannerStep::Respond(id, refusal));
+            (Some(rejection), _) if view.now.since(check.began) > view.host.election_timeout() => {
+                steps.push(PlannerStep::Respond(id, rejection));
             }
             (Some(_), _) => {
                 steps.push(PlannerStep::Monitor(view.host.net.peers.ids().collect()));
@@ -64,12 +64,12 @@ impl Planner {
 impl QuorumCheck {
     /// Returns the rejection to send if no more heartbeats arrive, or `None` if the check has
     /// passed.
-    fn refusal(&self, view: &PlannerView<'_>) -> Option<Response> {
+    fn rejection(&self, view: &PlannerView<'_>) -> Option<Response> {
         let PlannerView { host, metadata, members, now, .. } = *view;
         let is_heard = |id| id == host.own.me || host.net.links.heard(id) > Some(self.began);
         let is_live_voter = |id: NodeId| {
             members.has_role(id, Role::Voter)
-                && (id == host.own.me || !host.net.links.is_silent(now, id))
+                && (id == host.own.me || !host.net.links.is_unresponsive(now, id))
         };
         if let Change::Remove { node, .. } = self.change {
             let others = members.with_role(Role::Voter).map(|it| it.id).filter(|id| *id != node);

@@ -126,7 +126,7 @@ impl Planner {
             }
             RemovalStep::Propose(change) => {
                 if matches!(change, Change::Remove { dead: true, .. }) && !view.is_reachable(node) {
-                    steps.push(PlannerStep::Note(Note::GivenUp { node }));
+                    steps.push(PlannerStep::Note(Note::RemovedWithoutDrain { node }));
                 } else if removal.drained {
                     base::sometimes!(RemovedAfterDrain);
                 }
@@ -167,7 +167,7 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         };
     }
     match view.members.is_drained(node) {
-        false if drained => RemovalStep::End(MemberError::CalledOff),
+        false if drained => RemovalStep::End(MemberError::DrainCancelled),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
         drained if drained || !(heard || has_stopped_copying) => RemovalStep::Wait { drained },
         _ if would_drain(view, node) => RemovalStep::Drain,

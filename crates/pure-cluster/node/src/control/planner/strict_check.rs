@@ -16,7 +16,7 @@ use placement::tolerance::majority;
 
 /// Returns the rejection for a request to add a voter, if the running members would not form a
 /// quorum of the enlarged cluster.
-pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
+pub(crate) fn rejection(host: &ReplicaHost, now: Time) -> Option<Response> {
     let metadata = host.metadata()?;
     // Another node may have acknowledged a removal that this node has not applied yet.
     let pending = pending_changes(&host.groups.get(GroupId::METADATA)?.log, metadata.applied());
@@ -43,7 +43,7 @@ pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
     // A member that this node does not monitor is not known to be down, so it is counted as
     // running.
     let links = &host.net.links;
-    let is_down = |node| links.is_up(node) == Some(false) || links.is_silent(now, node);
+    let is_down = |node| links.is_up(node) == Some(false) || links.is_unresponsive(now, node);
     members.retain(|it| host.net.reaches(now, it.id) || !is_down(it.id));
     (members.len() < quorum).then(|| Response::Error(Unavailable::AtRisk.into()))
 }

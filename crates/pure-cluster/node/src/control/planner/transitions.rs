@@ -44,8 +44,8 @@ impl Planner {
         if !member.has_started() || view.members.incarnation(node).is_none() {
             return true;
         }
-        // `is_silent` alone is not enough, because it may have been set before the member started.
-        if member.is_silent && !view.is_heard_anywhere(node) {
+        // `is_unresponsive` alone is not enough, because it may have been set before the member started.
+        if member.is_unresponsive && !view.is_heard_anywhere(node) {
             // A member that is down will not be given anything more for now. If it already votes,
             // clients need to see that.
             return view.members.is_newcomer(node);
@@ -68,7 +68,7 @@ fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
     let mut established =
         view.members.all().filter(|it| it.is_up() && !view.members.is_arriving(it.id));
     view.keyspaces.shards().all(|shard| shard.has_majority(is_up))
-        && established.any(|it| view.host.has_room(it.id) && awaits_replicas(view.host, it.id))
+        && established.any(|it| view.host.has_space(it.id) && awaits_replicas(view.host, it.id))
 }
 
 /// Returns true if both the metadata group and the `default` group have committed the node's

@@ -19,10 +19,10 @@
 //! holding them up.
 
 use super::{Planner, PlannerStep, PlannerView};
-use crate::event::{Member, Note, Reason, RepairStep};
+use crate::event::{AutomaticStep, Member, Note, Reason};
 use crate::host::space::copy_size;
 use crate::replica::log::ReplicatedLog;
-use crate::replica::log::pending_changes::holds_up_votes;
+use crate::replica::log::pending_changes::blocks_voter_changes;
 use alloc::vec::Vec;
 use base::NodeId;
 use consensus::members;
@@ -54,16 +54,17 @@ impl Planner {
         let has_missing_voter = self.has_missing_voter(view);
         let has_surplus = voters.len() > view.members.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let lacks_room = |id| view.host.disk.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
-        let full = voters.iter().copied().find(|it| lacks_room(it.id));
+        let is_missing_space =
+            |id| view.host.disk.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
+        let full = voters.iter().copied().find(|it| is_missing_space(it.id));
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));
-        let patience = view.host.election_timeout() * FULL_ELECTIONS;
+        let timeout = view.host.election_timeout() * FULL_ELECTIONS;
         let full =
-            full.filter(|_| self.full_since.is_some_and(|it| view.now.since(it.1) >= patience));
+            full.filter(|_| self.full_since.is_some_and(|it| view.now.since(it.1) >= timeout));
         let selection = VoterSelection { view, log, voters, full, has_missing_voter, has_surplus };
         if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
-            steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
+            steps.push(PlannerStep::Note(Note::Repair(AutomaticStep::Vote { from, to, why })));
             let after = view.members.roles_changed();
             steps.push(PlannerStep::Announce(Vec::from([Change::Vote { from, to, after }])));
         }
@@ -88,7 +89,7 @@ impl VoterSelection<'_> {
     fn next(&self, moving: &[NodeId], may_act: bool) -> Option<VoteMove> {
         let Self { view, voters, .. } = self;
         let may_move =
-            |it: &Member| moving.is_empty() || holds_up_votes(view.metadata, moving, it.id);
+            |it: &Member| moving.is_empty() || blocks_voter_changes(view.metadata, moving, it.id);
         let is_dead = |it: &Member| it.presence == Presence::Dead && !view.is_reachable(it.id);
         if let Some(dead) = voters.iter().find(|it| may_act && is_dead(it) && may_move(it)) {
             if moving.is_empty()
@@ -164,12 +165,12 @@ impl VoterSelection<'_> {
         let from = self.full?;
         let host = self.view.host;
         let needed = copy_size(host.groups.get(base::GroupId::DEFAULT)?);
-        let has_room = |it: &Member| {
+        let has_space = |it: &Member| {
             host.disk
                 .headroom(it.id)
-                .is_some_and(|room| needed.shortfall(it.id, room.spare).is_none())
+                .is_some_and(|capacity| needed.shortfall(it.id, capacity.spare).is_none())
         };
-        let to = self.successor_among(Some(from), has_room)?;
+        let to = self.successor_among(Some(from), has_space)?;
         Some((Some(from.id), Some(to.id), Reason::Full { node: from.id }))
     }
 
@@ -203,7 +204,7 @@ impl VoterSelection<'_> {
                 && !it.is_vacating()
                 && self.view.is_reachable(new)
                 && !host.disk.is_full(new)
-                && !host.disk.has_refused_copy(new, base::GroupId::DEFAULT)
+                && !host.disk.has_rejected_copy(new, base::GroupId::DEFAULT)
                 && !host.disk.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))
         };

@@ -222,8 +222,8 @@ impl Coordinator {
                     Seal
                 }
                 Seal => {
-                    let answering = self.old.iter().filter(|it| it.answers());
-                    self.unsent.extend(answering.map(|it| export(it.group, it.survivor, None, 0)));
+                    let responding = self.old.iter().filter(|it| it.responds());
+                    self.unsent.extend(responding.map(|it| export(it.group, it.survivor, None, 0)));
                     // Also survey uploaded data, because sessions in a backup may still have live
                     // clients.
                     let uploaded = self.new.iter().filter(|_| self.rebuild.plan.upload.is_some());

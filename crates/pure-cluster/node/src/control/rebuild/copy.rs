@@ -39,7 +39,7 @@ impl OldShard {
     }
 
     /// Returns true if some replica can provide a report for this shard.
-    pub(super) const fn answers(&self) -> bool {
+    pub(super) const fn responds(&self) -> bool {
         !self.is_lost || self.survivor.is_some()
     }
 }

@@ -158,7 +158,7 @@ impl ControlPlane {
     ) -> Discard {
         let group = target.group;
         let is_behind =
-            |it: &&Replica| it.healing.is_some() && it.machine().applied() < target.copy_index;
+            |it: &&Replica| it.repairing.is_some() && it.machine().applied() < target.copy_index;
         let Some(replica) = host.groups.get(group).filter(is_behind) else { return Discard::Idle };
         if !self.repair.is_marked()
             || !replica.checkpoints.is_idle()
@@ -212,8 +212,8 @@ fn discard_default(
     let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
     let stable = Stable { vote, durable: host.disk.durable(), ..Stable::default() };
     let state = Restored::empty(group, Vec::new());
-    let healing = base::mutant!(DiscardedReplicaVotes, true, false);
-    let new = NewReplica { group, state, stable, first, non_voting: false, healing, retained };
+    let repairing = base::mutant!(DiscardedReplicaVotes, true, false);
+    let new = NewReplica { group, state, stable, first, non_voting: false, repairing, retained };
     match host.factory.replica(new, &mut host.prng, now) {
         Ok(mut replica) => {
             replica.is_dormant = true;
@@ -332,8 +332,8 @@ fn is_safe(host: &ReplicaHost, Target { group, copy_index }: Target) -> bool {
     let has_entries = |id| poll.reports.get(&id).is_some_and(|it| it.last >= copy_index);
     // Discarding a replica that is already under repair does not cost the group another vote.
     let is_only_one =
-        replica.healing.is_some() || voters.iter().all(|id| *id == me || is_voting(*id));
+        replica.repairing.is_some() || voters.iter().all(|id| *id == me || is_voting(*id));
     let is_intact =
         |id| id != me && is_voting(id) && has_entries(id) && !host.disk.stall.has(me, id);
-    is_only_one && Members::new(Voters::majority(voters)).are_enough(is_intact)
+    is_only_one && Members::new(Voters::majority(voters)).is_quorum(is_intact)
 }

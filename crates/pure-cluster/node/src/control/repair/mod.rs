@@ -40,7 +40,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
 use journal::disk::DiskOp;
-use journal::lost;
+use journal::quarantine;
 use metadata::member::Role;
 use metadata::state::change::Change;
 
@@ -94,7 +94,7 @@ impl Repair {
 
     /// Panics if an invariant is violated.
     pub(super) fn validate(&self) {
-        base::invariant!(I244, self.obstacle.is_none() || self.eligibility == Eligibility::Lost);
+        base::invariant!(I244, self.obstacle.is_none() || self.eligibility == Eligibility::Wiped);
         base::invariant!(I244, !self.is_marking || !self.markers.is_empty());
         // A delayed marker write would mark a repaired log as damaged again.
         let is_catching_up = matches!(self.damage, Some((_, RepairStage::CatchingUp)));
@@ -124,7 +124,7 @@ impl Repair {
             Some((_, RepairStage::RemovingMarker)) => return,
             Some((_, stage)) => *stage = RepairStage::CatchingUp,
             None => {
-                self.markers.push_back(lost::write_marker(lost::MARK_FILE, &why));
+                self.markers.push_back(quarantine::write_marker(quarantine::MARK_FILE, &why));
                 self.damage = Some((why.clone(), RepairStage::CatchingUp));
                 out.push(Action::Note(Note::RolledBack { group, why }));
                 self.write_marker(out);
@@ -141,7 +141,7 @@ impl Repair {
             Some((_, RepairStage::RemovingMarker)) => return false,
             Some((_, stage)) => *stage = RepairStage::CatchingUp,
             None => {
-                self.markers.push_back(lost::write_marker(lost::MARK_FILE, &why));
+                self.markers.push_back(quarantine::write_marker(quarantine::MARK_FILE, &why));
                 self.damage = Some((why, RepairStage::CatchingUp));
                 self.write_marker(out);
             }
@@ -184,7 +184,7 @@ impl Repair {
     /// Records that the node has stopped serving, and writes a marker so that this persists across
     /// restarts.
     pub(crate) fn on_diverged(&mut self, why: String, out: &mut Vec<Action>) {
-        self.markers.push_back(lost::write_marker(lost::DIVERGED_FILE, &why));
+        self.markers.push_back(quarantine::write_marker(quarantine::DIVERGED_FILE, &why));
         self.divergence = Some(why.clone());
         out.push(Action::Note(Note::Diverged { why }));
         self.write_marker(out);
@@ -232,10 +232,10 @@ impl Repair {
             .net
             .peers
             .ids()
-            .filter(|peer| self.eligibility.awaits_answer_from(*peer))
+            .filter(|peer| self.eligibility.awaits_response_from(*peer))
             .collect();
         peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::IncarnationQuery));
-        if self.eligibility == Eligibility::Lost || self.is_stranded(host) {
+        if self.eligibility == Eligibility::Wiped || self.is_stranded(host) {
             let peers: Vec<_> = host.net.peers.ids().collect();
             peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::ReplacementRequest));
         }
@@ -253,7 +253,7 @@ impl Repair {
         let replica = host.groups.get(GroupId::METADATA);
         let Some((replica, metadata)) = replica.zip(host.metadata()) else { return false };
         let members = metadata.members();
-        matches!(self.eligibility, Eligibility::Asking { .. })
+        matches!(self.eligibility, Eligibility::Querying { .. })
             && replica.log.members().voters().is_empty()
             && members.has_role(me, Role::Voter)
             && members.transition(me).is_none()
@@ -261,8 +261,8 @@ impl Repair {
     }
 
     /// Records that the metadata leader has rejected this node's replacement request for now.
-    pub(crate) fn on_refused(&mut self, obstacle: ReplacementObstacle, out: &mut Vec<Action>) {
-        let is_lost = self.eligibility == Eligibility::Lost;
+    pub(crate) fn on_rejected(&mut self, obstacle: ReplacementObstacle, out: &mut Vec<Action>) {
+        let is_lost = self.eligibility == Eligibility::Wiped;
         if is_lost && self.obstacle.replace(obstacle) != Some(obstacle) {
             out.push(Action::Note(Note::NotReplaced(obstacle)));
         }
@@ -272,7 +272,7 @@ impl Repair {
     /// URL. A data directory that has never voted holds no promises, so the node can restart as the
     /// new member. Otherwise it waits for its removal notices.
     pub(crate) fn on_successor(&self, host: &mut ReplicaHost, me: NodeId, members: Vec<Member>) {
-        let is_new = matches!(self.eligibility, Eligibility::Asking { .. } | Eligibility::Lost);
+        let is_new = matches!(self.eligibility, Eligibility::Querying { .. } | Eligibility::Wiped);
         let is_valid = members.iter().any(|member| member.id == me)
             && members.is_sorted_by(|one, next| one.id < next.id);
         if is_new && is_valid {
@@ -285,10 +285,15 @@ impl Repair {
     /// Responds to an incarnation query with the disk that is registered for the peer, unless this
     /// node may have lost that information itself. Only current members get a response, because the
     /// metadata does not keep the disks of retired IDs.
-    pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
+    pub(crate) fn on_incarnation_query(
+        &self,
+        host: &mut ReplicaHost,
+        from: NodeId,
+        requested: Incarnation,
+    ) {
         let replica = host.groups.get(GroupId::METADATA);
-        let may_answer = self.damage.is_none() && !host.start_status.is_listening;
-        let Some(replica) = replica.filter(|_| may_answer) else { return };
+        let may_respond = self.damage.is_none() && !host.start_status.is_listening;
+        let Some(replica) = replica.filter(|_| may_respond) else { return };
         if host.metadata().is_some_and(|it| !it.members().is_empty() && !it.members().has(from)) {
             return;
         }
@@ -298,20 +303,20 @@ impl Repair {
                 _ => None,
             })
         });
-        host.net.send(from, PeerMessage::IncarnationResponse { asked, known });
+        host.net.send(from, PeerMessage::IncarnationResponse { requested, known });
     }
 
     /// Handles a peer's response to an incarnation query.
-    pub(crate) fn on_you_are(
+    pub(crate) fn on_incarnation_response(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
         from: NodeId,
-        asked: Incarnation,
+        requested: Incarnation,
         known: Option<Incarnation>,
         out: &mut Vec<Action>,
     ) {
-        if self.eligibility.on_answer(from, asked, known) {
+        if self.eligibility.on_response(from, requested, known) {
             return out.push(Action::Note(Note::NonVoting));
         }
         self.conclude_eligibility(host, now, out);
@@ -328,14 +333,14 @@ impl Repair {
             return;
         }
         let registered = replica.machine().incarnation(host.own.me);
-        let founds = !host.start_status.knows_of_cluster
+        let bootstraps = !host.start_status.knows_of_cluster
             && !host.start_status.is_listening
-            && self.eligibility.may_found(host.own.me, &host.own.bootstrap.voters);
-        if registered.is_none() && !founds {
+            && self.eligibility.may_bootstrap(host.own.me, &host.own.bootstrap.voters);
+        if registered.is_none() && !bootstraps {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);
         } else if self.eligibility.conclude(registered) {
-            let is_own = registered.map_or(founds, |it| it == host.own.owner.incarnation);
-            base::invariant!(I161, base::mutant!(EmptiedMemberKeepsId, is_own, true));
+            let is_own = registered.map_or(bootstraps, |it| it == host.own.owner.incarnation);
+            base::invariant!(I161, base::mutant!(WipedMemberKeepsId, is_own, true));
             out.push(Action::job(JobKind::regain_vote()));
         } else {
             out.push(Action::Note(Note::NonVoting));
@@ -361,12 +366,12 @@ impl Repair {
         if *stage == RepairStage::CatchingUp && self.markers.is_empty() {
             // Do not short-circuit, because each replica needs to record when it caught up.
             let mut complete = true;
-            for Replica { healing, log, .. } in host.groups.all_mut() {
-                let Some(healing) = healing else { continue };
+            for Replica { repairing, log, .. } in host.groups.all_mut() {
+                let Some(repairing) = repairing else { continue };
                 // The log may have added voters since the last tick, and all of them must report
                 // their position.
-                healing.on_members(log.members());
-                complete &= healing.is_complete(&log.protocol().status());
+                repairing.on_members(log.members());
+                complete &= repairing.is_complete(&log.protocol().status());
             }
             // An old copy of the data directory is missing any shards that were assigned to the
             // node later.
@@ -377,7 +382,7 @@ impl Repair {
         }
         if matches!(*stage, RepairStage::PersistingVotes(lsn) if lsn <= host.disk.durable()) {
             *stage = RepairStage::RemovingMarker;
-            out.push(Action::job(JobKind::Healed(None)));
+            out.push(Action::job(JobKind::RepairFinished(None)));
         }
     }
 
@@ -388,7 +393,7 @@ impl Repair {
         self.damage = None;
         host.groups.quarantined.clear();
         discard::end_node_poll(host);
-        out.push(Action::Note(Note::Healed));
+        out.push(Action::Note(Note::RepairFinished));
         if self.may_vote() {
             host.for_all_replicas(now, out, Replica::regain_vote);
         }
@@ -398,14 +403,18 @@ impl Repair {
 /// Queries all peers for their log position, for each replica under repair. The positions keep
 /// changing, so the query is repeated on every tick.
 pub(super) fn request_progress(groups: &mut Groups, net: &mut Network) {
-    let under_repair = groups.awake().filter(|it| it.healing.is_some());
+    let under_repair = groups.awake().filter(|it| it.repairing.is_some());
     for group in Vec::from_iter(under_repair.map(|it| it.log.sender.group)) {
-        let Some(Replica { healing: Some(healing), log, .. }) = groups.get_mut(group) else {
+        let Some(Replica { repairing: Some(repairing), log, .. }) = groups.get_mut(group) else {
             continue;
         };
-        healing.on_poll();
+        repairing.on_poll();
         for peer in net.peers.ids() {
-            net.outgoing.send(log.sender, peer, PeerMessage::PositionQuery { ctx: healing.ctx() });
+            net.outgoing.send(
+                log.sender,
+                peer,
+                PeerMessage::PositionQuery { ctx: repairing.ctx() },
+            );
         }
     }
 }

@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Index, Time};
 use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
-use placement::sizing::{CopySize, REFUSED_MAX};
+use placement::sizing::{CopySize, REJECTED_MAX};
 
 /// The reserve is limited to the size of the file system divided by this number.
 const RESERVE_PARTS: u64 = 8;
@@ -41,7 +41,7 @@ const RETRY_TIMEOUTS: u32 = 10;
 /// The number of election timeouts for which a node remembers that a shard did not fit, unless
 /// space becomes available earlier. This keeps the planner from assigning the same shard to it
 /// again immediately.
-const REFUSAL_TIMEOUTS: u32 = 3_600;
+const REJECTION_TIMEOUTS: u32 = 3_600;
 
 /// The number of election timeouts after which an idle upload loses its reservation. The upload
 /// itself does not time out.
@@ -95,14 +95,14 @@ pub(crate) struct RebuildReservation {
 
 /// A copy that did not fit.
 #[derive(Clone, Copy, Debug)]
-struct RefusedCopy {
+struct RejectedCopy {
     copy: WantedCopy,
     at: Time,
 }
 
 /// Entries from a leader that did not fit in the log.
 #[derive(Clone, Copy, Debug)]
-struct RefusedEntries {
+struct RejectedEntries {
     /// The index of the last rejected entry.
     last: Index,
     bytes: u64,
@@ -125,8 +125,8 @@ pub(crate) struct DiskAccount {
     rebuild_advanced_at: Time,
     pending: PendingWrites,
     pub(super) state: DiskState,
-    refused: BTreeMap<GroupId, RefusedCopy>,
-    refused_entries: BTreeMap<GroupId, RefusedEntries>,
+    rejected: BTreeMap<GroupId, RejectedCopy>,
+    rejected_entries: BTreeMap<GroupId, RejectedEntries>,
     /// The time of the next measurement, or `None` while a measurement is running.
     measure_at: Option<Time>,
     /// True if an operation that would free space has itself run out of space.
@@ -274,7 +274,7 @@ impl DiskAccount {
         self.pending = pending;
         let Some(usage) = usage else {
             self.state.resolve(|it| it == FullCause::ClientShare);
-            self.refused_entries.clear();
+            self.rejected_entries.clear();
             self.measure_at = Some(now + self.election_timeout);
             return false;
         };
@@ -290,13 +290,13 @@ impl DiskAccount {
         }
         if !self.state.is_full() {
             let free = self.client_bytes();
-            self.refused_entries.retain(|_, it| it.bytes > free);
+            self.rejected_entries.retain(|_, it| it.bytes > free);
         }
 
-        let age_max = self.election_timeout * REFUSAL_TIMEOUTS;
-        let mut refused = core::mem::take(&mut self.refused);
-        refused.retain(|_, it| !self.fits(it.copy) && now.since(it.at) < age_max);
-        self.refused = refused;
+        let age_max = self.election_timeout * REJECTION_TIMEOUTS;
+        let mut rejected = core::mem::take(&mut self.rejected);
+        rejected.retain(|_, it| !self.fits(it.copy) && now.since(it.at) < age_max);
+        self.rejected = rejected;
         let is_ample =
             self.spare().disk > AMPLE_RESERVES * self.reserve_bytes() && usage.reserve > 0;
         let pause = self.election_timeout / if is_ample { 1 } else { 10 };
@@ -321,7 +321,7 @@ impl DiskAccount {
     }
 
     /// Returns true if `bytes` can be written without filling the disk.
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         self.usage.is_none() || bytes <= self.client_bytes()
     }
 
@@ -330,7 +330,7 @@ impl DiskAccount {
     /// and the rest is left for the checkpoint after the deletion.
     pub(crate) fn admits_segment(&self, bytes: u64, is_last_resort: bool) -> bool {
         let fits_in_reserve = bytes + 2 * self.slack_bytes() <= self.free_with_reserve();
-        self.has_room_for(bytes) || is_last_resort && fits_in_reserve
+        self.has_space_for(bytes) || is_last_resort && fits_in_reserve
     }
 
     /// Deducts a new segment from the free space until the next measurement includes it. Otherwise
@@ -362,7 +362,7 @@ impl DiskAccount {
         let fits = self.fits(WantedCopy { size: CopySize { disk, ..copy.size }, ..copy });
         if fits {
             self.pending.reserved += copy.size;
-            self.refused.remove(&group);
+            self.rejected.remove(&group);
         }
         fits
     }
@@ -394,59 +394,59 @@ impl DiskAccount {
 
     /// Records that a copy does not fit. Returns true if this was not already recorded for the
     /// group.
-    pub(crate) fn on_refused(&mut self, now: Time, group: GroupId, copy: WantedCopy) -> bool {
-        base::sometimes!(CopyRefused);
-        self.refused.insert(group, RefusedCopy { copy, at: now }).is_none()
+    pub(crate) fn on_rejected(&mut self, now: Time, group: GroupId, copy: WantedCopy) -> bool {
+        base::sometimes!(CopyRejected);
+        self.rejected.insert(group, RejectedCopy { copy, at: now }).is_none()
     }
 
     /// Records that `bytes` of a group's entries, ending at index `last`, did not fit in the log.
-    pub(crate) fn on_entries_refused(&mut self, group: GroupId, last: Index, bytes: u64) {
-        base::sometimes!(EntriesRefused);
-        self.refused_entries.insert(group, RefusedEntries { last, bytes });
+    pub(crate) fn on_entries_rejected(&mut self, group: GroupId, last: Index, bytes: u64) {
+        base::sometimes!(EntriesRejected);
+        self.rejected_entries.insert(group, RejectedEntries { last, bytes });
     }
 
     pub(crate) fn on_entries_admitted(&mut self, group: GroupId) {
-        self.refused_entries.remove(&group);
+        self.rejected_entries.remove(&group);
     }
 
     /// Clears the rejections for replicas that have caught up by other means. `applied` returns the
     /// applied index of a group.
     pub(crate) fn forget_caught_up(&mut self, applied: impl Fn(GroupId) -> Option<Index>) {
-        self.refused.retain(|group, it| applied(*group) < Some(it.copy.index));
-        self.refused_entries.retain(|group, it| applied(*group).is_some_and(|at| at < it.last));
+        self.rejected.retain(|group, it| applied(*group) < Some(it.copy.index));
+        self.rejected_entries.retain(|group, it| applied(*group).is_some_and(|at| at < it.last));
     }
 
     /// Returns true if a fetch may be attempted, because the group has not had a copy rejected
     /// recently.
     pub(crate) fn may_fetch(&self, now: Time, group: GroupId) -> bool {
         let pause = self.election_timeout * RETRY_TIMEOUTS;
-        self.refused.get(&group).is_none_or(|it| now.since(it.at) >= pause)
+        self.rejected.get(&group).is_none_or(|it| now.since(it.at) >= pause)
     }
 
     /// Returns true if the last copy of this group did not fit.
-    pub(crate) fn has_refused_copy(&self, group: GroupId) -> bool {
-        self.refused.contains_key(&group)
+    pub(crate) fn has_rejected_copy(&self, group: GroupId) -> bool {
+        self.rejected.contains_key(&group)
     }
 
     /// Returns true if this node cannot keep up with a group because its copy or its entries did
     /// not fit.
-    pub(crate) fn has_refused(&self, group: GroupId) -> bool {
-        self.has_refused_copy(group) || self.refused_entries.contains_key(&group)
+    pub(crate) fn has_rejected(&self, group: GroupId) -> bool {
+        self.has_rejected_copy(group) || self.rejected_entries.contains_key(&group)
     }
 
     /// Returns the groups whose copy or entries did not fit, up to the limit for a heartbeat.
     /// Groups with rejected entries come first, because their leader must react.
-    pub(crate) fn refused_groups(&self) -> Vec<GroupId> {
-        let of_copies = self.refused.keys().filter(|it| !self.refused_entries.contains_key(it));
-        self.refused_entries.keys().chain(of_copies).copied().take(REFUSED_MAX).collect()
+    pub(crate) fn rejected_groups(&self) -> Vec<GroupId> {
+        let of_copies = self.rejected.keys().filter(|it| !self.rejected_entries.contains_key(it));
+        self.rejected_entries.keys().chain(of_copies).copied().take(REJECTED_MAX).collect()
     }
 
     /// Returns the rejected copies that local replicas need in order to catch up. Old rejections
     /// are ignored, because a replica that still needs a copy keeps receiving offers.
     pub(crate) fn needed_copies(&self, now: Time) -> impl Iterator<Item = (GroupId, WantedCopy)> {
         let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
-        let is_waiting = move |it: &RefusedCopy| it.copy.is_needed && now.since(it.at) < recent;
-        self.refused
+        let is_waiting = move |it: &RejectedCopy| it.copy.is_needed && now.since(it.at) < recent;
+        self.rejected
             .iter()
             .filter(move |(_, it)| is_waiting(it))
             .map(|(group, it)| (*group, it.copy))
@@ -464,7 +464,7 @@ impl DiskAccount {
         let copies = self.needed_copies(now).filter(|(group, _)| counts(*group));
         let of_copies: u64 = copies.map(|(_, copy)| copy.size.disk).sum();
         let of_copies = of_copies.saturating_sub(self.recovery_bytes());
-        if !is_log_blocked && !self.refused_entries.keys().any(|group| counts(*group)) {
+        if !is_log_blocked && !self.rejected_entries.keys().any(|group| counts(*group)) {
             return of_copies;
         }
         let until_not_full = (self.reserve_bytes() / 2).saturating_sub(self.client_bytes());
@@ -535,11 +535,11 @@ mod tests {
         assert_eq!(account.spare().disk, 3_000);
         assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
         assert!(!account.reserve_copy(GroupId(2), on_disk(2_000), 2_000));
-        assert!(account.on_refused(Time::ZERO, GroupId(2), on_disk(2_000)));
+        assert!(account.on_rejected(Time::ZERO, GroupId(2), on_disk(2_000)));
         assert_eq!(account.missing_bytes(Time::ZERO, false, |_| true), 1_000);
         assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
         measure(&mut account, 3_800, RESERVE);
-        assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused(GroupId(2)));
+        assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_rejected(GroupId(2)));
     }
 
     #[test]
@@ -556,7 +556,7 @@ mod tests {
         account.rebuild.size.disk = 2_000;
         assert!(account.fits(WantedCopy { precedes_rebuild: true, ..on_disk(2_000) }));
         assert!(!account.reserve_copy(GROUP, on_disk(2_000), 0));
-        account.on_refused(Time::ZERO, GROUP, on_disk(2_000));
+        account.on_rejected(Time::ZERO, GROUP, on_disk(2_000));
         account.rebuild = RebuildReservation::default();
         measure(&mut account, 3_800, RESERVE);
         assert!(account.may_fetch(Time::ZERO, GROUP));

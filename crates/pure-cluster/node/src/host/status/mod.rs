@@ -114,12 +114,12 @@ impl StatusTracker {
         let mut awaited = BTreeMap::new();
         for Replica { log, .. } in host.groups.awake() {
             let group = log.sender.group;
-            let patience = log.election_timeout * LEADERLESS_ELECTIONS;
-            if !log.is_leaderless_for(now, patience) || !host.groups.holds(group) {
+            let timeout = log.election_timeout * LEADERLESS_ELECTIONS;
+            if !log.is_leaderless_for(now, timeout) || !host.groups.holds(group) {
                 continue;
             }
             let mut voters = log.members().voters();
-            voters.retain(|it| !host.net.reaches(now, *it) || host.net.links.emptied.contains(it));
+            voters.retain(|it| !host.net.reaches(now, *it) || host.net.links.wiped.contains(it));
             if !voters.is_empty() && self.awaited.get(&group) != Some(&voters) {
                 let members = voters.iter().filter_map(|it| host.metadata()?.members().get(*it));
                 let names = members.map(|it| it.name.clone()).collect();
@@ -153,8 +153,8 @@ fn keyspace_status(
         });
     }
     if let Some(status) = &mut all {
-        status.lacks_vote = host.lacks_vote();
-        status.lacks_space = missing_bytes(host, now) > 0;
+        status.is_missing_vote = host.is_missing_vote();
+        status.is_missing_space = missing_bytes(host, now) > 0;
         status.unready = unready_members(host, now);
         if let [shard] = groups[..] {
             status.groups = tolerance::with_cluster_groups(host, now, shard, status);
@@ -166,12 +166,12 @@ fn keyspace_status(
 
 /// See [`KeyspaceStatus::unready`].
 fn unready_members(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
-    let mut unready = host.net.links.emptied.clone();
+    let mut unready = host.net.links.wiped.clone();
     if let Some(metadata) = host.metadata() {
         let changing = metadata.members().transitions().map(|(node, _)| node);
         unready.extend(changing.filter(|node| metadata.members().is_arriving(*node)));
     }
-    if host.lacks_vote() {
+    if host.is_missing_vote() {
         unready.insert(host.own.me);
     }
     unready.extend(members_without_space(host, now));
@@ -268,7 +268,7 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
 fn query_leaders(host: &mut ReplicaHost, now: Time) {
     let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
     for group in host.tracked_leaders.take_due(now) {
-        for node in host.leaders().informants(now, group) {
+        for node in host.leaders().query_targets(now, group) {
             queries.entry(node).or_default().push(group);
         }
     }

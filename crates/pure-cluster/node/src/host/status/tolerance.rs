@@ -128,7 +128,7 @@ fn of_remote_shard(
     let mut described = Group::intact(Vec::from([VoterSet::majority(status.voters.clone())]));
     described.intended_voters = intended_voters(host, group);
     described.available.retain(|node| {
-        is_believed_up(host, now, *node) && host.has_room(*node) && !status.unready.contains(node)
+        is_believed_up(host, now, *node) && host.has_space(*node) && !status.unready.contains(node)
     });
     described
 }
@@ -137,5 +137,5 @@ fn of_remote_shard(
 /// contrary.
 fn is_believed_up(host: &ReplicaHost, now: Time, node: NodeId) -> bool {
     let member = host.metadata().and_then(|it| it.members().get(node));
-    member.is_some_and(Member::is_up) && !host.net.links.is_silent(now, node)
+    member.is_some_and(Member::is_up) && !host.net.links.is_unresponsive(now, node)
 }

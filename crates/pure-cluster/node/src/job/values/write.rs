@@ -252,17 +252,20 @@ impl ValueWriter {
             };
             let is_rotating = files.former(*group, id).any(exists);
             let mut current = files.current(*group, id);
-            let lacks_copy = !current.by_ref().take(copies.count()).all(|it| it.is_in(listing));
+            let is_missing_copy =
+                !current.by_ref().take(copies.count()).all(|it| it.is_in(listing));
             let has_spare = current.any(|it| it.is_in(listing));
             // If there is no space for the copy, the scrubber would read the chunk after every
             // checkpoint without writing anything.
             let must_wait =
                 u64::from(id.bytes) > self.context.spare_bytes && files.has(listing, *group, id);
-            if lacks_copy && !is_rotating && !had_one_copy && sparse.contains(&chunk.id) {
+            if is_missing_copy && !is_rotating && !had_one_copy && sparse.contains(&chunk.id) {
                 // The second copy may have been deleted to free space, and restoring it would fill
                 // the disk again. Move the values instead.
                 self.result.has_more_to_move |= chunk.request_move();
-            } else if (lacks_copy && !must_wait || has_spare || is_rotating) && !chunk.must_move() {
+            } else if (is_missing_copy && !must_wait || has_spare || is_rotating)
+                && !chunk.must_move()
+            {
                 self.result.incomplete.push(chunk);
             }
         }

@@ -34,7 +34,7 @@ use journal::disk::{Disk, DiskOp};
 use journal::history::GroupRecovered;
 use journal::identity::NON_VOTING_FILE;
 use journal::keyring::Keyring;
-use journal::lost;
+use journal::quarantine;
 use journal::record::Owner;
 use journal::recover::fragments::read_fragments;
 use journal::recover::{RecoverError, Recovered, recover};
@@ -72,11 +72,11 @@ pub(super) struct OpenedLog {
     /// `recovered`.
     pub(super) stables: BTreeMap<GroupId, Stable>,
     /// The shards that have no usable checkpoint while the log is also under repair.
-    pub(super) lost_shards: BTreeSet<GroupId>,
+    pub(super) damaged_shards: BTreeSet<GroupId>,
     /// The log state and vote of every group that appears in the log.
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// A description of the damage, if the node is under repair.
-    pub(super) healing: Option<String>,
+    pub(super) repairing: Option<String>,
     /// The last known peers. Only set if the node is under repair.
     pub(super) last_peers: Vec<Peer>,
     /// Descriptions of the logs that were skipped, with the reasons.
@@ -95,7 +95,7 @@ impl LogOpener<'_> {
         let found = self.read(disk, owner, states);
         let loss = found.as_ref().err().and_then(BootError::loss);
         let is_damaged = self.must_exist && loss.is_some();
-        let is_under_repair = lost::marked(disk).map_err(BootError::Disk)?.is_some();
+        let is_under_repair = quarantine::marked(disk).map_err(BootError::Disk)?.is_some();
         let mut last_peers = Vec::new();
         if (is_damaged || is_under_repair)
             && let OnDamage::Repair(sources) = self.on_damage
@@ -112,7 +112,7 @@ impl LogOpener<'_> {
             last_peers = last.peers;
         }
         let opened = match loss {
-            Some(loss) if is_damaged => self.begin_again(disk, owner, states, &loss)?,
+            Some(loss) if is_damaged => self.quarantine_and_reopen(disk, owner, states, &loss)?,
             _ => found?,
         };
         Ok(OpenedLog { last_peers, ..opened })
@@ -149,7 +149,7 @@ impl LogOpener<'_> {
         log: &mut OpenedLog,
         states: &BTreeMap<GroupId, Restored>,
     ) -> Result<GroupLogs, BootError> {
-        if log.healing.is_none() {
+        if log.repairing.is_none() {
             return Ok(GroupLogs::new());
         }
         let mut all = match self.readable_logs(disk, log.owner, states) {
@@ -173,7 +173,7 @@ impl LogOpener<'_> {
     }
 
     /// Quarantines the log and opens an empty one.
-    fn begin_again(
+    fn quarantine_and_reopen(
         self,
         disk: &mut dyn Disk,
         owner: Owner,
@@ -186,7 +186,7 @@ impl LogOpener<'_> {
         });
         let affected = affected.collect::<Vec<String>>().join(", ");
         let why = format!("{why}; entries may be missing from {affected}");
-        lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
+        quarantine::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
 
@@ -199,7 +199,7 @@ impl LogOpener<'_> {
     ) -> Result<OpenedLog, BootError> {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
-        let healing = lost::marked(disk).map_err(BootError::Disk)?;
+        let repairing = quarantine::marked(disk).map_err(BootError::Disk)?;
         let mut retained_votes = BTreeMap::new();
         for (group, found) in &recovered.groups {
             let state = LogState::decode(*group, found.incarnation, owner.incarnation);
@@ -208,12 +208,12 @@ impl LogOpener<'_> {
         // Discarding the replica of `default` takes two records, and the node stopped between them.
         // That replica must always exist, so repair it as if it had no log.
         let default = retained_votes.get(&GroupId::DEFAULT);
-        if healing.is_some() && default.is_some_and(|it| it.state == LogState::Removed) {
+        if repairing.is_some() && default.is_some_and(|it| it.state == LogState::Removed) {
             retained_votes.remove(&GroupId::DEFAULT);
             recovered.groups.remove(&GroupId::DEFAULT);
         }
         let mut stables = BTreeMap::new();
-        let mut lost_shards = BTreeSet::new();
+        let mut damaged_shards = BTreeSet::new();
         let mut skipped = Vec::new();
         for (group, state) in states {
             if retained_votes.get(group).is_some_and(|it| it.state == LogState::Removed) {
@@ -227,8 +227,8 @@ impl LogOpener<'_> {
                 && state.stored.newest().is_none()
                 && logged_base == Index::ZERO;
             if has_only_log {
-                if healing.is_some() {
-                    lost_shards.insert(*group);
+                if repairing.is_some() {
+                    damaged_shards.insert(*group);
                 }
                 continue;
             }
@@ -252,9 +252,9 @@ impl LogOpener<'_> {
             recovered,
             owner,
             stables,
-            lost_shards,
+            damaged_shards,
             retained_votes,
-            healing,
+            repairing,
             last_peers: Vec::new(),
             skipped,
         })

@@ -89,9 +89,9 @@ use model::servers::Server;
 /// first startup.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
-pub use crate::control::RepairPolicy;
-pub use journal::lost::DIVERGED_FILE;
+pub use crate::control::ReplacementPolicy;
 pub use journal::names::{BOOTSTRAPPED_FILE, IMPORTED_FILE, is_own as is_own_file};
+pub use journal::quarantine::DIVERGED_FILE;
 pub use metadata::member::Site;
 pub use metadata::protection::AccessConfig;
 pub use metadata::version::Supported;
@@ -158,7 +158,7 @@ pub struct BootOptions {
     pub site: Site,
     /// The policy for replacing failed members, which applies while this node is the metadata
     /// leader.
-    pub repair: RepairPolicy,
+    pub repair: ReplacementPolicy,
     /// The size of a WAL segment, in bytes.
     pub segment_bytes: u64,
     /// The amount by which a group's log must grow to trigger a checkpoint, in bytes. The growth
@@ -276,9 +276,9 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers =
         if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
-    let OpenedLog { recovered, stables, lost_shards, .. } = &mut log;
+    let OpenedLog { recovered, stables, damaged_shards, .. } = &mut log;
     // Keep the files of these shards, so that a later startup can tell that the replicas existed.
-    states.retain(|group, _| !lost_shards.contains(group));
+    states.retain(|group, _| !damaged_shards.contains(group));
     let unusable: BTreeSet<GroupId> =
         states.keys().copied().filter(|it| !stables.contains_key(it)).collect();
     if !unusable.is_empty() {
@@ -294,10 +294,10 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         let older = state.stored.released();
         recovered.wal.release(*group, if is_unlogged { older.prev() } else { older });
     }
-    let divergence = journal::lost::diverged(disk).map_err(BootError::Disk)?;
+    let divergence = journal::quarantine::diverged(disk).map_err(BootError::Disk)?;
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
-    let repair = Repair::new(eligibility, log.healing.clone(), divergence);
+    let repair = Repair::new(eligibility, log.repairing.clone(), divergence);
     let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
     // Check the version before the lane runs, so that the directory stays unchanged for a release
     // that supports it.
@@ -341,7 +341,7 @@ fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
 
 /// Formats a one-line recovery report for operators.
 fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
-    let OpenedLog { recovered, stables, healing, .. } = log;
+    let OpenedLog { recovered, stables, repairing, .. } = log;
     let mut line = format!(
         "recovered {} log records from {} segment(s) starting at segment {}, and discarded {} \
          bytes of incomplete writes",
@@ -350,7 +350,7 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
         recovered.report.log_start,
         recovered.report.cut_bytes
     );
-    if let Some(damage) = healing {
+    if let Some(damage) = repairing {
         line.push_str(&format!(
             "; the log was damaged: {damage}; it will be repaired from peers, and this member \
              will not vote or count towards a quorum until then"
@@ -363,7 +363,7 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
         if state.place.index > Index::ZERO {
             line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
         }
-        if healing.is_none() && stables.get(group).is_some_and(|it| it.restore_unwritten) {
+        if repairing.is_none() && stables.get(group).is_some_and(|it| it.restore_unwritten) {
             line.push_str(&format!("; the log of {group} now begins there"));
         }
         for damaged in &state.damaged {
@@ -402,11 +402,17 @@ fn assemble(
     now: Time,
 ) -> Result<Lane, BootError> {
     let OpenedLog {
-        recovered, owner, healing, mut stables, mut retained_votes, lost_shards, ..
+        recovered,
+        owner,
+        repairing,
+        mut stables,
+        mut retained_votes,
+        damaged_shards,
+        ..
     } = log;
     let mut wal = recovered.wal;
     // If the log is under repair, there is no way to know where it used to end.
-    let intact = stables.get(&GroupId::METADATA).filter(|_| healing.is_none());
+    let intact = stables.get(&GroupId::METADATA).filter(|_| repairing.is_none());
     let last_stored = intact.map(|it| it.entries.last().map_or(it.base.index, |it| it.index));
     let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
@@ -439,10 +445,10 @@ fn assemble(
         let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
         let stable = stables.remove(&group).unwrap_or_default();
         let first = Members::new(voters);
-        let healing = healing.is_some();
+        let repairing = repairing.is_some();
         let retained = retained_votes.remove(&group);
         let retained = retained.unwrap_or_else(|| RetainedVote::without_records(group));
-        let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
+        let new = NewReplica { group, state, stable, first, non_voting, repairing, retained };
         let replica = factory.replica(new, &mut prng, now);
         groups.insert(group, replica.map_err(|error| BootError::Open { group, error })?);
     }
@@ -462,8 +468,13 @@ fn assemble(
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);
     let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
-    let shards =
-        ShardReconciler::new(retained_votes, recovered.groups, lost_shards, last_stored, &mut wal);
+    let shards = ShardReconciler::new(
+        retained_votes,
+        recovered.groups,
+        damaged_shards,
+        last_stored,
+        &mut wal,
+    );
     let disk =
         Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);

@@ -56,14 +56,14 @@ pub fn read_groups(
     let (mut logs, mut ignored) = opener.readable_logs(disk, owner, &states)?;
     let damage = match opener.read(disk, owner, &mut states) {
         Ok(log) => {
-            log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"))
+            log.repairing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"))
         }
         Err(why @ BootError::Recover(RecoverError::Forged { .. })) => Some(why.to_string()),
         Err(why) => {
             let loss = why.loss().ok_or(why)?;
             // If the node stopped while quarantining its log, the marker describes the original
             // damage.
-            Some(journal::lost::marked(disk).map_err(BootError::Disk)?.unwrap_or(loss))
+            Some(journal::quarantine::marked(disk).map_err(BootError::Disk)?.unwrap_or(loss))
         }
     };
     ignored.extend(states.values().flat_map(|it| it.damaged.clone()));

@@ -18,7 +18,7 @@ use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
 use metadata::codec::{MemberAddresses, Urls};
-use placement::sizing::{CopySize, Headroom, LogRoom, REFUSED_MAX};
+use placement::sizing::{CopySize, Headroom, LogSpace, REJECTED_MAX};
 
 /// One microsecond, in nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -27,7 +27,7 @@ variants!(PeerMessage {
     1 => ProtocolMessage(message: InFrame),
     2 => Forward { call_id, ballot: Fixed, body: Rest<ENTRY_BYTES_MAX> },
     3 => Forwarded { call_id, place: (Fixed, Fixed) },
-    4 => PerhapsProposed { call_id },
+    4 => MaybeProposed { call_id },
     5 => LeaderQuery { call_id, auth_revision, query },
     6 => LeaderResponse { call_id, status },
     8 => Offer(offer),
@@ -35,11 +35,11 @@ variants!(PeerMessage {
     10 => Part { id, plain: Rest },
     11 => Gone { id },
     12 => IncarnationQuery,
-    13 => IncarnationResponse { asked: Fixed, known: ZeroAsNone<Fixed> },
+    13 => IncarnationResponse { requested: Fixed, known: ZeroAsNone<Fixed> },
     14 => NotProposed { call_id, why },
     15 => Heartbeat { node, groups: UntilEnd<GroupState> },
     16 => PositionQuery { ctx: Fixed },
-    17 => PositionAnswer(report: InFrame),
+    17 => PositionResponse(report: InFrame),
     18 => MemberAddress { node: Fixed, urls: Urls },
     19 => RemovalNotice { nonce: Nonce },
     20 => RemoteRequest { call_id, process: Fixed, body: Rest },
@@ -59,7 +59,7 @@ variants!(PeerMessage {
     42 => LivenessQuery { nodes: UntilEnd<Fixed> },
     43 => LivenessResponse { nodes: UntilEnd<Fixed> },
     44 => ReplacementRequest,
-    45 => ReplacementRefused(obstacle),
+    45 => ReplacementRejected(obstacle),
     46 => Successor { node: Fixed, members: MemberAddresses },
     47 => ValueRequest { stuck_at, name: Rest },
     48 => ValueResponse { name, value: Rest },
@@ -102,25 +102,25 @@ impl Format<Headroom> for InFrame {
         out.put_varint(headroom.spare.disk);
         out.put_varint(headroom.spare.memory);
         out.put_u8(match headroom.log {
-            LogRoom::Internal => 0,
-            LogRoom::Compactions => 1,
-            LogRoom::BulkDeletions => 2,
-            LogRoom::Deletions | LogRoom::Writes => 3,
+            LogSpace::Internal => 0,
+            LogSpace::Compactions => 1,
+            LogSpace::BulkDeletions => 2,
+            LogSpace::Deletions | LogSpace::Writes => 3,
         });
-        UntilEnd::<Usual>::put(&headroom.refused, out);
+        UntilEnd::<Usual>::put(&headroom.rejected, out);
     }
 
     fn take(reader: &mut Reader) -> Read<Headroom> {
         let spare = CopySize { disk: reader.varint()?, memory: reader.varint()? };
         let log = match reader.u8()? {
-            0 => LogRoom::Internal,
-            1 => LogRoom::Compactions,
-            2 => LogRoom::BulkDeletions,
-            _ => LogRoom::Deletions,
+            0 => LogSpace::Internal,
+            1 => LogSpace::Compactions,
+            2 => LogSpace::BulkDeletions,
+            _ => LogSpace::Deletions,
         };
-        let mut refused: Vec<GroupId> = UntilEnd::<Usual>::take(reader)?;
-        refused.truncate(REFUSED_MAX);
-        Ok(Headroom { spare, log, refused })
+        let mut rejected: Vec<GroupId> = UntilEnd::<Usual>::take(reader)?;
+        rejected.truncate(REJECTED_MAX);
+        Ok(Headroom { spare, log, rejected })
     }
 }
 

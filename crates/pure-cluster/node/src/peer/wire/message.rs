@@ -52,7 +52,7 @@ pub(crate) enum PeerMessage {
         place: (Index, Ballot),
     },
     /// This copy of a forwarded command was not proposed, but an earlier copy may have been.
-    PerhapsProposed {
+    MaybeProposed {
         /// The ID of the forwarded command.
         call_id: CallId,
     },
@@ -152,14 +152,14 @@ pub(crate) enum PeerMessage {
     /// The response to an incarnation query.
     IncarnationResponse {
         /// The incarnation from the query.
-        asked: Incarnation,
+        requested: Incarnation,
         /// The incarnation on record for the querying node, if any.
         known: Option<Incarnation>,
     },
     /// Requests a new node ID from the metadata leader, because the sender has lost its disk.
     ReplacementRequest,
     /// Reports why a replacement request cannot be granted yet.
-    ReplacementRefused(ReplacementObstacle),
+    ReplacementRejected(ReplacementObstacle),
     /// Notifies the receiver that its ID has been retired, and that a new member now has its peer
     /// URL.
     Successor {
@@ -187,7 +187,7 @@ pub(crate) enum PeerMessage {
         ctx: u64,
     },
     /// The sender's log position.
-    PositionAnswer(LogReport),
+    PositionResponse(LogReport),
     /// Reports the position that a follower has acknowledged. The leader sends this when the
     /// follower's log appears to be shorter than that.
     Acknowledged(Acknowledged),

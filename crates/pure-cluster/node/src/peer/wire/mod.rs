@@ -116,7 +116,7 @@ mod tests {
         let envelopes = vec![
             envelope(PeerMessage::Forward { call_id, ballot, body }),
             envelope(PeerMessage::Forwarded { call_id, place }),
-            envelope(PeerMessage::PerhapsProposed { call_id }),
+            envelope(PeerMessage::MaybeProposed { call_id }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Busy }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NoSpace }),
@@ -175,18 +175,18 @@ mod tests {
             envelope(PeerMessage::ValueRequest { name: "name".into(), stuck_at: Index(7) }),
             envelope(PeerMessage::ValueResponse { name: "name".into(), value: "value".into() }),
             envelope(PeerMessage::ReplacementRequest),
-            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
-            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
+            envelope(PeerMessage::ReplacementRejected(ReplacementObstacle::DuplicateProcess)),
+            envelope(PeerMessage::ReplacementRejected(ReplacementObstacle::Shard(GroupId(300)))),
             envelope(PeerMessage::Successor {
                 node: NodeId(4),
                 members: vec![Member::new(NodeId(4), "d".into(), vec!["http://d:2380".into()])],
             }),
             envelope(PeerMessage::IncarnationQuery),
             envelope(PeerMessage::IncarnationResponse {
-                asked: Incarnation(1),
+                requested: Incarnation(1),
                 known: Some(Incarnation(2)),
             }),
-            envelope(PeerMessage::IncarnationResponse { asked: Incarnation(1), known: None }),
+            envelope(PeerMessage::IncarnationResponse { requested: Incarnation(1), known: None }),
             envelope(PeerMessage::Heartbeat {
                 node: NodeHeartbeat { hears: true, disk: full, ..NodeHeartbeat::default() },
                 groups: vec![],
@@ -219,7 +219,7 @@ mod tests {
             envelope(PeerMessage::RolledBack { ballot }),
             envelope(PeerMessage::Timeline(Timeline::starting_at(last))),
             envelope(PeerMessage::PositionQuery { ctx: 7 }),
-            envelope(PeerMessage::PositionAnswer(LogReport {
+            envelope(PeerMessage::PositionResponse(LogReport {
                 ctx: 7,
                 term: 3,
                 non_voting: true,
@@ -256,14 +256,14 @@ mod tests {
     #[test]
     fn response_part_and_headroom_encodings_are_unchanged() {
         use base::codec::{decode, encode};
-        use placement::sizing::{CopySize, Headroom, LogRoom};
+        use placement::sizing::{CopySize, Headroom, LogSpace};
         let call_id = CallId { process: 1, number: 2 };
         let part = PartId { response: 3, number: 4 };
         let ids = [1_u64, 2, 3].map(u64::to_le_bytes).concat();
         let headroom = Headroom {
             spare: CopySize { disk: 5, memory: 6 },
-            log: LogRoom::Deletions,
-            refused: vec![GroupId(7)],
+            log: LogSpace::Deletions,
+            rejected: vec![GroupId(7)],
         };
         for (message, bytes) in [
             (

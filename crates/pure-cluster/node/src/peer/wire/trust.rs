@@ -53,14 +53,14 @@ const fn helps_to_catch_up(message: &PeerMessage) -> bool {
             | PeerMessage::Part { .. }
             | PeerMessage::Gone { .. }
             | PeerMessage::Forwarded { .. }
-            | PeerMessage::PerhapsProposed { .. }
+            | PeerMessage::MaybeProposed { .. }
             | PeerMessage::NotProposed { .. }
             | PeerMessage::PositionQuery { .. }
-            | PeerMessage::PositionAnswer(_)
+            | PeerMessage::PositionResponse(_)
             | PeerMessage::Acknowledged(_)
             | PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationResponse { .. }
-            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::ReplacementRejected(_)
             | PeerMessage::Successor { .. }
     )
 }

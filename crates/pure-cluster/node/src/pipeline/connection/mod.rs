@@ -31,7 +31,7 @@ use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Ser
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::pipeline::authorizer::Authorizer;
-use crate::pipeline::costly_reads::discard;
+use crate::pipeline::expensive_reads::discard;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::{Body, Request};
@@ -154,8 +154,8 @@ impl Clients {
 
     fn on_request(&mut self, cx: &mut Context<'_>, id: ConnectionId, request: Box<Request>) {
         let Some(client) = self.all.get_mut(&id) else { return };
-        let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
-        let is_leaderless = |it: &Replica| it.log.is_leaderless_for(cx.now, patience);
+        let timeout = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
+        let is_leaderless = |it: &Replica| it.log.is_leaderless_for(cx.now, timeout);
         let is_first_write = client.is_unused() && matches!(request.body, Body::Write(_));
         if is_first_write && replica_of(&cx.host.groups, client.keyspace).is_some_and(is_leaderless)
         {
@@ -523,12 +523,12 @@ impl Clients {
     /// Closes connections that cannot establish a session on this node, so that their clients try
     /// another node.
     fn close_stuck_connects(&mut self, cx: &mut Context<'_>) {
-        let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
+        let timeout = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
         let knows_leader = |it: &Client| {
             let group = cx.host.groups.keyspace(it.keyspace).and_then(|it| it.group(0));
             group.and_then(|group| cx.host.leaders().has_leader(cx.now, group)) == Some(true)
         };
-        let late = self.connecting.iter().filter(|(_, at)| cx.now.since(**at) >= patience);
+        let late = self.connecting.iter().filter(|(_, at)| cx.now.since(**at) >= timeout);
         let stuck =
             late.map(|(id, _)| *id).filter(|id| !self.all.get(id).is_some_and(knows_leader));
         for id in stuck.collect::<Vec<_>>() {

@@ -121,7 +121,7 @@ impl RequestQueue {
         invariant!(I181, self.numbering.is_some() || !batch.is_uncertain);
         let first = || Numbering { caller: caller.clone(), client: prng.next(), next: 1 };
         let Numbering { client, next, .. } = self.numbering.get_or_insert_with(first);
-        *sequence = mutant!(PipelinedWritesNotNumbered, Some((*client, *next)), None);
+        *sequence = mutant!(PipelinedWritesNotIdempotent, Some((*client, *next)), None);
         Some(request)
     }
 
@@ -149,13 +149,13 @@ impl RequestQueue {
         if let Some(numbering) = self.numbering.as_mut().filter(|_| is_write) {
             numbering.next += 1;
         }
-        let is_answered = responses >= batch.requests;
-        if is_answered {
+        let has_response = responses >= batch.requests;
+        if has_response {
             self.pop(batch);
         } else {
             self.split(batch);
         }
-        is_answered
+        has_response
     }
 
     fn pop(&mut self, batch: Batch) {

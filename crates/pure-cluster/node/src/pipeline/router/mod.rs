@@ -147,7 +147,7 @@ impl Router {
                 command.route(&spread)?
             }
             (Body::Read(StateQuery::Service(query)), None) => query.route(&spread)?,
-            _ => return Err(spread.refuse_keyspace().into()),
+            _ => return Err(spread.reject_keyspace().into()),
         };
         let keyspace = host.groups.keyspace(request.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
         match route {
@@ -473,7 +473,7 @@ pub(crate) fn shard_of_watch(groups: &Groups, open: &WatchOpen) -> Result<GroupI
     let shard = match (open.shard, keyspace.spread()) {
         (Some(group), _) => named_shard(groups, open.keyspace, group)?,
         (None, spread) if spread.count == 1 => 0,
-        (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.refuse_range())?,
+        (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.reject_range())?,
     };
     keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace.into())
 }

@@ -98,16 +98,16 @@ impl Parts {
     }
 
     /// Returns the size of the largest response that can currently be sent.
-    pub(super) fn room(&self, is_write: bool) -> usize {
+    pub(super) fn capacity(&self, is_write: bool) -> usize {
         // Reads get a lower limit. A read can be retried, but dropping a write's response would
         // lose its outcome.
         let responses = self.sending.values().filter(|it| it.snapshot.is_none());
         let others: usize = responses.map(|it| it.bytes).sum();
-        let mut room = PARTED_BYTES_MAX.saturating_sub(self.sending_bytes());
+        let mut capacity = PARTED_BYTES_MAX.saturating_sub(self.sending_bytes());
         if !is_write && others > 0 {
-            room = room.min(PARTED_READ_BYTES_MAX.saturating_sub(others));
+            capacity = capacity.min(PARTED_READ_BYTES_MAX.saturating_sub(others));
         }
-        room.max(PART_BYTES_MAX)
+        capacity.max(PART_BYTES_MAX)
     }
 
     /// Starts sending a response under the random ID `response`. Returns the first part, or `None`

@@ -91,7 +91,7 @@ impl QuiescentRead {
                 || confirmed.get(&node).is_some_and(|it| it.binary_search(&self.group).is_ok())
         };
         let members = replica.log.members();
-        if members.are_enough(confirms) {
+        if members.is_quorum(confirms) {
             return Some(true);
         }
         (members.votes(from) && !confirms(from)).then_some(false)

@@ -163,11 +163,11 @@ impl RemoteCall {
     }
 
     fn complete(&self, host: &mut ReplicaHost, served: Option<Served>, response: Response) {
-        let is_refusal = matches!(
+        let is_rejection = matches!(
             response,
             Response::Error(RequestError::Unavailable(_) | RequestError::Forbidden(_))
         );
-        if is_refusal && self.is_uncertain {
+        if is_rejection && self.is_uncertain {
             host.requests.fail(self.id, UnknownOutcome::OutcomeLost);
             return;
         }
@@ -189,8 +189,8 @@ impl RemoteCalls {
     }
 
     /// Returns the size of the largest read response that can currently be sent.
-    pub(crate) fn room_for_read(&self) -> usize {
-        self.parts.room(false)
+    pub(crate) fn space_for_read(&self) -> usize {
+        self.parts.capacity(false)
     }
 
     /// Admits a request and forwards it to a node that holds `group`.
@@ -348,7 +348,7 @@ impl RemoteCalls {
             Received::More(part) => request_part(&mut host.net, peer_call, call.group, part),
             Received::Whole(body) => return self.on_response(host, now, from, call_id, body),
             Received::Dropped { is_alone } => {
-                host.requests.fail(call.id, no_room(call.is_write, is_alone));
+                host.requests.fail(call.id, no_space(call.is_write, is_alone));
                 self.sent.remove(&call_id);
             }
         }
@@ -503,8 +503,8 @@ impl RemoteCalls {
     ) {
         let is_write = self.executing.remove(&call) == Some(true);
         let bytes = response.service_bytes();
-        if bytes > PART_BYTES_MAX && bytes > self.parts.room(is_write) {
-            let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
+        if bytes > PART_BYTES_MAX && bytes > self.parts.capacity(is_write) {
+            let message = error_message(call.id, no_space(is_write, bytes > PARTED_BYTES_MAX));
             return host.net.send_about(group, call.peer, message);
         }
         if let Response::Error(why) = response {
@@ -516,7 +516,7 @@ impl RemoteCalls {
         let message = if body.len() <= PART_BYTES_MAX && snapshot.is_none() {
             PeerMessage::RemoteResponse { call_id: call.id, body }
         } else {
-            let why = no_room(is_write, body.len() > PARTED_BYTES_MAX);
+            let why = no_space(is_write, body.len() > PARTED_BYTES_MAX);
             let deadline = now + host.requests.timeout() * timeouts;
             let first = self.parts.send(call, host.prng.next(), deadline, body, snapshot);
             first.unwrap_or_else(|| error_message(call.id, why))
@@ -540,7 +540,7 @@ fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
 /// Returns the error for a response that is too large to send, either on its own (`is_alone`) or
 /// together with other responses. A write has already taken effect, so it must not appear to have
 /// been rejected.
-fn no_room(is_write: bool, is_alone: bool) -> RequestError {
+fn no_space(is_write: bool, is_alone: bool) -> RequestError {
     match (is_write, is_alone) {
         (true, _) => UnknownOutcome::OutcomeLost.into(),
         (false, true) => BadRequest::TooLarge.into(),

@@ -16,7 +16,7 @@ use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use base::GroupId;
 use consensus::entry::{Entry, EntryKind};
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 
 impl ReplicatedLog {
     /// Returns true if there is enough space to append these entries. Otherwise records that they
@@ -34,16 +34,16 @@ impl ReplicatedLog {
         let Some(last) = entries.last().filter(|_| !is_exempt) else { return true };
         let bytes = entries.iter().map(|it| journal::record::stored_bytes(it.body.len()) as u64);
         let bytes = bytes.sum();
-        let fits = self.has_room_for(turn, machine, entries, bytes);
+        let fits = self.has_space_for_entries(turn, machine, entries, bytes);
         if base::mutant!(FullFollowerAppendsAll, fits, true) {
             turn.space.account.on_entries_admitted(group);
             return true;
         }
-        turn.space.account.on_entries_refused(group, last.index, bytes);
+        turn.space.account.on_entries_rejected(group, last.index, bytes);
         false
     }
 
-    fn has_room_for(
+    fn has_space_for_entries(
         &self,
         turn: &TurnContext<'_>,
         machine: &GroupMachine,
@@ -51,34 +51,34 @@ impl ReplicatedLog {
         bytes: u64,
     ) -> bool {
         let segment_bytes = turn.wal.segment_bytes();
-        let room = assured_log_bytes(turn);
+        let capacity = assured_log_bytes(turn);
         // The last half segment is set aside for deletions, and only deletions may take a new
         // segment from the reserve.
-        if bytes + segment_bytes / 2 <= room {
+        if bytes + segment_bytes / 2 <= capacity {
             return true;
         }
-        let needed = entries.iter().map(|it| needed_room(machine, it)).max();
-        let needed = needed.unwrap_or(LogRoom::Internal);
+        let needed = entries.iter().map(|it| needed_space(machine, it)).max();
+        let needed = needed.unwrap_or(LogSpace::Internal);
         if self.can_others_commit(turn) {
             // Multi-Paxos would store entries after a gap, even though it cannot apply them.
             let next = self.protocol().status().last.next();
             let has_gap = entries.first().is_some_and(|it| it.index > next);
-            let left = LogRoom::of(room.saturating_sub(bytes), segment_bytes);
-            return !has_gap && needed.max(LogRoom::Compactions) <= left;
+            let left = LogSpace::of(capacity.saturating_sub(bytes), segment_bytes);
+            return !has_gap && needed.max(LogSpace::Compactions) <= left;
         }
         // The quorum depends on this replica. No deletion can commit until it has stored the
         // preceding writes, so accept anything that fits.
         let has_last_segment = turn.space.account.admits_segment(segment_bytes, true);
-        let room = room + if has_last_segment { segment_bytes } else { 0 };
-        room.checked_sub(bytes).is_some_and(|left| {
-            needed == LogRoom::Internal || LogRoom::of(left, segment_bytes) > LogRoom::Internal
+        let capacity = capacity + if has_last_segment { segment_bytes } else { 0 };
+        capacity.checked_sub(bytes).is_some_and(|left| {
+            needed == LogSpace::Internal || LogSpace::of(left, segment_bytes) > LogSpace::Internal
         })
     }
 
     /// Returns true if the other voters include a quorum that is reachable and able to store
     /// entries.
     fn can_others_commit(&self, turn: &TurnContext<'_>) -> bool {
-        self.members().are_enough(|id| {
+        self.members().is_quorum(|id| {
             id != self.me
                 && turn.space.follows_log(id, self.sender.group)
                 && !turn.stall.has(self.me, id)
@@ -97,9 +97,9 @@ fn assured_log_bytes(turn: &TurnContext<'_>) -> u64 {
     }
 }
 
-fn needed_room(machine: &GroupMachine, entry: &Entry) -> LogRoom {
+fn needed_space(machine: &GroupMachine, entry: &Entry) -> LogSpace {
     match entry.kind {
-        EntryKind::Command => machine.needed_room(&entry.body).unwrap_or(LogRoom::Writes),
-        _ => LogRoom::Internal,
+        EntryKind::Command => machine.needed_space(&entry.body).unwrap_or(LogSpace::Writes),
+        _ => LogSpace::Internal,
     }
 }

@@ -37,13 +37,16 @@ impl FailoverTimer {
         }
         let now = turn.now;
         let links = turn.connectivity;
-        let is_silent = links.has_missed_heartbeats(now, leader);
+        let is_unresponsive = links.has_missed_heartbeats(now, leader);
         let (cause, began) = match links.heard(leader).filter(|_| leader != log.me) {
-            Some(heard) if is_silent || !links.reaches(now, leader) => {
+            Some(heard) if is_unresponsive || !links.reaches(now, leader) => {
                 let is_closed = links.is_up(leader) == Some(false);
-                let cause =
-                    if is_closed { FailoverCause::Disconnected } else { FailoverCause::Silent };
-                (cause, if is_silent { heard } else { now })
+                let cause = if is_closed {
+                    FailoverCause::Disconnected
+                } else {
+                    FailoverCause::Unresponsive
+                };
+                (cause, if is_unresponsive { heard } else { now })
             }
             // The ballot does not change during a pre-vote, and only a leadership transfer skips
             // the pre-vote.

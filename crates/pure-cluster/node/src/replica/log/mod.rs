@@ -38,7 +38,7 @@ use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::contract::{Input, InputResponse, Lead, Outbox, Refusal, Setup, Write};
+use consensus::contract::{Input, InputResponse, Lead, Outbox, Rejection, Setup, Write};
 
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::Members;
@@ -46,7 +46,7 @@ use consensus::protocol::Protocol;
 use core::time::Duration;
 use journal::record::{Record, RecordKind};
 use journal::slot::{self, SlotRecord};
-use placement::sizing::LogRoom;
+use placement::sizing::LogSpace;
 
 /// A consensus protocol instance and its pending output.
 ///
@@ -154,12 +154,12 @@ impl ReplicatedLog {
         turn: &mut TurnContext<'_>,
         kind: EntryKind,
         body: Bytes,
-    ) -> Result<(Index, Ballot), Refusal> {
+    ) -> Result<(Index, Ballot), Rejection> {
         if turn.wal.pending_bytes() > self.pending_bytes_max {
             // Apply backpressure, so that the queue cannot grow without bound if the disk hangs.
             base::sometimes!(DiskBehind);
             self.queue_full.get_or_insert((turn.group_time, turn.wal.durable()));
-            return Err(Refusal::Busy);
+            return Err(Rejection::Busy);
         }
         self.submit(turn, |id| Input::Propose { id, kind, body })
     }
@@ -169,13 +169,13 @@ impl ReplicatedLog {
         &mut self,
         turn: &mut TurnContext<'_>,
         input: impl FnOnce(RequestId) -> Input,
-    ) -> Result<(Index, Ballot), Refusal> {
+    ) -> Result<(Index, Ballot), Rejection> {
         self.proposals += 1;
         self.step(turn, input(RequestId(self.proposals)));
         match self.outbox.responses.pop() {
             Some(InputResponse::Accepted { index, ballot, .. }) => Ok((index, ballot)),
             Some(InputResponse::Error { why, .. }) => Err(why),
-            Some(InputResponse::ReadAt { .. }) | None => Err(Refusal::NotLeader(None)),
+            Some(InputResponse::ReadAt { .. }) | None => Err(Rejection::NotLeader(None)),
         }
     }
 
@@ -220,7 +220,7 @@ impl ReplicatedLog {
                     // record, and a full disk needs the space in order to write that record.
                     turn.wal.release(group, index);
                 } else {
-                    turn.wal.release_behind(group, index);
+                    turn.wal.release_when_durable(group, index);
                 }
             }
         }
@@ -267,20 +267,20 @@ impl ReplicatedLog {
         &self,
         turn: &TurnContext<'_>,
         body: &[u8],
-        needed: LogRoom,
+        needed: LogSpace,
     ) -> bool {
         let group = self.sender.group;
         if turn.space.is_enough(self.me, group, self.members()) {
             return true;
         }
         let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
-        let own = LogRoom::of(left, turn.wal.segment_bytes());
-        let has_room = |id| {
-            let room = if id == self.me { own } else { turn.space.log_room_of(id, group) };
-            needed <= room
+        let own = LogSpace::of(left, turn.wal.segment_bytes());
+        let has_space = |id| {
+            let capacity = if id == self.me { own } else { turn.space.log_space_of(id, group) };
+            needed <= capacity
         };
-        self.leader().is_none_or(has_room)
-            && turn.space.has_quorum_with(self.me, self.members(), has_room)
+        self.leader().is_none_or(has_space)
+            && turn.space.has_quorum_with(self.me, self.members(), has_space)
     }
 
     /// Steps the protocol if any of its writes may have become durable.
@@ -313,7 +313,7 @@ impl ReplicatedLog {
     /// Sets the shard assignment of a replica that restarted without its log, so that its peers
     /// accept its messages again.
     pub(crate) fn reassign(&mut self, assignment: Index) {
-        base::invariant!(I243, self.retained.state == LogState::Repaired);
+        base::invariant!(I243, self.retained.state == LogState::Unassigned);
         self.retained.state = LogState::Reassigned(assignment);
         self.sender.incarnation = Incarnation(assignment.0);
         self.protocol.set_incarnation(assignment.0);

@@ -46,7 +46,7 @@ impl VoteProgress {
     /// be the metadata group's log.
     pub(crate) fn moving(&self, log: &ReplicatedLog, metadata: &Metadata) -> Option<&[NodeId]> {
         let is_known = self.compared >= metadata.members().roles_changed()
-            && !pending_changes(log, metadata.applied()).any(|change| change.is_of_voters());
+            && !pending_changes(log, metadata.applied()).any(|change| change.changes_voters());
         is_known.then_some(&self.moving)
     }
 }
@@ -54,14 +54,18 @@ impl VoteProgress {
 /// Returns true if the voter changes in `moving` cannot finish until the unresponsive member has
 /// been demoted. Either the member died during its own promotion, or the groups are keeping a
 /// departing voter because they would have no quorum with the unresponsive one.
-pub(crate) fn holds_up_votes(metadata: &Metadata, moving: &[NodeId], silent: NodeId) -> bool {
-    moving.contains(&silent)
+pub(crate) fn blocks_voter_changes(
+    metadata: &Metadata,
+    moving: &[NodeId],
+    unresponsive: NodeId,
+) -> bool {
+    moving.contains(&unresponsive)
         || moving.iter().all(|node| !metadata.members().has_role(*node, Role::Voter))
 }
 
 /// Returns the reason to reject this membership change, if some group could not carry it out now.
 /// Voters change one at a time, except for a member that is blocking the current change (see
-/// [`holds_up_votes`]).
+/// [`blocks_voter_changes`]).
 pub(crate) fn reason_to_reject(
     turn: &TurnContext<'_>,
     log: &ReplicatedLog,
@@ -82,7 +86,7 @@ pub(crate) fn reason_to_reject(
                     node != log.me && metadata.members().has(node),
                     false
                 )
-                && !turn.connectivity.is_silent(turn.now, node) =>
+                && !turn.connectivity.is_unresponsive(turn.now, node) =>
         {
             let is_heard = turn.connectivity.hears(turn.now, node);
             return Some(if is_heard { NotProposed::AtRisk } else { NotProposed::NotLeader });
@@ -90,12 +94,12 @@ pub(crate) fn reason_to_reject(
         Change::Remove { node, .. } => (node, members::Change::Remove(node)),
         _ => return None,
     };
-    let is_silent = node != log.me && turn.connectivity.is_silent(turn.now, node);
+    let is_unresponsive = node != log.me && turn.connectivity.is_unresponsive(turn.now, node);
     let may_go_now = |moving: &[NodeId]| {
         moving.is_empty()
             || moving.contains(&node)
             || metadata.members().has_role(node, Role::Standby)
-            || is_silent && holds_up_votes(metadata, moving, node)
+            || is_unresponsive && blocks_voter_changes(metadata, moving, node)
     };
     if !turn.votes.moving(log, metadata).is_some_and(may_go_now) {
         return Some(NotProposed::NotLeader);
@@ -106,7 +110,7 @@ pub(crate) fn reason_to_reject(
     if !is_promotion
         && log.members().votes(node)
         && let Ok(next) = log.members().changed(change)
-        && !next.are_enough(|id| !turn.connectivity.is_silent(turn.now, id))
+        && !next.is_quorum(|id| !turn.connectivity.is_unresponsive(turn.now, id))
     {
         return Some(NotProposed::AtRisk);
     }

@@ -37,12 +37,12 @@ pub(crate) enum LogState {
     /// The log of a shard replica that restarted from a checkpoint alone, because the previous log
     /// was quarantined or the directory was restored from a backup. Checkpoints do not record the
     /// assignment, so the replica does not know it, and its peers ignore its messages.
-    Repaired,
-    /// A `Repaired` log whose assignment has since been read from the metadata. It is still stored
-    /// as `Repaired`, because a record with a different incarnation would invalidate the entries
+    Unassigned,
+    /// A `Unassigned` log whose assignment has since been read from the metadata. It is still stored
+    /// as `Unassigned`, because a record with a different incarnation would invalidate the entries
     /// written so far.
     Reassigned(Index),
-    /// A tombstone that retains only the vote. It is written when a replica with a `Repaired` log
+    /// A tombstone that retains only the vote. It is written when a replica with a `Unassigned` log
     /// is removed, or when a replica is discarded to free disk space. Any remaining checkpoints are
     /// obsolete.
     Removed,
@@ -51,7 +51,7 @@ pub(crate) enum LogState {
 impl LogState {
     /// Returns the state of a group that has no records in the WAL yet.
     pub(crate) fn without_records(group: GroupId) -> Self {
-        if group > GroupId::DEFAULT { Self::Repaired } else { Self::Permanent }
+        if group > GroupId::DEFAULT { Self::Unassigned } else { Self::Permanent }
     }
 
     /// Decodes the incarnation `stored` in the records of `group`. `disk` is the incarnation of the data directory.
@@ -69,7 +69,7 @@ impl LogState {
     pub(crate) const fn in_records(self, disk: Incarnation) -> Incarnation {
         match self {
             Self::Assigned(index) => Incarnation(index.0),
-            Self::Permanent | Self::Repaired | Self::Reassigned(_) => disk,
+            Self::Permanent | Self::Unassigned | Self::Reassigned(_) => disk,
             Self::Removed => TOMBSTONE,
         }
     }
@@ -78,7 +78,7 @@ impl LogState {
     pub(crate) const fn in_messages(self, disk: Incarnation) -> Incarnation {
         match self {
             Self::Assigned(index) | Self::Reassigned(index) => Incarnation(index.0),
-            Self::Permanent | Self::Repaired | Self::Removed => disk,
+            Self::Permanent | Self::Unassigned | Self::Removed => disk,
         }
     }
 
@@ -86,7 +86,7 @@ impl LogState {
     /// attribute these records to a later replica of the same shard.
     pub(crate) const fn needs_tombstone(self) -> bool {
         match self {
-            Self::Repaired | Self::Reassigned(_) => true,
+            Self::Unassigned | Self::Reassigned(_) => true,
             Self::Permanent | Self::Assigned(_) | Self::Removed => false,
         }
     }
@@ -125,7 +125,7 @@ mod tests {
             (GroupId::METADATA, LogState::Permanent, disk),
             (GroupId::DEFAULT, LogState::Permanent, disk),
             (shard, LogState::Assigned(Index(7)), Incarnation(7)),
-            (shard, LogState::Repaired, disk),
+            (shard, LogState::Unassigned, disk),
             (shard, LogState::Removed, Incarnation(0)),
         ] {
             assert_eq!(state.in_records(disk), stored);
@@ -133,6 +133,6 @@ mod tests {
         }
         let reassigned = LogState::Reassigned(Index(7));
         assert_eq!(reassigned.in_messages(disk), Incarnation(7));
-        assert_eq!(restart(shard, reassigned), LogState::Repaired);
+        assert_eq!(restart(shard, reassigned), LogState::Unassigned);
     }
 }

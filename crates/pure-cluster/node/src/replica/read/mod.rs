@@ -136,12 +136,14 @@ impl ReadPath {
             Ok(()) if progress.contradicts(read.start) => {
                 turn.requests.fail(id, BadRequest::SessionFromFuture);
             }
-            Ok(()) => self.answer(turn, log, state, ReadyRead { id, query: read.query, freshness }),
+            Ok(()) => {
+                self.respond(turn, log, state, ReadyRead { id, query: read.query, freshness })
+            }
         }
     }
 
     /// Serves an authorized read, or postpones it if the turn's budget is used up.
-    fn answer(
+    fn respond(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
@@ -262,7 +264,7 @@ impl ReadPath {
             }
             (ReadOrigin::Client(id), _) => {
                 let read = ReadyRead { id, query: read.query, freshness: Freshness::LINEARIZABLE };
-                self.answer(turn, log, state, read);
+                self.respond(turn, log, state, read);
             }
             (ReadOrigin::Peer(..), _) => {}
         }
@@ -272,17 +274,17 @@ impl ReadPath {
     ///
     /// Also unblocks weak reads after a restart if no leader has been elected in time. They stay
     /// blocked if there is a leader, because the missing entries will arrive soon, or if
-    /// `lacks_state` is true.
+    /// `is_missing_state` is true.
     pub(super) fn on_timeout(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
         state: &AppliedState,
-        lacks_state: bool,
+        is_missing_state: bool,
     ) {
         turn.delays.slow_read_indexes += self.pending.count_slow(turn.now);
         if self.guard.deadline().is_some_and(|until| until <= turn.group_time) {
-            self.guard = if log.leader().is_some() || lacks_state {
+            self.guard = if log.leader().is_some() || is_missing_state {
                 RestartGuard::Waiting { until: turn.group_time + log.election_timeout }
             } else {
                 RestartGuard::TimedOut
@@ -301,14 +303,14 @@ impl ReadPath {
 
     /// Responds to snapshot requests that expired while there was no leader. A request that accepts
     /// a partial snapshot gets the local state, which may be the only surviving copy, unless
-    /// `lacks_state` is true.
+    /// `is_missing_state` is true.
     pub(super) fn expire_snapshots(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
         expired: &BTreeSet<RequestId>,
-        lacks_state: bool,
+        is_missing_state: bool,
     ) {
         if log.leader().is_some() {
             return;
@@ -321,7 +323,8 @@ impl ReadPath {
             let ReadOrigin::Client(id) = read.origin else { continue };
             let response = match state.authorize_read(turn.requests, id, &read.query) {
                 Ok(())
-                    if read.query == (StateQuery::Snapshot { partial: true }) && !lacks_state =>
+                    if read.query == (StateQuery::Snapshot { partial: true })
+                        && !is_missing_state =>
                 {
                     Response::Snapshot(state.snapshot(log.protocol().kind(), true))
                 }
@@ -420,7 +423,7 @@ impl ReadPath {
             return;
         };
         let outcome = match (state.machine.rebuild_state().phase, origin) {
-            (ShardPhase::Open, _) => state.sessions.answer(request, table, turn.group_time),
+            (ShardPhase::Open, _) => state.sessions.respond(request, table, turn.group_time),
             // Session timers are frozen until the shard is reopened or replaced.
             (ShardPhase::Sealed, _) => {
                 let ttl_ms = table.time(request.id).map_or(0, |it| it.ttl_ms);

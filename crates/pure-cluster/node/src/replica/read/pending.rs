@@ -66,7 +66,7 @@ pub(crate) struct Reads {
     /// The batches that are waiting for a read index, by request ID. The protocol eventually
     /// completes or rejects each request. IDs are never reused, so a stale response cannot match a
     /// new request (etcd issue 20418).
-    asked: BTreeMap<RequestId, ReadBatch>,
+    requested: BTreeMap<RequestId, ReadBatch>,
     /// The batches that are waiting for their read index to be applied.
     waiting: BTreeMap<Index, ReadBatch>,
     last: Round,
@@ -105,7 +105,7 @@ impl Reads {
 
     /// Returns true if any read or round is pending.
     pub(crate) fn any(&self) -> bool {
-        self.any_gathered() || !(self.asked.is_empty() && self.waiting.is_empty())
+        self.any_gathered() || !(self.requested.is_empty() && self.waiting.is_empty())
     }
 
     /// Returns the most recently started round. Its number is 0 if no round has started yet.
@@ -123,7 +123,7 @@ impl Reads {
     pub(crate) fn expected_round(&self, now: Time) -> Duration {
         let last = self.confirmed.filter(|(_, ended)| now.since(*ended) <= ROUND_MEMORY);
         let last = last.map(|(round, ended)| ended.since(round.requested));
-        let oldest = self.waiting.values().next().or_else(|| self.asked.values().next());
+        let oldest = self.waiting.values().next().or_else(|| self.requested.values().next());
         last.max(oldest.map(|batch| now.since(batch.round.requested))).unwrap_or_default()
     }
 
@@ -136,13 +136,13 @@ impl Reads {
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
         let refresh = core::mem::take(&mut self.refresh);
-        self.asked.insert(id, ReadBatch { round: self.last, refresh, reads });
+        self.requested.insert(id, ReadBatch { round: self.last, refresh, reads });
         id
     }
 
     /// Records the read index for a batch. Its reads are served once `index` is applied.
     pub(crate) fn on_read_at(&mut self, id: RequestId, index: Index) {
-        let Some(mut batch) = self.asked.remove(&id) else { return };
+        let Some(mut batch) = self.requested.remove(&id) else { return };
         batch.refresh &= self.waiting.len() < REFRESHES_MAX;
         match self.waiting.entry(base::mutant!(ReadNotApplied, index, Index::ZERO)) {
             Entry::Vacant(_) if !batch.is_needed() => {}
@@ -158,8 +158,8 @@ impl Reads {
 
     /// Requeues the reads of a rejected request, which is always safe. Returns true if the batch
     /// contained any reads.
-    pub(crate) fn on_refused(&mut self, id: RequestId) -> bool {
-        let Some(batch) = self.asked.remove(&id) else { return false };
+    pub(crate) fn on_rejected(&mut self, id: RequestId) -> bool {
+        let Some(batch) = self.requested.remove(&id) else { return false };
         let had_reads = !batch.reads.is_empty();
         self.refresh |= batch.refresh;
         self.gathering.extend(batch.reads);
@@ -169,7 +169,7 @@ impl Reads {
     /// Returns the number of non-empty batches that have become slow since the last call. Reads
     /// that are waiting for a leader count as one slow batch per [`SLOW_AFTER`] period.
     pub(crate) fn count_slow(&mut self, now: Time) -> u64 {
-        let newer = self.asked.range(RequestId(self.last_slow + 1)..).map(|(_, batch)| batch);
+        let newer = self.requested.range(RequestId(self.last_slow + 1)..).map(|(_, batch)| batch);
         let mut count = 0;
         for batch in newer.take_while(|it| now.since(it.round.requested) > SLOW_AFTER) {
             self.last_slow = batch.round.number;
@@ -205,7 +205,8 @@ impl Reads {
     pub(crate) fn take(&mut self, wanted: impl Fn(&PendingRead) -> bool) -> Vec<PendingRead> {
         let wanted = |read: &mut PendingRead| wanted(read);
         let mut taken: Vec<PendingRead> = self.gathering.extract_if(.., wanted).collect();
-        for ReadBatch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
+        for ReadBatch { reads, .. } in self.requested.values_mut().chain(self.waiting.values_mut())
+        {
             taken.extend(reads.extract_if(.., wanted));
         }
         self.waiting.retain(|_, batch| batch.is_needed());
@@ -251,7 +252,7 @@ mod tests {
         let mut reads = Reads::default();
         reads.gather(read(1));
         let rejected = reads.start_batch(Time(7));
-        assert!(reads.on_refused(rejected));
+        assert!(reads.on_rejected(rejected));
         let again = reads.start_batch(Time(7));
         assert_ne!(rejected, again);
         reads.on_read_at(rejected, Index(1));
@@ -268,8 +269,8 @@ mod tests {
     fn a_refresh_is_repeated_until_it_confirms_the_state() {
         let mut reads = Reads::default();
         reads.refresh();
-        let refused = reads.start_batch(Time(7));
-        assert!(!reads.on_refused(refused));
+        let rejected = reads.start_batch(Time(7));
+        assert!(!reads.on_rejected(rejected));
         assert!(reads.any_gathered());
         let again = reads.start_batch(Time(8));
         reads.on_read_at(again, Index(5));

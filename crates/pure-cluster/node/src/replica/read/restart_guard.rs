@@ -35,8 +35,8 @@ pub(crate) enum RestartGuard {
 }
 
 impl RestartGuard {
-    pub(crate) fn new(group_time: Time, patience: Duration) -> Self {
-        let waits = Self::Waiting { until: group_time + patience * WAIT_ELECTIONS };
+    pub(crate) fn new(group_time: Time, timeout: Duration) -> Self {
+        let waits = Self::Waiting { until: group_time + timeout * WAIT_ELECTIONS };
         base::mutant!(StaleReadAfterRestart, waits, Self::CaughtUp)
     }
 

@@ -137,7 +137,7 @@ impl Cohorts {
     /// already be queued or parked.
     pub(super) fn schedule(&mut self, id: CohortId, feeds: &Feeds) {
         let Some((feed, next)) = self.cursor(id) else { return };
-        if feeds.has_news(feed, next) {
+        if feeds.has_changes(feed, next) {
             self.queue.push_back(id);
         } else {
             self.parked.insert((feed, next));

@@ -113,7 +113,7 @@ impl Feeds {
     }
 
     /// Returns true if a watch whose next revision is `next` may have changes to read.
-    pub(super) fn has_news(&self, id: FeedId, next: Revision) -> bool {
+    pub(super) fn has_changes(&self, id: FeedId, next: Revision) -> bool {
         match self.live(id, next) {
             Some(feed) => feed.backlog.back().is_some_and(|last| last.revision() >= next),
             None => next <= self.seen,

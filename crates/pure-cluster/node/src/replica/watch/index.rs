@@ -137,19 +137,25 @@ impl<Id: Copy + Ord> IndexNode<Id> {
 
     /// Returns the balance factor: the height of the left subtree minus the height of the right
     /// subtree.
-    fn tilt(&self) -> i16 {
+    fn balance_factor(&self) -> i16 {
         i16::from(height(&self.left)) - i16::from(height(&self.right))
     }
 
     /// Restores the balance after a subtree has grown or shrunk by one level.
     fn rebalance(&mut self) {
-        match self.tilt() {
+        match self.balance_factor() {
             2.. => {
-                self.left.iter_mut().filter(|it| it.tilt() < 0).for_each(|it| it.rotate_left());
+                self.left
+                    .iter_mut()
+                    .filter(|it| it.balance_factor() < 0)
+                    .for_each(|it| it.rotate_left());
                 self.rotate_right();
             }
             ..=-2 => {
-                self.right.iter_mut().filter(|it| it.tilt() > 0).for_each(|it| it.rotate_right());
+                self.right
+                    .iter_mut()
+                    .filter(|it| it.balance_factor() > 0)
+                    .for_each(|it| it.rotate_right());
                 self.rotate_left();
             }
             _ => self.update(),

@@ -39,7 +39,7 @@ use limiter::{RateLimiter, WORK_PER_TURN};
 use model::RequestError;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
 use model::value::ValueNeeds;
-use polls::{Answer, Polls};
+use polls::{PollResult, Polls};
 
 /// The number of changes that can be scanned for the cost of notifying one watch.
 const VISITS_PER_WORK: usize = 16;
@@ -226,7 +226,7 @@ impl Watches {
         id: RequestId,
         poll: Poll,
         state: &State,
-    ) -> Option<Answer> {
+    ) -> Option<PollResult> {
         self.on_changed(state);
         self.polls.add(now, id, poll, state)
     }
@@ -490,7 +490,7 @@ impl Watches {
         for (key, all) in core::mem::take(&mut self.progress_requests) {
             let up_to_date = all.iter().all(|key| {
                 self.cursor(*key).is_some_and(|(feed, next)| {
-                    next <= revision.next() && !self.feeds.has_news(feed, next)
+                    next <= revision.next() && !self.feeds.has_changes(feed, next)
                 })
             });
             if base::mutant!(ProgressTooEarly, up_to_date, true) {

@@ -23,14 +23,14 @@ const POLL_REVISIONS_MAX: usize = 16 * WATCH_BATCH_REVISIONS_MAX;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The response to a poll. `None` tells the relay to try another replica.
-pub(crate) type Answer = (RequestId, Option<PollResponse>);
+pub(crate) type PollResult = (RequestId, Option<PollResponse>);
 
 /// The conditions that determine how long a poll waits.
 #[derive(Clone, Copy)]
 pub(crate) struct PollConditions {
     /// True if the replica expects to receive more entries. If false, a poll that cannot be served
     /// returns immediately.
-    pub(crate) is_fed: bool,
+    pub(crate) expects_entries: bool,
     pub(crate) wait_max: Duration,
 }
 
@@ -74,7 +74,7 @@ impl Polls {
         self.bytes
     }
 
-    /// Registers a poll, to be completed by [`Polls::answer`]. If the same node already has a
+    /// Registers a poll, to be completed by [`Polls::respond`]. If the same node already has a
     /// waiting poll, returns the response to that earlier poll.
     pub(super) fn add(
         &mut self,
@@ -82,7 +82,7 @@ impl Polls {
         id: RequestId,
         Poll { node, filter, from, mode }: Poll,
         state: &State,
-    ) -> Option<Answer> {
+    ) -> Option<PollResult> {
         let present = state.revision().next();
         if self.nodes.is_empty() {
             self.complete_from = present;
@@ -91,9 +91,9 @@ impl Polls {
         let waiting = Some(WaitingPoll { id, filter, mode, next: from });
         let earlier = self.nodes.insert(node, Subscriber { from, since: now, waiting });
         let earlier = earlier.and_then(|it| it.waiting);
-        let answer = earlier.map(|it| (it.id, it.is_due(state).then(|| self.read(&it, state))));
+        let result = earlier.map(|it| (it.id, it.is_due(state).then(|| self.read(&it, state))));
         self.trim();
-        answer.map(|(id, page)| (id, page.map(|page| response(state, page))))
+        result.map(|(id, page)| (id, page.map(|page| response(state, page))))
     }
 
     /// Buffers a new change.
@@ -130,14 +130,14 @@ impl Polls {
 
     /// Completes the polls that no longer need to wait, and returns their responses. Called at the
     /// end of a turn.
-    pub(crate) fn answer(
+    pub(crate) fn respond(
         &mut self,
         now: Time,
         state: Option<&State>,
-        PollConditions { is_fed, wait_max }: PollConditions,
-    ) -> Vec<Answer> {
+        PollConditions { expects_entries, wait_max }: PollConditions,
+    ) -> Vec<PollResult> {
         let mut nodes = core::mem::take(&mut self.nodes);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for Subscriber { from, since, waiting } in nodes.values_mut() {
             let Some(mut poll) = waiting.take() else { continue };
             let waited = now.since(*since);
@@ -148,19 +148,22 @@ impl Polls {
                 let idle = page.as_ref().ok().filter(is_idle).map(|it| it.next);
                 poll.next = idle.unwrap_or(poll.next);
                 let limit = if poll.next > *from { PROGRESS_INTERVAL } else { wait_max };
-                if idle.is_none() || poll.mode != PollMode::Wait || is_fed && waited >= limit {
-                    answers.push((poll.id, Some(response(state, page))));
+                if idle.is_none()
+                    || poll.mode != PollMode::Wait
+                    || expects_entries && waited >= limit
+                {
+                    responses.push((poll.id, Some(response(state, page))));
                     continue;
                 }
             }
-            if is_fed && waited < wait_max {
+            if expects_entries && waited < wait_max {
                 *waiting = Some(poll);
             } else {
-                answers.push((poll.id, None));
+                responses.push((poll.id, None));
             }
         }
         self.nodes = nodes;
-        answers
+        responses
     }
 
     /// Removes the subscribers that have not polled within `timeout`.

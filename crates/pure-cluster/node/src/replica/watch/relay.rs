@@ -179,7 +179,7 @@ impl Relay {
     /// with an explicit start revision is confirmed anyway, and keeps waiting for events. The
     /// others are rejected, and their keys are returned.
     pub(crate) fn expire(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         let revision = self.watches.feeds.seen;
         let term = self.term;
         for (&key, joining) in &mut self.joining {
@@ -188,12 +188,12 @@ impl Relay {
                     Some(_) => WatchEvent::Opened { revision },
                     None => WatchEvent::Error(RequestError::Unavailable(Unavailable::Elsewhere)),
                 };
-                refused.extend(joining.start.from.is_none().then_some(key));
+                rejected.extend(joining.start.from.is_none().then_some(key));
                 out.push(Action::Watch { key, term, event });
             }
         }
-        refused.iter().for_each(|key| self.close(*key));
-        refused
+        rejected.iter().for_each(|key| self.close(*key));
+        rejected
     }
 
     /// Returns the polls to send now, each with its number.

@@ -19,7 +19,7 @@ use crate::event::{RequestError, Response};
 use crate::peer::duplicates::{Delivery, Duplicates};
 use crate::peer::wire::{CallId, NotProposed, PeerCall, PeerMessage};
 use crate::replica::turn::TurnContext;
-use crate::replica::write::numbered::Numbered;
+use crate::replica::write::numbered::UnappliedWrites;
 use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
 use crate::state::machine::GroupMachine;
 use alloc::collections::BTreeSet;
@@ -27,7 +27,7 @@ use alloc::vec::Vec;
 use base::limits::{ENTRY_BYTES_MAX, SWEEP_PAUSE};
 use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::contract::Refusal;
+use consensus::contract::Rejection;
 use consensus::entry::{Entry, EntryKind};
 use model::{BadRequest, Version};
 
@@ -44,7 +44,7 @@ pub(crate) struct WritePath {
     /// The writes whose outcome has just become known.
     pub(super) outcomes: Vec<WriteOutcome>,
     duplicates: Duplicates,
-    numbered: Numbered,
+    numbered: UnappliedWrites,
     /// The earliest time at which the next housekeeping command may be proposed.
     housekeeping_after: Time,
     /// The writes whose response is delayed until compacted history has been freed.
@@ -114,8 +114,8 @@ impl WritePath {
             return Err(why);
         }
         log.propose(turn, EntryKind::Command, body.clone()).map_err(|why| match why {
-            Refusal::NotLeader(_) | Refusal::Members(_) => NotProposed::NotLeader,
-            Refusal::Busy => NotProposed::Busy,
+            Rejection::NotLeader(_) | Rejection::Members(_) => NotProposed::NotLeader,
+            Rejection::Busy => NotProposed::Busy,
         })
     }
 
@@ -148,9 +148,11 @@ impl WritePath {
     ) {
         let PeerCall { peer: from, id: call_id } = call;
         let message = match self.duplicates.take(ballot, from, call_id) {
-            Delivery::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
-            Delivery::Perhaps => PeerMessage::PerhapsProposed { call_id },
-            Delivery::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
+            Delivery::Duplicate => {
+                return log.send(turn, from, self.duplicates.respond(from, call_id));
+            }
+            Delivery::Unknown => PeerMessage::MaybeProposed { call_id },
+            Delivery::First => match self.propose_forwarded(turn, log, machine, ballot, body) {
                 Ok(place) => base::mutant!(
                     ProposedReportedAsRejected,
                     PeerMessage::Forwarded { call_id, place },
@@ -177,7 +179,7 @@ impl WritePath {
         if transfers || !log.leads() || log.lead.ballot != ballot {
             return Err(NotProposed::NotLeader);
         }
-        let needed = machine.needed_room(body).ok_or(NotProposed::NotUnderstood)?;
+        let needed = machine.needed_space(body).ok_or(NotProposed::NotUnderstood)?;
         if !log.has_space_for(turn, body, needed) {
             return Err(NotProposed::NoSpace);
         }
@@ -245,7 +247,7 @@ impl WritePath {
             let applied = state.machine.applied();
             let until = group_time + log.unknown_timeout();
             let entry = |index| log.protocol().entry(index);
-            self.pending.on_begun(ballot, applied, entry, until, &mut self.outcomes);
+            self.pending.on_ballot_started(ballot, applied, entry, until, &mut self.outcomes);
         }
     }
 

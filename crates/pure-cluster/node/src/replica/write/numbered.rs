@@ -12,7 +12,7 @@ use model::{ClientId, WriteNumber};
 
 /// An index of each client's latest idempotent write in the unapplied part of the log.
 #[derive(Debug, Default)]
-pub(crate) struct Numbered {
+pub(crate) struct UnappliedWrites {
     /// The ballot under which the log was scanned.
     led: Ballot,
     /// The last scanned index.
@@ -29,7 +29,7 @@ struct InLog {
     ballot: Ballot,
 }
 
-impl Numbered {
+impl UnappliedWrites {
     /// Returns the position of this write in the log after `applied`, if it is there. `led` is the
     /// leader's ballot, `entry` reads the log, and `number` extracts the client ID and sequence
     /// number from an entry.
@@ -93,7 +93,7 @@ mod tests {
     }
 
     fn find(
-        numbered: &mut Numbered,
+        numbered: &mut UnappliedWrites,
         id: u64,
         sequence: u64,
         led: Ballot,
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_write_is_found_until_it_is_applied() {
-        let mut numbered = Numbered::default();
+        let mut numbered = UnappliedWrites::default();
         let log = log(&[(7, 1), (0, 0), (8, 1), (7, 2)]);
         assert_eq!(find(&mut numbered, 7, 1, LED, 0, &log[..3]), Some(1));
         assert_eq!(find(&mut numbered, 7, 2, LED, 0, &log[..3]), None);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_log_is_scanned_again_under_a_new_ballot() {
-        let mut numbered = Numbered::default();
+        let mut numbered = UnappliedWrites::default();
         assert_eq!(find(&mut numbered, 7, 1, BEFORE, 0, &log(&[(7, 1), (8, 1)])), Some(1));
         let replaced = log(&[(8, 1), (7, 2)]);
         assert_eq!(find(&mut numbered, 7, 1, LED, 0, &replaced), None);

@@ -167,7 +167,7 @@ impl Writes {
         applied: Index,
         lead: Lead,
     ) -> Option<WriteOutcome> {
-        let it = self.answered(from, call_id)?;
+        let it = self.responded(from, call_id)?;
         let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
         let outcome = match place {
             None if lasts || it.until.is_some() => {
@@ -200,7 +200,7 @@ impl Writes {
         why: NotProposed,
         after: Time,
     ) -> Option<WriteOutcome> {
-        let Forwarded { owner, body, .. } = self.answered(from, call_id)?;
+        let Forwarded { owner, body, .. } = self.responded(from, call_id)?;
         self.forget_recent();
         let result = match (why, owner) {
             (NotProposed::NotLeader, WriteOrigin::Client(_)) => {
@@ -212,7 +212,7 @@ impl Writes {
         Some(WriteOutcome { owner, result })
     }
 
-    fn answered(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
+    fn responded(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
         let waits = self.forwarded.get(&call_id).is_some_and(|it| it.to == from);
         waits.then(|| self.forwarded.remove(&call_id)).flatten()
     }
@@ -295,7 +295,7 @@ impl Writes {
     /// write that is not in the log up to `applied` has therefore failed, and can be retried. The
     /// reverse does not hold, because entries do not identify their client. An entry with the same
     /// body may belong to another client, and only the earlier leader can tell.
-    pub(crate) fn on_begun<'a>(
+    pub(crate) fn on_ballot_started<'a>(
         &mut self,
         ballot: Ballot,
         applied: Index,
@@ -515,7 +515,7 @@ mod tests {
         let applied = Index(base + log.len() as u64);
         let at = |index| log.iter().find(|entry| entry.index == index);
         let mut outcomes = Vec::new();
-        writes.on_begun(NEXT, applied, at, Time(5), &mut outcomes);
+        writes.on_ballot_started(NEXT, applied, at, Time(5), &mut outcomes);
         outcomes
     }
 

@@ -63,7 +63,7 @@ struct PermittedSpans {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum SpanEnd {
     Before(Bytes),
-    Never,
+    Unbounded,
 }
 
 /// A user's effective permissions in one keyspace.
@@ -92,7 +92,7 @@ enum Principal<'a> {
     /// The caller may do anything.
     Root,
     /// The caller is not authenticated.
-    Nobody,
+    Unauthenticated,
     /// The caller presented a token, and the data model decides which keys it may access.
     Token,
     User(&'a mut UserRights),
@@ -106,7 +106,7 @@ impl Rights {
         request: &Request,
     ) -> Result<Granted, RequestError> {
         let Request { caller, keyspace, body, .. } = request;
-        refuse_foreign_token(caller, request.service())?;
+        reject_foreign_token(caller, request.service())?;
         self.check(users, caller, *keyspace, |need| match body {
             Body::Write(command) => {
                 // Even a write that touches no keys consumes a log entry and a sequence number.
@@ -138,7 +138,7 @@ impl Rights {
         users: &Users,
         open: &WatchOpen,
     ) -> Result<Granted, RequestError> {
-        refuse_foreign_token(&open.caller, Some(open.filter.service()))?;
+        reject_foreign_token(&open.caller, Some(open.filter.service()))?;
         let granted = self.check(users, &open.caller, open.keyspace, |need| {
             need(Need::User);
             open.filter.each_need(need);
@@ -173,12 +173,12 @@ impl Rights {
             if let Principal::User(it) = &who { Some(it.write_fingerprint) } else { None };
         let mut granted =
             Granted { revision: users.revision(), sessions: Vec::new(), write_rights };
-        let mut refused = None;
+        let mut rejected = None;
         each(&mut |need| {
             let allowed = match (need, &mut who) {
                 (Need::Node, _) => false,
                 (_, Principal::Root) => true,
-                (_, Principal::Nobody) | (Need::Root, _) => false,
+                (_, Principal::Unauthenticated) | (Need::Root, _) => false,
                 (Need::User, _) | (Need::Keys(..), Principal::Token) => true,
                 (Need::Keys(range, access), Principal::User(rights)) => {
                     rights.allows(&range, access)
@@ -195,12 +195,12 @@ impl Rights {
                 }
             };
             if !allowed {
-                let nobody = matches!(who, Principal::Nobody);
+                let nobody = matches!(who, Principal::Unauthenticated);
                 let why = if nobody { Forbidden::Unauthenticated } else { Forbidden::Denied };
-                refused = Some(why.into());
+                rejected = Some(why.into());
             }
         });
-        refused.map_or(Ok(granted), Err)
+        rejected.map_or(Ok(granted), Err)
     }
 
     /// Returns true if the caller has the given access to all of `keys`.
@@ -229,7 +229,7 @@ impl Rights {
             Caller::User { name, since } => (name, since),
             Caller::Administrator => return Ok(Principal::Root),
             Caller::Token { .. } => return Ok(Principal::Token),
-            Caller::Anonymous | Caller::Node => return Ok(Principal::Nobody),
+            Caller::Anonymous | Caller::Node => return Ok(Principal::Unauthenticated),
         };
         if self.revision != users.revision() || self.cache.len() >= CACHE_MAX {
             self.revision = users.revision();
@@ -254,7 +254,7 @@ impl Rights {
 }
 
 /// Rejects a token unless the target data model validates tokens itself.
-fn refuse_foreign_token(caller: &Caller, service: Option<ServiceKind>) -> Result<(), Forbidden> {
+fn reject_foreign_token(caller: &Caller, service: Option<ServiceKind>) -> Result<(), Forbidden> {
     let is_foreign =
         matches!(caller, Caller::Token { .. }) && !service.is_some_and(ServiceKind::has_tokens);
     if is_foreign { Err(Forbidden::Denied) } else { Ok(()) }
@@ -317,7 +317,7 @@ fn each_need_of_read(
 fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static> {
     use UsersQuery::{Login, Right, Role, User};
     let of_itself = match (caller, query) {
-        (Caller::User { name, .. }, User(asked)) => name == asked,
+        (Caller::User { name, .. }, User(requested)) => name == requested,
         (Caller::User { name, .. }, Role(role, _)) => {
             users.users.get(name).is_some_and(|user| user.roles.contains(role))
         }
@@ -358,7 +358,7 @@ impl UserRights {
 fn span_of(scope: &Scope) -> (Bytes, SpanEnd) {
     let end = match &*scope.range_end {
         [] => SpanEnd::Before(successor(&scope.key)),
-        [0] => SpanEnd::Never,
+        [0] => SpanEnd::Unbounded,
         _ => SpanEnd::Before(scope.range_end.clone()),
     };
     (scope.key.clone(), end)
@@ -386,14 +386,14 @@ impl PermittedSpans {
     fn fingerprint(&self) -> u64 {
         self.all.iter().fold(0, |sum, (start, end)| match end {
             SpanEnd::Before(end) => digest(&[sum, hash64(start), hash64(end)]),
-            SpanEnd::Never => digest(&[sum, hash64(start)]),
+            SpanEnd::Unbounded => digest(&[sum, hash64(start)]),
         })
     }
 
     /// Returns true if the spans cover every key. Keys are never empty, so a span may also start at
     /// `\0`.
     fn is_everything(&self) -> bool {
-        matches!(&self.all[..], [(start, SpanEnd::Never)] if matches!(start[..], [] | [0]))
+        matches!(&self.all[..], [(start, SpanEnd::Unbounded)] if matches!(start[..], [] | [0]))
     }
 
     /// Returns true if the range is permitted. Adjacent spans are merged, so a permitted range
@@ -413,7 +413,7 @@ impl SpanEnd {
     /// Returns true if `range` lies entirely below this bound.
     fn is_behind(&self, range: &KeyRange) -> bool {
         match (self, range) {
-            (Self::Never, _) => true,
+            (Self::Unbounded, _) => true,
             (_, KeyRange::From(_)) => false,
             (Self::Before(end), KeyRange::One(key)) => key < end,
             // An empty range is checked like its start key.
@@ -426,7 +426,7 @@ impl SpanEnd {
     fn reaches(&self, start: &Bytes) -> bool {
         match self {
             Self::Before(end) => start <= end,
-            Self::Never => true,
+            Self::Unbounded => true,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The high and low watermarks for unsent bytes. A connection stops accepting data at the first,
 /// and resumes at the second.
-const ROOM: [usize; 2] = [1 << 20, 256 << 10];
+const CAPACITY: [usize; 2] = [1 << 20, 256 << 10];
 
 /// Identifies a connection by its sender, receiver and traffic class.
 type Name = (usize, usize, Class);
@@ -53,7 +53,7 @@ impl Links {
     pub(crate) fn send(&mut self, now: Time, name: Name, to: NodeId, frame: Event) -> bool {
         let Event::Frame { frame: body, .. } = &frame else { unreachable!("frames are sent") };
         let leaves = self.takes(body.len());
-        let most = self.takes(ROOM[0]);
+        let most = self.takes(CAPACITY[0]);
         let line = self.lines.entry(name).or_default();
         line.to = Some(to);
         line.busy = line.busy.max(now) + leaves;
@@ -118,7 +118,7 @@ impl Links {
 
     /// Returns the time at which a connection has drained enough to accept more data.
     fn drained(&self, line: &Line) -> Time {
-        let least = u64::try_from(self.takes(ROOM[1]).as_nanos()).expect("it is short");
+        let least = u64::try_from(self.takes(CAPACITY[1]).as_nanos()).expect("it is short");
         Time(line.busy.0.saturating_sub(least))
     }
 

@@ -22,7 +22,7 @@ use node::event::{
 };
 use node::job::Job;
 use node::lane::boot::{
-    BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Supported, Timing, boot,
+    BootOptions, Booted, Joining, ProtocolKind, ReplacementPolicy, Site, Supported, Timing, boot,
 };
 use recovery::backup::Encoder;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -67,9 +67,9 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         listed_as: None,
         known_peers: None,
         site: Site::default(),
-        repair: RepairPolicy {
+        repair: ReplacementPolicy {
             replace_after: Some(Duration::from_secs(20)),
-            ..RepairPolicy::default()
+            ..ReplacementPolicy::default()
         },
         segment_bytes: 1 << 15,
         checkpoint_bytes: 1 << 15,
@@ -111,7 +111,7 @@ fn choose_mutant() {
 
 /// A fault injector that returns true if a node's disk operation should fail. It may also modify
 /// the disk.
-pub(crate) type Sick = Box<dyn FnMut(usize, &DiskOp, &mut MemoryDisk) -> bool>;
+pub(crate) type DiskFaultInjector = Box<dyn FnMut(usize, &DiskOp, &mut MemoryDisk) -> bool>;
 
 pub(crate) struct Cluster {
     pub(crate) now: Time,
@@ -124,7 +124,7 @@ pub(crate) struct Cluster {
     pub(crate) outputs: BTreeMap<event::ConnectionId, VecDeque<event::ClientOutput>>,
     pub(crate) disks_work: bool,
     /// The disk fault injector. A test that sets it must check `halts`.
-    pub(crate) sick: Option<Sick>,
+    pub(crate) sick: Option<DiskFaultInjector>,
     /// The nodes that stopped because of a disk fault or refused to start, with the reason.
     pub(crate) halts: Vec<(usize, Halt)>,
     /// The nodes whose log disks are stalled. Their pending operations are in `held`.
@@ -153,9 +153,9 @@ pub(crate) struct Cluster {
     /// The one-way links that drop all messages.
     pub(crate) severed: BTreeSet<(usize, usize)>,
     /// Overrides the number of initial members in the options.
-    founders: Option<usize>,
+    initial_members: Option<usize>,
     /// The number of requests made so far.
-    pub(crate) asks: u64,
+    pub(crate) requests: u64,
     kills: u64,
     /// Returns the options for a node's next start.
     pub(crate) options: fn(&str, u64) -> BootOptions,
@@ -213,9 +213,9 @@ impl Cluster {
     }
 
     /// Starts a new cluster of `count` members.
-    pub(crate) fn founded(count: usize, options: fn(&str, u64) -> BootOptions) -> Self {
+    pub(crate) fn bootstrapped(count: usize, options: fn(&str, u64) -> BootOptions) -> Self {
         let mut cluster = Self::of((0..count).map(|_| MemoryDisk::new()).collect(), options);
-        cluster.founders = Some(count);
+        cluster.initial_members = Some(count);
         (0..count).for_each(|at| cluster.start(at));
         cluster
     }
@@ -264,8 +264,8 @@ impl Cluster {
             unsupported: Vec::new(),
             traffic: None,
             severed: BTreeSet::new(),
-            founders: None,
-            asks: 0,
+            initial_members: None,
+            requests: 0,
             kills: 0,
             options,
             peers: vec![BTreeSet::new(); count],
@@ -276,7 +276,7 @@ impl Cluster {
 
     pub(crate) fn start(&mut self, at: usize) {
         let mut options = (self.options)(NAMES[at], self.seed(at));
-        options.members = self.founders.map_or(options.members, specs);
+        options.members = self.initial_members.map_or(options.members, specs);
         self.boot(at, &options);
     }
 
@@ -342,7 +342,7 @@ impl Cluster {
             links.cut(self.now, from, to);
         }
         for class in Class::ALL {
-            self.step(from, Event::Lost { peer, class });
+            self.step(from, Event::FramesLost { peer, class });
         }
     }
 
@@ -459,7 +459,7 @@ impl Cluster {
                     let known: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
                     // Messages sent to a peer before it had a connection are lost.
                     for peer in known.difference(&self.peers[at]).copied() {
-                        let lost = Class::ALL.map(|class| (at, Event::Lost { peer, class }));
+                        let lost = Class::ALL.map(|class| (at, Event::FramesLost { peer, class }));
                         self.outgoing.extend(lost);
                     }
                     self.peers[at] = known;
@@ -469,7 +469,7 @@ impl Cluster {
                     self.nodes[at] = None;
                 }
                 Action::Halt(
-                    why @ (Halt::EtcdInUse | Halt::AuthDisabled | Halt::LostReplica(_)),
+                    why @ (Halt::EtcdInUse | Halt::AuthDisabled | Halt::MissingCheckpoints(_)),
                 ) => {
                     self.halts.push((at, why));
                     self.kill_and_deliver(at);
@@ -529,13 +529,14 @@ impl Cluster {
     fn connect(&mut self, at: usize, peer: NodeId, wanted: Connections) {
         let to = self.position(peer);
         match (wanted, &mut self.links, to) {
-            (Connections::DialBeside, Some(links), Some(_)) => {
+            (Connections::DialSpare, Some(links), Some(_)) => {
                 links.dialled += 1;
-                self.outgoing.push_back((at, Event::Greeted { peer }));
+                self.outgoing.push_back((at, Event::SpareConnected { peer }));
             }
             (Connections::Replace, Some(links), Some(to)) => {
                 links.replace(self.now, at, to);
-                self.outgoing.extend(Class::ALL.map(|class| (at, Event::Lost { peer, class })));
+                self.outgoing
+                    .extend(Class::ALL.map(|class| (at, Event::FramesLost { peer, class })));
             }
             _ => {}
         }
@@ -624,23 +625,23 @@ impl Cluster {
         self.nodes.iter().enumerate().map(of).collect()
     }
 
-    pub(crate) fn ask(&mut self, at: usize, ask: Request) -> RequestId {
-        self.asks += 1;
-        let id = RequestId(self.asks);
-        self.step(at, Event::Request { id, request: ask.into() });
+    pub(crate) fn submit(&mut self, at: usize, query: Request) -> RequestId {
+        self.requests += 1;
+        let id = RequestId(self.requests);
+        self.step(at, Event::Request { id, request: query.into() });
         id
     }
 
-    pub(crate) fn answer(&mut self, at: usize, ask: Request) -> Response {
-        let id = self.ask(at, ask);
+    pub(crate) fn execute(&mut self, at: usize, request: Request) -> Response {
+        let id = self.submit(at, request);
         self.run(|cluster| cluster.responses.contains_key(&id));
         self.responses[&id].clone()
     }
 
     /// Sends a request to a node that may be removed in the meantime, in which case it never
     /// responds.
-    pub(crate) fn answer_or_gone(&mut self, at: usize, ask: Request) -> Response {
-        let id = self.ask(at, ask);
+    pub(crate) fn respond_or_gone(&mut self, at: usize, request: Request) -> Response {
+        let id = self.submit(at, request);
         self.run(|cluster| cluster.responses.contains_key(&id) || cluster.removed.contains(&at));
         self.responses
             .get(&id)
@@ -649,13 +650,13 @@ impl Cluster {
     }
 
     pub(crate) fn put(&mut self, at: usize, key: &'static str, value: &'static str) -> Response {
-        self.answer(at, put(key, value))
+        self.execute(at, put(key, value))
     }
 
     /// Makes a node read large values.
     pub(crate) fn load(&mut self, at: usize, needs: ValueNeeds) -> Response {
-        self.asks += 1;
-        let id = RequestId(self.asks);
+        self.requests += 1;
+        let id = RequestId(self.requests);
         self.step(at, Event::LoadValues { id, needs: needs.into() });
         self.run(|cluster| cluster.responses.contains_key(&id));
         self.responses.remove(&id).unwrap()
@@ -671,19 +672,19 @@ impl Cluster {
 
     /// Returns a node's status.
     pub(crate) fn status(&mut self, at: usize) -> Status {
-        let Response::Status(status) = self.answer(at, plain(Body::Status)) else {
+        let Response::Status(status) = self.execute(at, plain(Body::Status)) else {
             panic!("no status")
         };
         *status
     }
 
     /// Returns true if a node reports that its disk is full.
-    pub(crate) fn has_no_room(&mut self, at: usize) -> bool {
+    pub(crate) fn has_no_space(&mut self, at: usize) -> bool {
         self.status(at).disk_full
     }
 
     pub(crate) fn get(&mut self, at: usize, key: &'static str) -> Option<Bytes> {
-        let reply = match self.answer(at, get(key, Consistency::LINEARIZABLE)) {
+        let reply = match self.execute(at, get(key, Consistency::LINEARIZABLE)) {
             Response::Service(ServiceResponse::Etcd(reply)) => reply,
             other => panic!("{at} says {other:?}"),
         };
@@ -703,7 +704,7 @@ impl Cluster {
         let mut found = None;
         for at in 0..self.nodes.len() {
             if self.nodes[at].is_some()
-                && let Response::Status(status) = self.answer(at, status())
+                && let Response::Status(status) = self.execute(at, status())
             {
                 found = found.or(status.leader);
             }
@@ -748,8 +749,8 @@ pub(crate) fn get(key: &'static str, level: Consistency) -> Request {
     plain(Body::Read(query.into())).with(level)
 }
 
-pub(crate) fn revision(answer: &Response) -> Revision {
-    match answer {
+pub(crate) fn revision(response: &Response) -> Revision {
+    match response {
         Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok() => reply.revision,
         other => panic!("not done: {other:?}"),
     }

@@ -4,11 +4,11 @@
 use super::driver::KEY;
 use super::full_disk::{enlarge_all, fill};
 use super::site::site_options;
-use super::{Client, History, Keyspace, Site, WayIn, rows};
-use crate::emptied::{empty, is_ready};
+use super::{Client, EntryPoint, History, Keyspace, Site, rows};
 use crate::harness::{Cluster, NAMES, about, as_administrator, get, plain, put};
 use crate::keyspaces::rescued;
 use crate::scaling::{add, grow, lane, metadata};
+use crate::wiped::{empty, is_ready};
 use base::{KeyspaceId, NodeId};
 use journal::disk::DiskOp;
 use journal::memory::MemoryDisk;
@@ -80,10 +80,10 @@ fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
     for request in administration() {
         // Without users, the name `root` grants nothing.
         for caller in [Caller::Anonymous, Caller::ROOT_BY_CERTIFICATE, Caller::Administrator] {
-            let is_refused = level > Protection::Open && caller != Caller::Administrator;
+            let is_rejected = level > Protection::Open && caller != Caller::Administrator;
             let request = Request { caller, ..request.clone() };
-            let response = site.cluster.answer(at, request.clone());
-            assert_eq!(response == REFUSED, is_refused, "at {at}: {request:?}: {response:?}");
+            let response = site.cluster.execute(at, request.clone());
+            assert_eq!(response == REFUSED, is_rejected, "at {at}: {request:?}: {response:?}");
             assert!(
                 !matches!(response, Response::Error(RequestError::Unavailable(_))),
                 "{request:?}: {response:?}"
@@ -91,10 +91,10 @@ fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
         }
     }
     for query in [StateQuery::Members, StateQuery::Keyspaces, etcd::Query::Alarms.into()] {
-        let response = site.cluster.answer(at, plain(Body::Read(query)));
+        let response = site.cluster.execute(at, plain(Body::Read(query)));
         assert!(!matches!(response, Response::Error(_)), "at {at}: {response:?}");
     }
-    let read = site.cluster.answer(at, get(KEY, Consistency::EVENTUAL));
+    let read = site.cluster.execute(at, get(KEY, Consistency::EVENTUAL));
     assert_eq!(read == REFUSED, level == Protection::Closed, "at {at}: {read:?}");
 }
 
@@ -133,7 +133,7 @@ fn a_restore_and_a_rescue_stay_closed_even_without_any_data() {
         Default::default(),
         &site_options("a", 1).members,
     );
-    let without_users = metadata(&site.cluster).clone().refounded(bootstrap.unwrap(), false);
+    let without_users = metadata(&site.cluster).clone().rebootstrapped(bootstrap.unwrap(), false);
     let stored = metadata::state::Metadata::decode(&without_users.encode()).unwrap();
     assert_eq!(stored.users().protection(), Protection::Closed);
 
@@ -146,7 +146,7 @@ fn a_restore_and_a_rescue_stay_closed_even_without_any_data() {
 
 #[test]
 fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     close_at(site, 0);
     restart(site, 1, CLOSING);
     restart(site, 0, OPEN);
@@ -154,11 +154,11 @@ fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() 
 
     let open = || Body::ChangeUsers(UsersChange::Open);
     site.cluster.kill(1);
-    let response = site.cluster.answer(0, as_administrator(open()));
+    let response = site.cluster.execute(0, as_administrator(open()));
     assert_eq!(response, Response::Users(Err(UsersError::ClosedByMember)));
     restart(site, 1, AccessConfig::default());
-    assert_eq!(site.cluster.answer(0, plain(open())), REFUSED);
-    assert!(matches!(site.cluster.answer(0, as_administrator(open())), Response::Users(Ok(_))));
+    assert_eq!(site.cluster.execute(0, plain(open())), REFUSED);
+    assert!(matches!(site.cluster.execute(0, as_administrator(open())), Response::Users(Ok(_))));
     site.wait(Duration::from_secs(2));
     assert_level(site, Protection::Open);
     site.assert_serves();
@@ -166,31 +166,34 @@ fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() 
 
 #[test]
 fn lagging_wiped_and_new_members_do_not_serve_as_if_the_cluster_were_open() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     site.cluster.cut = Some(2);
     site.wait(Duration::from_secs(3));
     close_at(site, 0);
     let add_role = plain(Body::ChangeUsers(UsersChange::AddRole("intruder".into())));
     let requests = [put("late", "value"), get(KEY, Consistency::LINEARIZABLE), add_role];
-    let asked = requests.map(|it| site.cluster.ask(2, it));
+    let requested = requests.map(|it| site.cluster.submit(2, it));
     site.cluster.cut = None;
     (0..2).for_each(|at| site.cluster.sever(at, 2));
     site.cluster.heal();
-    site.cluster.run(|it| asked.iter().all(|id| it.responses.contains_key(id)));
+    site.cluster.run(|it| requested.iter().all(|id| it.responses.contains_key(id)));
     let fenced = || Response::Error(model::Unavailable::RightsChanged.into());
-    assert_eq!(asked.map(|id| site.cluster.responses[&id].clone()), [fenced(), fenced(), REFUSED]);
+    assert_eq!(
+        requested.map(|id| site.cluster.responses[&id].clone()),
+        [fenced(), fenced(), REFUSED]
+    );
 
-    let Response::Joined { node, members } = site.cluster.answer(0, add(3, false)) else {
+    let Response::Joined { node, members } = site.cluster.execute(0, add(3, false)) else {
         panic!()
     };
     let at = site.cluster.join(node, members);
-    assert_eq!(site.cluster.answer(at, backup(KeyspaceId::DEFAULT)), REFUSED);
+    assert_eq!(site.cluster.execute(at, backup(KeyspaceId::DEFAULT)), REFUSED);
 
     site.settle();
     site.cluster.kill(2);
     site.cluster.disks[2] = MemoryDisk::new();
     site.cluster.start(2);
-    let response = site.cluster.answer(2, get(KEY, Consistency::EVENTUAL));
+    let response = site.cluster.execute(2, get(KEY, Consistency::EVENTUAL));
     assert!(matches!(response, Response::Error(_)), "{response:?}");
     site.settle();
     assert_level(site, Protection::Closed);
@@ -205,40 +208,40 @@ fn in_a_closed_cluster_an_api_permits_only_its_own_calls_and_only_without_users(
     };
     let permitted = |request| Request { is_permitted_by_api: true, ..request };
     let cluster = &mut site.cluster;
-    assert_eq!(cluster.answer(0, create(Keyspace::Consul)), REFUSED);
+    assert_eq!(cluster.execute(0, create(Keyspace::Consul)), REFUSED);
     assert!(matches!(
-        cluster.answer(0, permitted(create(Keyspace::Consul))),
+        cluster.execute(0, permitted(create(Keyspace::Consul))),
         Response::Keyspaces(_)
     ));
     for request in administration().into_iter().chain([create(Keyspace::OneShard), put(KEY, "")]) {
         let is_own = request.body == REMOVAL;
-        assert_eq!(cluster.answer(0, permitted(request)) != REFUSED, is_own);
+        assert_eq!(cluster.execute(0, permitted(request)) != REFUSED, is_own);
     }
 
     let begin = UsersChange::Begin { password: "hash".into(), secret: "secret".into() };
-    cluster.answer(0, as_administrator(Body::ChangeUsers(begin)));
-    let response = cluster.answer(0, permitted(plain(REMOVAL)));
+    cluster.execute(0, as_administrator(Body::ChangeUsers(begin)));
+    let response = cluster.execute(0, permitted(plain(REMOVAL)));
     assert_eq!(response, Response::Error(Forbidden::Unauthenticated.into()));
-    cluster.answer(0, as_administrator(Body::ChangeUsers(UsersChange::Disable)));
+    cluster.execute(0, as_administrator(Body::ChangeUsers(UsersChange::Disable)));
     assert_level_at(site, 0, Protection::Closed);
 }
 
 /// A replica outlives its keyspace while it is writing a checkpoint.
 #[test]
 fn an_anonymous_caller_gets_no_backup_of_a_keyspace_during_its_removal() {
-    let site = &mut Site::founded(1);
+    let site = &mut Site::bootstrapped(1);
     close_at(site, 0);
     let group = site.group(Keyspace::Consul);
-    let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
+    let client = site.client(Keyspace::Consul, EntryPoint::Leader).unwrap();
     site.cluster.pauses_job_at =
         Some(|op| matches!(op, DiskOp::Replace { file, .. } if file.starts_with("state-")));
     while site.cluster.pauses_job_at.is_some() {
         client.write(site, "key", &"secret".repeat(100)).unwrap();
     }
     let removal = Body::ChangeKeyspaces(KeyspaceChange::Remove(Keyspace::Consul.id()));
-    assert!(matches!(site.cluster.answer(0, as_administrator(removal)), Response::Keyspaces(_)));
+    assert!(matches!(site.cluster.execute(0, as_administrator(removal)), Response::Keyspaces(_)));
     for keyspace in [KeyspaceId(group.0), Keyspace::Consul.id()] {
-        let response = site.cluster.answer(0, backup(keyspace));
+        let response = site.cluster.execute(0, backup(keyspace));
         assert!(matches!(response, Response::Error(_)), "it has got the backup of {keyspace:?}");
     }
     assert!(lane(&site.cluster, 0).applied(group).is_some(), "the replica was gone too early");
@@ -255,21 +258,21 @@ fn a_restart_does_not_close_a_cluster_while_default_has_keys() {
     let site = &mut Site { cluster: Cluster::started(crate::checkpoints::three_voters) };
     site.cluster.put(0, KEY, "value");
     grow(&mut site.cluster, 4, false);
-    for way in WayIn::ALL {
+    for way in EntryPoint::ALL {
         let at = site.nodes(Keyspace::Default, way)[0];
         restart(site, at, CLOSING);
         assert_start_refused(site, at);
         restart(site, at, OPEN);
     }
-    site.cluster.answer(0, crate::harness::delete(KEY));
+    site.cluster.execute(0, crate::harness::delete(KEY));
     restart(site, 3, CLOSING);
     assert_level(site, Protection::Closed);
 }
 
 #[test]
 fn a_restart_does_not_close_a_cluster_while_it_has_etcd_keyspaces() {
-    let site = &mut Site::new(History::Founded);
-    site.cluster.answer(0, crate::harness::delete(KEY));
+    let site = &mut Site::new(History::Bootstrapped);
+    site.cluster.execute(0, crate::harness::delete(KEY));
     restart(site, 0, CLOSING);
     assert_start_refused(site, 0);
     restart(site, 0, OPEN);
@@ -282,7 +285,7 @@ fn a_restart_does_not_close_a_cluster_while_it_has_etcd_keyspaces() {
 /// clusters.
 #[test]
 fn the_legacy_level_that_exempted_etcd_is_enforced_as_closed() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     change_users(site, UsersChange::Close);
     site.wait(Duration::from_secs(1));
     assert_eq!(metadata(&site.cluster).users().protection(), Protection::ClosedExceptEtcd);
@@ -294,14 +297,14 @@ fn the_legacy_level_that_exempted_etcd_is_enforced_as_closed() {
 const WITH_ROOT_PASSWORD: AccessConfig = AccessConfig { requires_users: true, ..OPEN };
 
 fn change_users(site: &mut Site, change: UsersChange) {
-    let response = site.cluster.answer(0, as_administrator(Body::ChangeUsers(change)));
+    let response = site.cluster.execute(0, as_administrator(Body::ChangeUsers(change)));
     assert!(matches!(response, Response::Users(Ok(_))), "{response:?}");
 }
 
 /// The restarted node's local state still shows authentication as enabled.
 #[test]
 fn a_node_that_requires_users_stops_if_they_were_disabled_while_it_was_down() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     change_users(site, UsersChange::Begin { password: "hash".into(), secret: "secret".into() });
     restart(site, 2, WITH_ROOT_PASSWORD);
     assert_eq!(site.cluster.halts, []);
@@ -315,12 +318,12 @@ fn a_node_that_requires_users_stops_if_they_were_disabled_while_it_was_down() {
 
 #[test]
 fn a_joining_node_that_requires_users_gets_no_vote_without_them() {
-    let site = &mut Site { cluster: Cluster::founded(1, site_options) };
+    let site = &mut Site { cluster: Cluster::bootstrapped(1, site_options) };
     site.cluster.put(0, KEY, "value");
     change_users(site, UsersChange::AddRole("app".into()));
     site.cluster.options =
         |name, seed| BootOptions { access: WITH_ROOT_PASSWORD, ..site_options(name, seed) };
-    let Response::Joined { node, members } = site.cluster.answer(0, add(1, false)) else {
+    let Response::Joined { node, members } = site.cluster.execute(0, add(1, false)) else {
         panic!()
     };
     let at = site.cluster.join(node, members);
@@ -332,24 +335,24 @@ fn a_joining_node_that_requires_users_gets_no_vote_without_them() {
 /// If the rejected node got a vote, a single-member cluster would lose its quorum.
 #[test]
 fn a_joining_node_that_would_have_closed_the_cluster_gets_no_vote() {
-    let site = &mut Site { cluster: Cluster::founded(1, site_options) };
+    let site = &mut Site { cluster: Cluster::bootstrapped(1, site_options) };
     site.cluster.put(0, KEY, "value");
     site.cluster.options = closing_options;
-    let Response::Joined { node, members } = site.cluster.answer(0, add(1, false)) else {
+    let Response::Joined { node, members } = site.cluster.execute(0, add(1, false)) else {
         panic!()
     };
     let at = site.cluster.join(node, members);
     site.wait(Duration::from_secs(3));
     assert_eq!(metadata(&site.cluster).members().incarnation(node), None);
     assert_start_refused(site, at);
-    site.cluster.answer(0, crate::harness::delete(KEY));
+    site.cluster.execute(0, crate::harness::delete(KEY));
     restart(site, at, CLOSING);
     assert_level(site, Protection::Closed);
 }
 
 #[test]
 fn a_closed_cluster_grows_and_replaces_a_wiped_member() {
-    let site = &mut Site { cluster: Cluster::founded(1, closing_options) };
+    let site = &mut Site { cluster: Cluster::bootstrapped(1, closing_options) };
     grow(&mut site.cluster, 3, false);
     site.settle();
     site.cluster.kill(2);
@@ -362,7 +365,7 @@ fn a_closed_cluster_grows_and_replaces_a_wiped_member() {
 
 /// Returns an open cluster in which every later start must run the closing check.
 fn about_to_close(members: usize) -> Site {
-    let mut site = Site { cluster: Cluster::founded(members, site_options) };
+    let mut site = Site { cluster: Cluster::bootstrapped(members, site_options) };
     site.cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
     site.settle();
     site.cluster.options = closing_options;
@@ -377,7 +380,7 @@ fn start_again(site: &mut Site, at: usize) {
 fn await_closed(site: &mut Site, at: usize) {
     println!("{at} of {}, {:?}", site.cluster.nodes.len(), metadata(&site.cluster).version());
     site.cluster.run(|it| is_ready(it, at));
-    assert_eq!(site.cluster.answer(at, get(KEY, Consistency::EVENTUAL)), REFUSED);
+    assert_eq!(site.cluster.execute(at, get(KEY, Consistency::EVENTUAL)), REFUSED);
 }
 
 #[test]
@@ -415,7 +418,7 @@ fn the_closing_check_completes_on_wiped_members() {
 fn the_closing_check_completes_when_the_quorum_returns() {
     for members in 1..=3 {
         let site = &mut about_to_close(members);
-        let Response::Joined { node, members: list } = site.cluster.answer(0, add(members, false))
+        let Response::Joined { node, members: list } = site.cluster.execute(0, add(members, false))
         else {
             panic!()
         };

@@ -1,13 +1,13 @@
 //! Tests that a member with a damaged log repairs it from the current members and keeps its ID.
 
 use super::driver::KEY;
-use super::{Client, History, Keyspace, Site, WayIn, rows};
-use crate::emptied::is_ready;
+use super::{Client, EntryPoint, History, Keyspace, Site, rows};
 use crate::harness::{
     Cluster, NAMES, about, as_administrator, get, options, plain, put, result, revision,
 };
-use crate::healing::damage_log;
+use crate::repairing::damage_log;
 use crate::scaling::{cluster_of, create, grow, id, is_settled, lane, metadata, wait};
+use crate::wiped::is_ready;
 use base::{GroupId, KeyspaceId, NodeId};
 use bytes::Bytes;
 use etcd::OpResult;
@@ -16,7 +16,7 @@ use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::member::Role;
 use metadata::rebuild::{LostShard, RebuildKind, RebuildPlan, RebuildStage};
 use node::event::{Body, Consistency, Halt, Response};
-use node::lane::boot::{BootOptions, ProtocolKind, RepairPolicy};
+use node::lane::boot::{BootOptions, ProtocolKind, ReplacementPolicy};
 use recovery::rescue;
 use std::time::Duration;
 
@@ -29,15 +29,15 @@ fn members_that_are_damaged_in_turn_are_repaired_in_every_keyspace(site: &mut Si
     let before = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     let mut members = site.running();
     members.retain(|at| lane(&site.cluster, *at).holds(GroupId::DEFAULT));
-    let standby = site.nodes(Keyspace::Default, WayIn::WithoutReplica).pop();
+    let standby = site.nodes(Keyspace::Default, EntryPoint::WithoutReplica).pop();
     for at in members.into_iter().take(3).chain(standby) {
         let node = id(&site.cluster, at);
         site.cluster.kill(at);
         damage_log(&mut site.cluster.disks[at]);
         site.cluster.notes.clear();
         site.cluster.start(at);
-        assert!(lane(&site.cluster, at).is_healing());
-        site.cluster.run(|it| !lane(it, at).is_healing() && is_ready(it, at));
+        assert!(lane(&site.cluster, at).is_under_repair());
+        site.cluster.run(|it| !lane(it, at).is_under_repair() && is_ready(it, at));
         assert_eq!(id(&site.cluster, at), node);
         for keyspace in Keyspace::ALL {
             let read = Client { keyspace, at }.read(site, KEY, Consistency::LINEARIZABLE);
@@ -72,7 +72,7 @@ fn lose_shard_checkpoints(cluster: &mut Cluster, at: usize, are_deleted: bool) {
 fn shards_that_have_their_whole_log_need_no_checkpoint() {
     for members in [1, 2, 3] {
         for are_deleted in [true, false] {
-            let site = &mut Site::founded(members);
+            let site = &mut Site::bootstrapped(members);
             site.wait(Duration::from_secs(1));
             for at in 0..members {
                 lose_shard_checkpoints(&mut site.cluster, at, are_deleted);
@@ -97,14 +97,14 @@ fn shards_that_have_their_whole_log_need_no_checkpoint() {
 #[test]
 fn new_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
     for members in [3, 4] {
-        let site = &mut Site::founded(members);
+        let site = &mut Site::bootstrapped(members);
         site.wait(Duration::from_secs(1));
         lose_shard_checkpoints(&mut site.cluster, 0, false);
         damage_log(&mut site.cluster.disks[0]);
         site.cluster.start(0);
         site.cluster.kill(0);
         site.cluster.start(0);
-        site.cluster.run(|it| !lane(it, 0).is_healing());
+        site.cluster.run(|it| !lane(it, 0).is_under_repair());
         for keyspace in Keyspace::ALL {
             let read = Client { keyspace, at: 0 }.read(site, KEY, Consistency::LINEARIZABLE);
             assert_eq!(read, Ok(Some("first".into())), "{keyspace:?} of {members}");
@@ -141,7 +141,7 @@ fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_
 /// for that of a newer version.
 #[test]
 fn a_rescue_rebuilds_new_shards_from_their_logs() {
-    let site = &mut Site::founded(1);
+    let site = &mut Site::bootstrapped(1);
     site.wait(Duration::from_secs(1));
     site.cluster.kill(0);
     let chosen = |cluster: &Cluster| {
@@ -157,7 +157,7 @@ fn a_rescue_rebuilds_new_shards_from_their_logs() {
         site.cluster.start(0);
         lose_shard_checkpoints(&mut site.cluster, 0, are_deleted);
         assert_eq!(chosen(&site.cluster), intact, "deleted: {are_deleted}");
-        journal::lost::quarantine(&mut site.cluster.disks[0], 0, "a test").unwrap();
+        journal::quarantine::quarantine(&mut site.cluster.disks[0], 0, "a test").unwrap();
         assert_eq!(chosen(&site.cluster), intact, "quarantined; deleted: {are_deleted}");
     }
 }
@@ -166,13 +166,13 @@ fn a_rescue_rebuilds_new_shards_from_their_logs() {
 #[test]
 fn a_node_stops_if_its_log_cannot_replace_the_missing_checkpoints_of_a_shard() {
     for was_repaired in [false, true] {
-        let site = &mut Site::founded(3);
+        let site = &mut Site::bootstrapped(3);
         if was_repaired {
             site.wait(Duration::from_secs(1));
             site.cluster.kill(2);
             damage_log(&mut site.cluster.disks[2]);
             site.cluster.start(2);
-            site.cluster.run(|it| !lane(it, 2).is_healing());
+            site.cluster.run(|it| !lane(it, 2).is_under_repair());
         }
         outgrow_log(site);
         lose_shard_checkpoints(&mut site.cluster, 2, true);
@@ -196,14 +196,14 @@ fn assert_stops_without_shard(cluster: &mut Cluster, at: usize) {
     cluster.start(at);
     cluster.run(|it| it.nodes[at].is_none());
     let halts = std::mem::take(&mut cluster.halts);
-    assert!(matches!(halts[..], [(_, Halt::LostReplica(_))]), "{halts:?}");
+    assert!(matches!(halts[..], [(_, Halt::MissingCheckpoints(_))]), "{halts:?}");
 }
 
 /// Regression test: starting without the checkpoint files released the log entries that those
 /// checkpoints need.
 #[test]
 fn a_sole_voter_loses_nothing_if_its_missing_checkpoints_are_put_back() {
-    let site = &mut Site::founded(1);
+    let site = &mut Site::bootstrapped(1);
     outgrow_log(site);
     let client = Client { keyspace: Keyspace::ZooKeeper, at: 0 };
     client.write(site, KEY, "last").unwrap();
@@ -243,12 +243,14 @@ fn a_former_voter_follows_default_only_for_its_repair_even_if_the_leader_changes
         damage_log(&mut cluster.disks[1]);
         cluster.notes.clear();
         cluster.start(1);
-        assert!(lane(&cluster, 1).is_healing());
+        assert!(lane(&cluster, 1).is_under_repair());
         cluster.run(|it| is_ready(it, 1));
         assert_eq!(learns_default(&cluster, node), Some(true));
         let repaired = lane(&cluster, 1);
         assert!(!repaired.holds(GroupId::DEFAULT));
-        assert!(repaired.shards_here().all(|it| !repaired.protocol_status(it).unwrap().non_voting));
+        assert!(
+            repaired.local_shards().all(|it| !repaired.protocol_status(it).unwrap().non_voting)
+        );
         if changes_leader {
             let leader = (0..5).find(|at| lane(&cluster, *at).leads(GroupId::DEFAULT)).unwrap();
             cluster.kill(leader);
@@ -280,7 +282,7 @@ fn lose_log_and_shards(cluster: &mut Cluster, at: usize) {
 fn an_initial_member_that_also_lost_its_checkpoints_does_not_bootstrap_shards_again() {
     let site = &mut Site::new(History::Grown);
     lose_log_and_shards(&mut site.cluster, 0);
-    site.cluster.run(|it| !lane(it, 0).is_healing());
+    site.cluster.run(|it| !lane(it, 0).is_under_repair());
     for keyspace in Keyspace::ALL {
         let read = Client { keyspace, at: 0 }.read(site, KEY, Consistency::LINEARIZABLE);
         assert_eq!(read, Ok(Some("first".into())), "{keyspace:?}");
@@ -298,25 +300,25 @@ fn a_sole_initial_replica_that_loses_its_files_during_the_first_move_serves_no_e
         let group = GroupId::DEFAULT.next();
         let holder = |it: &Cluster| (0..3).find(|at| lane(it, *at).leads(group));
         cluster.run(|it| holder(it).is_some());
-        let founder = holder(&cluster).unwrap();
-        let other = (founder + 1) % 3;
+        let initial_member = holder(&cluster).unwrap();
+        let other = (initial_member + 1) % 3;
         let keyspace = metadata(&cluster).keyspaces().of_shard(group).unwrap().id;
-        revision(&cluster.answer(founder, about(keyspace, put(KEY, "first").body)));
+        revision(&cluster.execute(initial_member, about(keyspace, put(KEY, "first").body)));
 
         let target = id(&cluster, other);
         let place = KeyspaceChange::Place { group, nodes: vec![target] };
-        cluster.ask(other, plain(Body::ChangeKeyspaces(place)));
+        cluster.submit(other, plain(Body::ChangeKeyspaces(place)));
         cluster.run(|it| {
             lane(it, other).members(group).is_some_and(|all| !has_copied || all.votes(target))
         });
         assert!(metadata(&cluster).keyspaces().shard(group).unwrap().moving);
         cluster.kill(other);
-        lose_log_and_shards(&mut cluster, founder);
+        lose_log_and_shards(&mut cluster, initial_member);
         cluster.start(other);
 
-        cluster.run(|it| !lane(it, founder).is_healing());
+        cluster.run(|it| !lane(it, initial_member).is_under_repair());
         let read = about(keyspace, get(KEY, Consistency::LINEARIZABLE).body);
-        let response = cluster.answer(founder, read);
+        let response = cluster.execute(initial_member, read);
         // If no node has the data, the shard waits for an operator.
         assert_eq!(matches!(response, Response::Service(_)), has_copied, "{response:?}");
         if has_copied {
@@ -330,7 +332,7 @@ const SHARD: GroupId = GroupId::DEFAULT.next();
 
 fn without_replacements(name: &str, seed: u64) -> BootOptions {
     let usual = options(name, seed);
-    let repair = RepairPolicy { voters: Some(3), replace_after: None, ..usual.repair };
+    let repair = ReplacementPolicy { voters: Some(3), replace_after: None, ..usual.repair };
     BootOptions { repair, ..usual }
 }
 
@@ -353,13 +355,13 @@ fn place<const N: usize>(cluster: &mut Cluster, holders: [usize; N]) {
     let mut nodes = holders.map(id_of).to_vec();
     nodes.sort_unstable();
     let change = KeyspaceChange::Place { group: SHARD, nodes: nodes.clone() };
-    cluster.ask(0, plain(Body::ChangeKeyspaces(change)));
+    cluster.submit(0, plain(Body::ChangeKeyspaces(change)));
     cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().nodes == nodes);
 }
 
 fn write_to_shard(cluster: &mut Cluster, value: &str) {
     let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap().id;
-    revision(&cluster.answer(0, about(keyspace, put(KEY, value).body)));
+    revision(&cluster.execute(0, about(keyspace, put(KEY, value).body)));
 }
 
 /// Writes to the shard until a node that loses its log can only recover the first entries from a
@@ -375,7 +377,7 @@ fn lose_and_repair_log(cluster: &mut Cluster, at: usize) {
     cluster.kill(at);
     damage_log(&mut cluster.disks[at]);
     cluster.start(at);
-    cluster.run(|it| !lane(it, at).is_healing());
+    cluster.run(|it| !lane(it, at).is_under_repair());
     wait(cluster, Duration::from_secs(1));
 }
 
@@ -472,7 +474,7 @@ fn a_repair_keeps_the_replica_of_a_shard_that_has_left_and_returned() {
     cluster.start(2);
     cluster.run(|it| {
         assert!(lane(it, 2).holds(SHARD));
-        !lane(it, 2).is_healing()
+        !lane(it, 2).is_under_repair()
     });
 }
 
@@ -526,7 +528,7 @@ fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     cluster.stalled.extend([2, 3]);
     let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap().id;
     let change = KeyspaceChange::Replicate { keyspace, replicas: 2 };
-    cluster.ask(0, plain(Body::ChangeKeyspaces(change)));
+    cluster.submit(0, plain(Body::ChangeKeyspaces(change)));
     cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().nodes.len() == 2);
     cluster.kill(2);
     lose_shard_checkpoints(cluster, 3, true);
@@ -539,13 +541,13 @@ fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     wait(cluster, Duration::from_secs(5));
     assert!(!lane(cluster, 3).leads(SHARD) && !lane(cluster, 4).leads(SHARD));
     cluster.start(2);
-    cluster.run(|it| !lane(it, 3).is_healing() && is_settled(it));
+    cluster.run(|it| !lane(it, 3).is_under_repair() && is_settled(it));
     write_to_shard(cluster, "after");
 }
 
 /// Returns five members and one shard with a key, along with the shard's two initial replicas. The
 /// first of them is not node 0.
-fn cluster_with_two_founders() -> (Cluster, [usize; 2]) {
+fn cluster_with_two_initial_members() -> (Cluster, [usize; 2]) {
     let mut cluster = Cluster::started(without_replacements);
     cluster.run(Cluster::led);
     grow(&mut cluster, 5, false);
@@ -559,7 +561,7 @@ fn cluster_with_two_founders() -> (Cluster, [usize; 2]) {
 /// Returns the value of [`KEY`] in the shard's keyspace, or `None` if the shard is unavailable.
 fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
     let keyspace = KeyspaceId::named("orders");
-    let response = cluster.answer(at, about(keyspace, get(KEY, Consistency::LINEARIZABLE).body));
+    let response = cluster.execute(at, about(keyspace, get(KEY, Consistency::LINEARIZABLE).body));
     if !matches!(response, Response::Service(_)) {
         return None;
     }
@@ -589,7 +591,7 @@ fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
         ..RebuildPlan::new(RebuildKind::Recover, Some(SHARD))
     };
     let begin = KeyspaceChange::BeginRebuild(new, plan.into(), Default::default());
-    let response = cluster.answer(0, as_administrator(Body::ChangeKeyspaces(begin)));
+    let response = cluster.execute(0, as_administrator(Body::ChangeKeyspaces(begin)));
     assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
     cluster.run(|it| metadata(it).rebuilds().newest().unwrap().stage == RebuildStage::Done);
 }
@@ -598,14 +600,14 @@ fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
 /// replica is part of every quorum and cannot be outvoted, so the data is preserved.
 #[test]
 fn one_of_two_initial_replicas_that_loses_its_log_and_checkpoints_gets_the_shard_back() {
-    let (mut cluster, [lost, other]) = cluster_with_two_founders();
+    let (mut cluster, [lost, other]) = cluster_with_two_initial_members();
     let cluster = &mut cluster;
     cluster.kill(other);
     lose_log_and_shards(cluster, lost);
     wait(cluster, Duration::from_secs(5));
     assert_eq!(read_from_shard(cluster, lost), None);
     cluster.start(other);
-    cluster.run(|it| !lane(it, lost).is_healing());
+    cluster.run(|it| !lane(it, lost).is_under_repair());
     assert_eq!(read_from_shard(cluster, lost), Some(vec!["first".into()]));
 }
 
@@ -613,7 +615,7 @@ fn one_of_two_initial_replicas_that_loses_its_log_and_checkpoints_gets_the_shard
 /// vote. The shard then has no quorum until an operator recovers it.
 #[test]
 fn a_two_voter_shard_that_loses_a_replica_during_a_move_can_be_recovered() {
-    let (mut cluster, [lost, other]) = cluster_with_two_founders();
+    let (mut cluster, [lost, other]) = cluster_with_two_initial_members();
     let cluster = &mut cluster;
     let third = (1..5).find(|at| ![lost, other].contains(at)).unwrap();
     // The stalled disk prevents the move from finishing.
@@ -622,7 +624,7 @@ fn a_two_voter_shard_that_loses_a_replica_during_a_move_can_be_recovered() {
     lose_log_and_shards(cluster, lost);
     cluster.stalled.clear();
     wait(cluster, Duration::from_secs(10));
-    assert!(lane(cluster, lost).is_healing());
+    assert!(lane(cluster, lost).is_under_repair());
     assert_eq!(read_from_shard(cluster, lost), None);
 
     recover_shard(cluster, lost, other);
@@ -665,13 +667,13 @@ fn a_shard_with_one_replica_blocks_the_repair_until_its_keyspace_is_deleted() {
     damage_log(&mut cluster.disks[at]);
     cluster.start(at);
     wait(cluster, Duration::from_secs(5));
-    assert!(lane(cluster, at).is_healing());
+    assert!(lane(cluster, at).is_under_repair());
     assert_eq!(read_from_shard(cluster, at), None);
     revision(&cluster.put(at, KEY, "other keyspaces work"));
 
     let remove = KeyspaceChange::Remove(KeyspaceId::named("orders"));
-    cluster.answer(at, plain(Body::ChangeKeyspaces(remove)));
-    cluster.run(|it| !lane(it, at).is_healing());
+    cluster.execute(at, plain(Body::ChangeKeyspaces(remove)));
+    cluster.run(|it| !lane(it, at).is_under_repair());
 }
 
 /// Regression test: the stale slots of a deposed proposer made its log outrank a log with more
@@ -691,10 +693,10 @@ fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
     let others: Vec<_> = (0..3).filter(|at| *at != deposed).collect();
     others.iter().for_each(|at| cluster.sever(deposed, *at));
     for _ in 0..20 {
-        cluster.ask(deposed, about(keyspace, put(KEY, "never chosen").body));
+        cluster.submit(deposed, about(keyspace, put(KEY, "never chosen").body));
     }
     wait(cluster, Duration::from_secs(10));
-    revision(&cluster.answer(others[0], about(keyspace, put(KEY, "chosen").body)));
+    revision(&cluster.execute(others[0], about(keyspace, put(KEY, "chosen").body)));
     let chosen = lane(cluster, others[0]).applied(SHARD).unwrap();
     cluster.heal();
     cluster.run(|it| lane(it, deposed).applied(SHARD) >= Some(chosen));
@@ -702,7 +704,7 @@ fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
     wait(cluster, Duration::from_secs(5));
 
     let Response::Shards(held) =
-        cluster.answer(deposed, plain(Body::Shards { scans_sessions: false }))
+        cluster.execute(deposed, plain(Body::Shards { scans_sessions: false }))
     else {
         panic!("no status")
     };
@@ -721,7 +723,7 @@ fn a_shard_that_left_while_its_replica_was_lost_is_cleared_and_can_return() {
     place(cluster, [0, 1, 3]);
     cluster.run(|it| !metadata(it).keyspaces().shard(SHARD).unwrap().moving);
     cluster.start(2);
-    cluster.run(|it| !lane(it, 2).is_healing());
+    cluster.run(|it| !lane(it, 2).is_under_repair());
     wait(cluster, Duration::from_secs(2));
     assert!(!cluster.disks[2].contents().any(|(file, _)| is_of_shard(file)));
 
@@ -731,10 +733,10 @@ fn a_shard_that_left_while_its_replica_was_lost_is_cleared_and_can_return() {
     // These writes remove the segment with the shard's entries, unless the log knows that they are
     // still needed.
     for _ in 0..60 {
-        revision(&cluster.answer(0, put(KEY, &"v".repeat(4000))));
+        revision(&cluster.execute(0, put(KEY, &"v".repeat(4000))));
     }
     wait(cluster, Duration::from_secs(2));
     cluster.kill(2);
     cluster.start(2);
-    assert!(!lane(cluster, 2).is_healing());
+    assert!(!lane(cluster, 2).is_under_repair());
 }

@@ -82,7 +82,7 @@ impl Client {
         site: &mut Site,
         request: Request,
     ) -> Result<ServiceResponse, Response> {
-        match site.cluster.answer(self.at, request) {
+        match site.cluster.execute(self.at, request) {
             Response::Service(response) if response.is_ok() => Ok(response),
             other => Err(other),
         }
@@ -173,7 +173,7 @@ impl Client {
                 (put.into(), vec![etcd::Command::LeaseRevoke { id }.into()])
             }
             Keyspace::Consul => {
-                let id = consul::Uuid(site.cluster.asks.into());
+                let id = consul::Uuid(site.cluster.requests.into());
                 let session = consul::Session { id, node: "agent".into(), ..Default::default() };
                 let node = consul::Node { name: "agent".into(), ..Default::default() };
                 // Use a heartbeat interval that keeps the agent alive for longer than any row runs.
@@ -246,7 +246,7 @@ impl Client {
                 zookeeper::Query::Read { session: None, credentials: [].into(), reads }.into()
             }
         };
-        match site.cluster.answer(self.at, self.request(Body::Read(query)).with(level)) {
+        match site.cluster.execute(self.at, self.request(Body::Read(query)).with(level)) {
             Response::Service(response) => Ok(value_in(response)),
             other => Err(other),
         }

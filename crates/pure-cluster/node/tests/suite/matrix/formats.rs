@@ -24,7 +24,7 @@ fn every_member_rejects_a_change_that_no_node_could_decode(site: &mut Site) {
         let peer_urls = (0..17).map(|port| format!("http://a:{port}")).collect();
         let update = MemberChange::Update { node, peer_urls };
         for body in [Body::ChangeKeyspaces(place), Body::ChangeMembers(update)] {
-            let response = site.cluster.answer(at, plain(body));
+            let response = site.cluster.execute(at, plain(body));
             assert_eq!(response, Response::Error(BadRequest::TooLarge.into()), "at {at}");
         }
     }

@@ -2,7 +2,7 @@
 //! by deleting keys.
 
 use super::driver::KEY;
-use super::{Client, Keyspace, Site, WayIn, rows};
+use super::{Client, EntryPoint, Keyspace, Site, rows};
 use model::{RequestError, Unavailable};
 use node::event::{Consistency, Response, ServiceResponse};
 use std::time::Duration;
@@ -37,21 +37,21 @@ pub(super) fn fill(site: &mut Site, nodes: &[usize]) {
         site.wait(MOMENT);
     }
     for &at in nodes {
-        assert!(site.cluster.has_no_room(at), "{at}: {:?}", site.cluster.disks[at].usage());
+        assert!(site.cluster.has_no_space(at), "{at}: {:?}", site.cluster.disks[at].usage());
     }
 }
 
 fn one_full_disk_stops_no_write(site: &mut Site) {
     enlarge_all(site);
-    let full = site.nodes(Keyspace::ZooKeeper, WayIn::Leader)[0];
+    let full = site.nodes(Keyspace::ZooKeeper, EntryPoint::Leader)[0];
     fill(site, &[full]);
     site.settle();
     site.assert_serves();
-    assert!(site.cluster.has_no_room(full));
+    assert!(site.cluster.has_no_space(full));
     enlarge_all(site);
     // A failed checkpoint is retried after up to eight election timeouts.
     site.wait(MOMENT * 3 / 2);
-    assert!(!site.cluster.has_no_room(full));
+    assert!(!site.cluster.has_no_space(full));
 }
 
 fn deleting_keys_frees_completely_full_disks(site: &mut Site) {
@@ -65,15 +65,15 @@ fn deleting_keys_frees_completely_full_disks(site: &mut Site) {
     }
     fill(site, &site.running());
 
-    let refusal = Err(Response::Error(RequestError::Unavailable(Unavailable::NoSpace)));
+    let rejection = Err(Response::Error(RequestError::Unavailable(Unavailable::NoSpace)));
     for client in site.clients() {
-        assert_eq!(client.write(site, "/more", &value), refusal, "{client:?}");
+        assert_eq!(client.write(site, "/more", &value), rejection, "{client:?}");
         let read = client.read(site, KEY, Consistency::LINEARIZABLE);
         assert_eq!(read, Ok(Some("first".into())), "{client:?}");
     }
     for keyspace in Keyspace::ALL {
         let clients: Vec<_> =
-            WayIn::ALL.into_iter().filter_map(|way| site.client(keyspace, way)).collect();
+            EntryPoint::ALL.into_iter().filter_map(|way| site.client(keyspace, way)).collect();
         for (key, client) in keys.iter().zip(clients.iter().cycle()) {
             assert_eq!(client.delete(site, key), Ok(()), "{client:?}");
         }

@@ -1,7 +1,7 @@
 //! Tests that health is computed in one place and reported correctly by every member.
 
 use super::driver::KEY;
-use super::{Client, Keyspace, Site, WayIn, rows};
+use super::{Client, EntryPoint, Keyspace, Site, rows};
 use crate::harness::plain;
 use crate::scaling::{id, voters};
 use base::NodeId;
@@ -16,7 +16,7 @@ rows!(
 );
 
 fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
-    match site.cluster.answer(client.at, client.request(Body::KeyspaceStatus)) {
+    match site.cluster.execute(client.at, client.request(Body::KeyspaceStatus)) {
         Response::KeyspaceStatus(status) => *status,
         other => panic!("{client:?}: {other:?}"),
     }
@@ -26,12 +26,15 @@ fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
 fn every_entry_point_reports_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
-        assert_eq!((status.leader.is_some(), status.lacks_vote, status.alarm), (true, false, None));
+        assert_eq!(
+            (status.leader.is_some(), status.is_missing_vote, status.alarm),
+            (true, false, None)
+        );
         assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");
         if client.keyspace == Keyspace::ManyShards {
             continue;
         }
-        let leader = site.nodes(client.keyspace, WayIn::Leader)[0];
+        let leader = site.nodes(client.keyspace, EntryPoint::Leader)[0];
         assert_eq!(status.leader, Some(id(&site.cluster, leader)), "{client:?}");
         assert_eq!(
             Some(&status.voters),
@@ -46,8 +49,8 @@ fn every_entry_point_reports_the_real_leader_and_voters(site: &mut Site) {
 fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
     const WAIT: Duration = Duration::from_secs(3);
     for keyspace in Keyspace::ALL {
-        let mut killed = site.nodes(keyspace, WayIn::Follower).split_off(1);
-        killed.extend(site.nodes(keyspace, WayIn::Leader));
+        let mut killed = site.nodes(keyspace, EntryPoint::Follower).split_off(1);
+        killed.extend(site.nodes(keyspace, EntryPoint::Leader));
         killed.iter().for_each(|at| site.cluster.kill(*at));
         site.cluster.notes.clear();
         site.wait(WAIT);
@@ -67,26 +70,28 @@ fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
 }
 
 fn every_member_reports_a_killed_member_as_unresponsive(site: &mut Site) {
-    let silent = |site: &mut Site, at: usize| -> Vec<NodeId> {
+    let unresponsive = |site: &mut Site, at: usize| -> Vec<NodeId> {
         let request = plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL);
-        let Response::Members(members) = site.cluster.answer(at, request) else {
+        let Response::Members(members) = site.cluster.execute(at, request) else {
             panic!("no members")
         };
-        members.iter().filter(|it| it.is_silent).map(|it| it.id).collect()
+        members.iter().filter(|it| it.is_unresponsive).map(|it| it.id).collect()
     };
     let killed = id(&site.cluster, 1);
     site.cluster.kill(1);
     site.wait(Duration::from_secs(4));
-    site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [killed], "at {at}"));
+    site.running()
+        .into_iter()
+        .for_each(|at| assert_eq!(unresponsive(site, at), [killed], "at {at}"));
     site.cluster.start(1);
     site.wait(Duration::from_secs(2));
-    site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [], "at {at}"));
+    site.running().into_iter().for_each(|at| assert_eq!(unresponsive(site, at), [], "at {at}"));
 }
 
 /// The watch's poll stays pending for longer than the node tracks a leader after the poll starts.
 fn a_partitioned_member_with_a_watch_never_reports_a_leader(site: &mut Site) {
     let keyspace = Keyspace::OneShard;
-    let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
+    let client = site.client(keyspace, EntryPoint::WithoutReplica).unwrap();
     client.watch(site, KEY);
     site.wait(Duration::from_secs(1));
     site.cluster.notes.clear();

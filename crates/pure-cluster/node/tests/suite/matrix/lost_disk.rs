@@ -2,9 +2,9 @@
 //! cluster fully recovers.
 
 use super::driver::KEY;
-use super::{Client, Keyspace, Site, WayIn, rows};
-use crate::emptied::{empty, is_ready};
+use super::{Client, EntryPoint, Keyspace, Site, rows};
 use crate::scaling::{id, metadata, voters};
+use crate::wiped::{empty, is_ready};
 use base::NodeId;
 use node::event::Consistency;
 
@@ -18,7 +18,7 @@ fn members_that_are_wiped_in_turn_vote_again_in_every_keyspace(site: &mut Site) 
     for keyspace in Keyspace::ALL {
         let group = site.group(keyspace);
         site.cluster.run(|it| voters(it, group).is_some());
-        let at = site.nodes(keyspace, WayIn::Leader)[0];
+        let at = site.nodes(keyspace, EntryPoint::Leader)[0];
         retired.push(id(&site.cluster, at));
         empty(&mut site.cluster, at);
         site.cluster.start_at_own_url(at);

@@ -24,7 +24,7 @@ mod site;
 mod transitions;
 
 use driver::{Client, Keyspace};
-use site::{History, Site, WayIn};
+use site::{EntryPoint, History, Site};
 
 /// Generates a module for each row, with one test per history. All histories except the first are
 /// long-running tests.
@@ -35,7 +35,7 @@ macro_rules! rows {
 
             #[test]
             fn bootstrapped() {
-                super::$row(&mut Site::new(History::Founded));
+                super::$row(&mut Site::new(History::Bootstrapped));
             }
 
             #[test]

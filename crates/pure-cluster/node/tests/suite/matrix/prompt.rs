@@ -1,7 +1,7 @@
 //! Tests that a member that cannot serve a client fails fast enough for the client to try another
 //! member.
 
-use super::{Keyspace, Site, WayIn, rows};
+use super::{EntryPoint, Keyspace, Site, rows};
 use node::event::{Body, ClientInput, ClientOutput, ConnectionId, Event};
 
 rows!(a_connect_right_after_quorum_loss_fails_within_a_few_election_timeouts);
@@ -13,11 +13,11 @@ fn a_connect_right_after_quorum_loss_fails_within_a_few_election_timeouts(site: 
         return println!("a lost quorum does not apply: the keyspace has one replica");
     }
     let election_timeout = crate::harness::options("", 0).timing.election;
-    for (way, id) in WayIn::ALL.into_iter().zip((1..).map(ConnectionId)) {
+    for (way, id) in EntryPoint::ALL.into_iter().zip((1..).map(ConnectionId)) {
         let Some(client) = site.client(keyspace, way) else { continue };
         // A member without a replica can still reach one replica.
-        let leader = site.nodes(keyspace, WayIn::Leader)[0];
-        let reached = if way == WayIn::WithoutReplica { leader } else { client.at };
+        let leader = site.nodes(keyspace, EntryPoint::Leader)[0];
+        let reached = if way == EntryPoint::WithoutReplica { leader } else { client.at };
         for other in site.running().into_iter().filter(|at| *at != client.at && *at != reached) {
             site.cluster.sever(client.at, other);
             site.cluster.sever(reached, other);

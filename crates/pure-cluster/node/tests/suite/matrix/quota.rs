@@ -32,14 +32,14 @@ fn key(number: u64) -> String {
     format!("/fill-{number}")
 }
 
-fn is_refusal(response: &Response) -> bool {
+fn is_rejection(response: &Response) -> bool {
     match response {
         Response::Service(ServiceResponse::Etcd(it)) => it.result == Err(KvError::NoSpace),
         Response::Service(ServiceResponse::ZooKeeper(it)) => {
             it.outcomes().eq([&zookeeper::Code::QuotaExceeded.into()])
         }
         Response::Service(ServiceResponse::Consul(it)) => {
-            it.failures.iter().any(|failure| failure.why == consul::Refusal::NoSpace)
+            it.failures.iter().any(|failure| failure.why == consul::Rejection::NoSpace)
         }
         _ => false,
     }
@@ -51,7 +51,7 @@ fn latches(keyspace: Keyspace) -> bool {
 }
 
 /// The first request that a full keyspace rejected, and the number of its key.
-struct Refused {
+struct Rejected {
     request: Request,
     number: u64,
 }
@@ -62,25 +62,25 @@ impl Client {
     }
 
     /// Writes new keys until one is rejected. Each idempotent write uses a new client ID.
-    fn fill(self, site: &mut Site, is_numbered: bool) -> Refused {
-        let mut refused = self.fill_from(site, 0, is_numbered);
+    fn fill(self, site: &mut Site, is_idempotent: bool) -> Rejected {
+        let mut rejected = self.fill_from(site, 0, is_idempotent);
         // A full shard discards its history, which may free space for more writes. Repeat once per
         // shard.
         let turns = if self.keyspace == Keyspace::ManyShards { self.shards(site).len() } else { 0 };
         for _ in 0..turns {
             site.wait(MOMENT);
-            refused = self.fill_from(site, refused.number, is_numbered);
+            rejected = self.fill_from(site, rejected.number, is_idempotent);
         }
-        refused
+        rejected
     }
 
-    fn fill_from(self, site: &mut Site, first: u64, is_numbered: bool) -> Refused {
+    fn fill_from(self, site: &mut Site, first: u64, is_idempotent: bool) -> Rejected {
         for number in first..VALUES_MAX {
             let mut request = self.large_write(site, &key(number));
-            request.sequence = is_numbered.then_some((site.cluster.asks, 1));
+            request.sequence = is_idempotent.then_some((site.cluster.requests, 1));
             if let Err(response) = self.send(site, request.clone()) {
-                assert!(is_refusal(&response), "{self:?}: {response:?}");
-                return Refused { request, number };
+                assert!(is_rejection(&response), "{self:?}: {response:?}");
+                return Rejected { request, number };
             }
         }
         panic!("{self:?} has stored twice its quota");
@@ -122,7 +122,7 @@ impl Client {
         let mut led = Vec::new();
         for at in site.running() {
             let Response::Shards(all) =
-                site.cluster.answer(at, plain(Body::Shards { scans_sessions: false }))
+                site.cluster.execute(at, plain(Body::Shards { scans_sessions: false }))
             else {
                 panic!()
             };
@@ -142,7 +142,7 @@ impl Client {
         assert!(shards.iter().all(is_within), "{self:?}: {shards:?}");
     }
 
-    fn assert_has_room(self, site: &mut Site) {
+    fn assert_has_space(self, site: &mut Site) {
         assert_eq!(self.alarms(site), [], "{self:?}");
         assert!(!self.shards(site).iter().any(|it| it.read_only), "{self:?}");
         let request = self.large_write(site, KEY);
@@ -152,48 +152,52 @@ impl Client {
 }
 
 fn quota_is_enforced_reported_and_recoverable(site: &mut Site) {
-    for (client, is_numbered) in site.clients().into_iter().flat_map(|it| [(it, false), (it, true)])
+    for (client, is_idempotent) in
+        site.clients().into_iter().flat_map(|it| [(it, false), (it, true)])
     {
         site.wait(MOMENT);
         site.cluster.notes.clear();
-        let refused = client.fill(site, is_numbered);
+        let rejected = client.fill(site, is_idempotent);
         assert_ne!(client.alarms(site), [], "{client:?} is refused before the alarm");
         site.wait(MOMENT);
         client.assert_within_quota(site);
         assert!(client.shards(site).iter().any(|it| it.read_only), "{client:?}");
         assert!(site.cluster.notes.iter().any(|(_, note)| matches!(note, Note::Alarm { .. })));
 
-        client.free(site, refused.number);
+        client.free(site, rejected.number);
         assert_eq!(client.alarms(site).is_empty(), !latches(client.keyspace), "{client:?}");
         client.disarm(site);
-        client.assert_has_room(site);
+        client.assert_has_space(site);
     }
 }
 
 fn idempotent_write_keeps_its_outcome_when_the_keyspace_is_full(site: &mut Site) {
     for client in site.clients() {
         let mut applied = client.large_write(site, KEY);
-        applied.sequence = Some((site.cluster.asks, 1));
+        applied.sequence = Some((site.cluster.requests, 1));
         let first = client.send(site, applied.clone());
         assert!(first.is_ok(), "{client:?}: {first:?}");
         client.write(site, KEY, "small").unwrap();
-        let refused = client.fill(site, true);
+        let rejected = client.fill(site, true);
         assert_eq!(client.send(site, applied), first, "{client:?}");
 
-        client.free(site, refused.number);
+        client.free(site, rejected.number);
         client.disarm(site);
-        let again = client.send(site, refused.request.clone());
-        assert!(again.is_err_and(|it| is_refusal(&it)), "{client:?}: a delayed copy takes effect");
-        let sequence = refused.request.sequence.map(|(id, number)| (id, number + 1));
-        client.send(site, Request { sequence, ..refused.request }).unwrap();
-        client.delete(site, &key(refused.number)).unwrap();
+        let again = client.send(site, rejected.request.clone());
+        assert!(
+            again.is_err_and(|it| is_rejection(&it)),
+            "{client:?}: a delayed copy takes effect"
+        );
+        let sequence = rejected.request.sequence.map(|(id, number)| (id, number + 1));
+        client.send(site, Request { sequence, ..rejected.request }).unwrap();
+        client.delete(site, &key(rejected.number)).unwrap();
     }
 }
 
 fn full_keyspace_accepts_writes_that_shrink_data_or_release_a_lock(site: &mut Site) {
     for client in site.clients() {
         let release = client.lock(site, "/lock").unwrap();
-        let refused = client.fill(site, false);
+        let rejected = client.fill(site, false);
         if matches!(client.keyspace, Keyspace::ZooKeeper | Keyspace::Consul) {
             let shorter = "w".repeat(VALUE_BYTES - 1);
             assert_eq!(client.write(site, &key(0), &shorter), Ok(()), "{client:?}");
@@ -202,7 +206,7 @@ fn full_keyspace_accepts_writes_that_shrink_data_or_release_a_lock(site: &mut Si
             assert_eq!(client.run(site, command).map(drop), Ok(()), "{client:?}");
         }
         client.disarm(site);
-        client.free(site, refused.number);
+        client.free(site, rejected.number);
     }
 }
 
@@ -210,12 +214,13 @@ fn burst_does_not_overshoot_the_quota(site: &mut Site) {
     for client in site.clients() {
         let requests: Vec<_> =
             (0..VALUES_MAX).map(|it| client.large_write(site, &key(it))).collect();
-        let ids: Vec<_> = requests.into_iter().map(|it| site.cluster.ask(client.at, it)).collect();
+        let ids: Vec<_> =
+            requests.into_iter().map(|it| site.cluster.submit(client.at, it)).collect();
         site.cluster.run(|it| ids.iter().all(|id| it.responses.contains_key(id)));
         client.assert_within_quota(site);
         for (number, id) in (0..).zip(ids) {
             let response = &site.cluster.responses[&id];
-            if !is_refusal(response)
+            if !is_rejection(response)
                 && *response != Response::Error(Unavailable::TooManyRequests.into())
             {
                 client.delete(site, &key(number)).unwrap();
@@ -228,7 +233,7 @@ fn burst_does_not_overshoot_the_quota(site: &mut Site) {
 
 fn set_quota(site: &mut Site, keyspace: Keyspace, quota: Option<u64>) {
     let change = KeyspaceChange::SetQuota { keyspace: keyspace.id(), quota };
-    let done = site.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+    let done = site.cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
     assert!(matches!(done, Response::Keyspaces(_)), "{done:?}");
     site.wait(MOMENT);
 }
@@ -236,20 +241,20 @@ fn set_quota(site: &mut Site, keyspace: Keyspace, quota: Option<u64>) {
 /// `default` is skipped, because its quota is set by a server flag.
 fn raising_the_quota_allows_writes_again(site: &mut Site) {
     for client in site.clients().into_iter().filter(|it| it.keyspace != Keyspace::Default) {
-        let refused = client.fill(site, false);
+        let rejected = client.fill(site, false);
         // Let idle groups quiesce.
         site.wait(Duration::from_secs(3));
         set_quota(site, client.keyspace, Some(2 * QUOTA));
         client.disarm(site);
-        client.assert_has_room(site);
-        client.free(site, refused.number);
+        client.assert_has_space(site);
+        client.free(site, rejected.number);
         set_quota(site, client.keyspace, None);
     }
 }
 
 #[test]
 fn restored_keyspace_keeps_its_quota_and_alarm_and_can_recover() {
-    let site = &mut Site::founded(1);
+    let site = &mut Site::bootstrapped(1);
     set_quota(site, Keyspace::ManyShards, Some(QUOTA / 2));
     let clients = Keyspace::ALL.map(|keyspace| Client { keyspace, at: 0 });
     let filled = clients.map(|it| it.fill(site, true).number);
@@ -261,7 +266,7 @@ fn restored_keyspace_keeps_its_quota_and_alarm_and_can_recover() {
         assert_ne!(client.alarms(site), [], "{client:?}");
         client.free(site, last);
         client.disarm(site);
-        client.assert_has_room(site);
+        client.assert_has_space(site);
     }
 }
 
@@ -269,7 +274,7 @@ fn restored_keyspace_keeps_its_quota_and_alarm_and_can_recover() {
 #[test]
 fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
     const SMALL: usize = 2;
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let options = |name: &str, seed| {
         let data_bytes_max = (name == "c").then_some(QUOTA / 4);
         BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
@@ -286,12 +291,12 @@ fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
         if !client.shards(site).iter().any(|it| it.voters.contains(&small)) {
             continue;
         }
-        let is_refused = |number: &u64| {
+        let is_rejected = |number: &u64| {
             site.wait(MOMENT);
             let request = client.large_write(site, &key(*number));
-            client.send(site, request).is_err_and(|it| is_refusal(&it))
+            client.send(site, request).is_err_and(|it| is_rejection(&it))
         };
-        let last = (0..VALUES_MAX).find(is_refused).expect("a refusal");
+        let last = (0..VALUES_MAX).find(is_rejected).expect("a refusal");
         site.wait(MOMENT);
         assert_eq!(client.alarms(site), [Alarm { member: small.0, kind: AlarmKind::NoSpace }]);
         assert!(client.shards(site).iter().any(|it| it.out_of_memory == Some(small)));
@@ -304,24 +309,24 @@ fn shards_stop_growing_when_one_of_their_nodes_reaches_its_memory_limit() {
 
 #[test]
 fn corrupt_alarm_rejects_writes_until_it_is_disarmed() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     for client in site.clients().into_iter().filter(|it| latches(it.keyspace)) {
         let alarm = Alarm { member: 7, kind: AlarmKind::Corrupt };
         client.run(site, Command::Alarm(AlarmChange { alarm, raise: true }).into()).unwrap();
         assert!(client.write(site, KEY, "refused").is_err(), "{client:?}");
         client.disarm(site);
-        client.assert_has_room(site);
+        client.assert_has_space(site);
     }
 }
 
 #[test]
 fn write_that_fits_is_accepted_after_a_larger_one_was_rejected() {
-    let site = &mut Site::founded(1);
+    let site = &mut Site::bootstrapped(1);
     let large = "v".repeat(QUOTA as usize * 3 / 5);
     for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
         let client = Client { keyspace, at: 0 };
         client.write(site, &key(0), &large).unwrap();
-        assert!(client.write(site, &key(1), &large).is_err_and(|it| is_refusal(&it)));
+        assert!(client.write(site, &key(1), &large).is_err_and(|it| is_rejection(&it)));
         assert_eq!(client.write(site, &key(2), "small"), Ok(()), "{keyspace:?}");
     }
 }
@@ -331,7 +336,7 @@ fn write_that_fits_is_accepted_after_a_larger_one_was_rejected() {
 #[test]
 fn history_is_compacted_before_it_fills_the_memory_of_any_replica() {
     const LIMIT: u64 = 200_000;
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     site.cluster.options = |name: &str, seed| {
         let data_bytes_max = (name == "c").then_some(LIMIT);
         BootOptions { data_bytes_max, ..crate::harness::all_in_memory(name, seed) }
@@ -354,7 +359,7 @@ fn history_is_compacted_before_it_fills_the_memory_of_any_replica() {
 #[test]
 fn memory_alarm_persists_if_the_limit_is_reached_between_two_ticks() {
     for keyspace in Keyspace::ALL {
-        let site = &mut Site::founded(1);
+        let site = &mut Site::bootstrapped(1);
         site.cluster.options = |name: &str, seed| BootOptions {
             data_bytes_max: Some(QUOTA / 4),
             ..crate::harness::all_in_memory(name, seed)

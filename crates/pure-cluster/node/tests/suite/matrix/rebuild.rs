@@ -8,7 +8,7 @@
 
 use super::closed;
 use super::driver::KEY;
-use super::{Client, History, Keyspace, Site, WayIn, rows};
+use super::{Client, EntryPoint, History, Keyspace, Site, rows};
 use crate::backup_all::backup;
 use crate::harness::{pair, plain, protocol};
 use crate::scaling::{id, metadata};
@@ -60,7 +60,8 @@ fn plan(site: &Site, keyspace: Keyspace, kind: RebuildKind) -> RebuildPlan {
 
 fn change(site: &mut Site, change: KeyspaceChange) -> Result<(), Response> {
     let at = site.running()[0];
-    match site.cluster.answer(at, crate::harness::as_administrator(Body::ChangeKeyspaces(change))) {
+    match site.cluster.execute(at, crate::harness::as_administrator(Body::ChangeKeyspaces(change)))
+    {
         Response::Keyspaces(_) => Ok(()),
         other => Err(other),
     }
@@ -107,7 +108,7 @@ fn read(site: &mut Site, client: Client, key: &str) -> Option<String> {
 
 fn a_reshape_keeps_keys_locks_and_idempotent_writes(site: &mut Site) {
     for keyspace in NAMED {
-        let client = site.client(keyspace, WayIn::Follower).unwrap();
+        let client = site.client(keyspace, EntryPoint::Follower).unwrap();
         let release = client.lock(site, "/lock").unwrap();
         let numbered = Request {
             sequence: Some((7, 1)),
@@ -173,7 +174,7 @@ fn upload(site: &mut Site, rebuild: Index, shards: Vec<ShardUpload>, skipped: us
     for page in shards.into_iter().flatten().skip(skipped) {
         // The new shards may have no leaders yet.
         let request = plain(Body::Upload(Upload { rebuild, page }.into()));
-        assert!((0..10).any(|_| site.cluster.answer(0, request.clone()) == Response::Done));
+        assert!((0..10).any(|_| site.cluster.execute(0, request.clone()) == Response::Done));
     }
     change(site, KeyspaceChange::UpdateRebuild(rebuild, RebuildUpdate::Uploaded(fingerprint)))
         .unwrap();
@@ -189,7 +190,7 @@ fn restore_plan(site: &Site, keyspace: Keyspace) -> RebuildPlan {
 
 fn a_restore_replaces_the_data_and_delays_locks(site: &mut Site) {
     for keyspace in NAMED {
-        let client = site.client(keyspace, WayIn::Follower).unwrap();
+        let client = site.client(keyspace, EntryPoint::Follower).unwrap();
         client.lock(site, "/saved-lock").unwrap();
         let shards = saved(site, keyspace);
         let rebuild = try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
@@ -219,7 +220,7 @@ fn restore_with_delay(site: &mut Site, keyspace: Keyspace, delay: Duration) {
 /// Regression test: the elapsed part of the lock delay was only tracked in the replicas' memory.
 #[test]
 fn a_restart_neither_repeats_nor_shortens_the_lock_delay() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     let client = Client { keyspace: Keyspace::OneShard, at: 0 };
     restore_with_delay(site, client.keyspace, Duration::from_secs(20));
     site.wait(Duration::from_secs(12));
@@ -233,13 +234,16 @@ fn a_restart_neither_repeats_nor_shortens_the_lock_delay() {
 
 #[test]
 fn the_lock_delay_can_be_lifted_through_any_member() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     for keyspace in NAMED {
         restore_with_delay(site, keyspace, Duration::MAX);
-        let at = site.client(keyspace, WayIn::WithoutReplica).map_or(0, |it| it.at);
+        let at = site.client(keyspace, EntryPoint::WithoutReplica).map_or(0, |it| it.at);
         let client = Client { keyspace, at };
         assert_eq!(client.lock(site, "/lock").err(), Some(LOCKS_DELAYED));
-        assert_eq!(site.cluster.answer(at, plain(Body::AllowLocks(keyspace.id()))), Response::Done);
+        assert_eq!(
+            site.cluster.execute(at, plain(Body::AllowLocks(keyspace.id()))),
+            Response::Done
+        );
         // Use enough locks to have some in each shard.
         (0..8).for_each(|it| drop(client.lock(site, &format!("/lock-{it}")).unwrap()));
     }
@@ -253,15 +257,15 @@ fn step(site: &mut Site, group: GroupId, rebuild: Index, phase: ShardPhase) {
         .find(|at| crate::scaling::lane(&site.cluster, *at).leads(group))
         .unwrap();
     let request = Request::new(Caller::Node, base::KeyspaceId(group.0), Body::Rebuild(step.into()));
-    assert_eq!(site.cluster.answer(at, request), Response::Done);
+    assert_eq!(site.cluster.execute(at, request), Response::Done);
 }
 
 /// The upload never finishes, so the test controls each step of the rebuild.
 #[test]
 fn a_sealed_shard_rejects_writes_and_a_retired_one_rejects_reads_until_a_cancel() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let keyspace = Keyspace::OneShard;
-    let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
+    let client = site.client(keyspace, EntryPoint::WithoutReplica).unwrap();
     let grant = etcd::Command::LeaseGrant(etcd::LeaseGrant { id: 5, ttl_s: 8 });
     client.run(site, grant.into()).unwrap();
     client
@@ -294,7 +298,7 @@ fn a_sealed_shard_rejects_writes_and_a_retired_one_rejects_reads_until_a_cancel(
 
 #[test]
 fn an_upload_with_a_missing_page_leaves_the_keyspace_unchanged() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let keyspace = Keyspace::OneShard;
     let old = groups(site, keyspace);
     let shards = saved(site, keyspace);
@@ -309,11 +313,11 @@ fn an_upload_with_a_missing_page_leaves_the_keyspace_unchanged() {
 #[test]
 #[ignore = "long"]
 fn new_shards_avoid_a_member_with_a_wiped_disk() {
-    let site = &mut Site::founded(5);
+    let site = &mut Site::bootstrapped(5);
     site.settle();
     let keyspace = Keyspace::ManyShards;
-    let holders = site.nodes(Keyspace::OneShard, WayIn::Follower);
-    let emptied = id(&site.cluster, holders[0]);
+    let holders = site.nodes(Keyspace::OneShard, EntryPoint::Follower);
+    let wiped = id(&site.cluster, holders[0]);
     holders.iter().for_each(|at| site.cluster.kill(*at));
     site.cluster.disks[holders[0]] = journal::memory::MemoryDisk::new();
     site.cluster.start(holders[0]);
@@ -324,19 +328,19 @@ fn new_shards_avoid_a_member_with_a_wiped_disk() {
         restore_plan(site, keyspace).into(),
         Default::default(),
     );
-    site.cluster.answer(at, plain(Body::ChangeKeyspaces(begin)));
+    site.cluster.execute(at, plain(Body::ChangeKeyspaces(begin)));
     let created = NewKeyspace { name: "created".into(), ..keyspace.definition().unwrap() };
-    site.cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(created))));
+    site.cluster.execute(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(created))));
     let newest = metadata(&site.cluster);
     for id in [newest.rebuilds().newest().unwrap().target(), base::KeyspaceId::named("created")] {
         let new = newest.keyspaces().get(id).unwrap();
-        assert!(new.shards.iter().all(|it| !it.nodes.contains(&emptied)), "{new:?}");
+        assert!(new.shards.iter().all(|it| !it.nodes.contains(&wiped)), "{new:?}");
     }
 }
 
 #[test]
 fn a_copy_that_exceeds_the_quota_is_cancelled() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let client = Client { keyspace: Keyspace::OneShard, at: 0 };
     (0..20).for_each(|it| client.write(site, &format!("/{it}"), &"v".repeat(1_000)).unwrap());
     let quota = |quota| KeyspaceChange::SetQuota { keyspace: client.keyspace.id(), quota };
@@ -350,7 +354,7 @@ fn a_copy_that_exceeds_the_quota_is_cancelled() {
 
 fn as_root(site: &mut Site, request: Request) -> Response {
     let caller = Caller::User { name: "root".into(), since: u64::MAX };
-    site.cluster.answer(site.running()[0], Request { caller, ..request })
+    site.cluster.execute(site.running()[0], Request { caller, ..request })
 }
 
 fn change_users(site: &mut Site, change: UsersChange) -> Response {
@@ -371,8 +375,8 @@ fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
         base::KeyspaceId(group.0),
         Body::Read(StateQuery::Snapshot { partial: false }),
     );
-    let at = site.nodes(keyspace, WayIn::Leader)[0];
-    let Response::Snapshot(mut snapshot) = site.cluster.answer(at, request) else {
+    let at = site.nodes(keyspace, EntryPoint::Leader)[0];
+    let Response::Snapshot(mut snapshot) = site.cluster.execute(at, request) else {
         panic!("no snapshot")
     };
     let mut restore =
@@ -384,10 +388,10 @@ fn is_fenced(site: &mut Site, keyspace: Keyspace) -> bool {
 
 #[test]
 fn a_revocation_is_pending_in_a_shard_without_a_quorum_until_it_has_a_leader_again() {
-    let site = &mut Site::founded(5);
+    let site = &mut Site::bootstrapped(5);
     site.settle();
     enable_authentication(site);
-    let followers = site.nodes(Keyspace::OneShard, WayIn::Follower);
+    let followers = site.nodes(Keyspace::OneShard, EntryPoint::Follower);
     followers.iter().for_each(|at| site.cluster.kill(*at));
     site.wait(Duration::from_secs(3));
     assert!(matches!(
@@ -410,7 +414,7 @@ fn a_revocation_is_pending_in_a_shard_without_a_quorum_until_it_has_a_leader_aga
 
 #[test]
 fn new_shards_reject_requests_authorized_before_the_last_revocation() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let keyspace = Keyspace::OneShard;
     enable_authentication(site);
     let rebuild = KeyspaceChange::BeginRebuild(
@@ -429,7 +433,8 @@ fn new_shards_reject_requests_authorized_before_the_last_revocation() {
 /// is left out.
 fn majority(site: &Site, keyspace: Keyspace) -> Vec<usize> {
     let mut holders =
-        [site.nodes(keyspace, WayIn::Leader), site.nodes(keyspace, WayIn::Follower)].concat();
+        [site.nodes(keyspace, EntryPoint::Leader), site.nodes(keyspace, EntryPoint::Follower)]
+            .concat();
     holders.sort_unstable();
     holders.split_off(1)
 }
@@ -457,7 +462,7 @@ fn recovery_plan(site: &Site, keyspace: Keyspace, stopped: &[usize]) -> RebuildP
 /// was ignored.
 #[test]
 fn an_incomplete_replica_does_not_count_as_a_survivor() {
-    let site = &mut Site::founded(7);
+    let site = &mut Site::bootstrapped(7);
     site.settle();
     let keyspace = Keyspace::OneShard;
     try_begin(site, keyspace, restore_plan(site, keyspace)).unwrap();
@@ -468,7 +473,7 @@ fn an_incomplete_replica_does_not_count_as_a_survivor() {
     holders[1..].iter().for_each(|at| site.cluster.kill(*at));
     site.wait(Duration::from_secs(3));
     let Response::Shards(held) =
-        site.cluster.answer(holders[0], plain(Body::Shards { scans_sessions: false }))
+        site.cluster.execute(holders[0], plain(Body::Shards { scans_sessions: false }))
     else {
         panic!("no status")
     };
@@ -479,7 +484,7 @@ fn an_incomplete_replica_does_not_count_as_a_survivor() {
 /// the wrong shards.
 #[test]
 fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_that_use_the_other() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let keyspace = Keyspace::ManyShards;
     let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
     let begin = |site: &mut Site, plan: RebuildPlan| {
@@ -501,7 +506,7 @@ fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_that_use_the_other()
 /// Regression test: an operator who could not reach the replicas assumed that they were lost.
 #[test]
 fn a_shard_that_has_a_leader_is_not_recovered() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     let keyspace = Keyspace::OneShard;
     let plan = recovery_plan(site, keyspace, &majority(site, keyspace));
     assert_eq!(try_begin(site, keyspace, plan), Err(NOT_LOST));
@@ -511,7 +516,7 @@ fn a_shard_that_has_a_leader_is_not_recovered() {
 #[ignore = "long"]
 fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
     for keyspace in NAMED {
-        let site = &mut Site::founded(7);
+        let site = &mut Site::bootstrapped(7);
         site.settle();
         change(site, KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas: 3 }).unwrap();
         recover_from_survivor(site, keyspace);
@@ -521,7 +526,7 @@ fn a_shard_without_a_quorum_is_recovered_from_its_survivor() {
 #[test]
 #[ignore = "long"]
 fn an_encrypted_shard_with_values_on_disk_is_recovered_from_its_survivor() {
-    let site = &mut Site::founded(7);
+    let site = &mut Site::bootstrapped(7);
     site.encrypt();
     recover_from_survivor(site, Keyspace::ManyShards);
 }
@@ -548,7 +553,8 @@ fn recover_from_survivor(site: &mut Site, keyspace: Keyspace) {
     }
     let write = writer.write_request(site, KEY, "next").unwrap();
     assert!(writer.send(site, write).unwrap().revision().0 > 1_000);
-    let Response::Members(members) = site.cluster.answer(0, plain(Body::Read(StateQuery::Members)))
+    let Response::Members(members) =
+        site.cluster.execute(0, plain(Body::Read(StateQuery::Members)))
     else {
         panic!()
     };
@@ -564,7 +570,7 @@ fn recover_from_survivor(site: &mut Site, keyspace: Keyspace) {
 /// forever for the retry.
 #[test]
 fn a_switch_may_be_repeated_but_not_cancelled() {
-    let site = &mut Site::new(History::Founded);
+    let site = &mut Site::new(History::Bootstrapped);
     reshape(site, Keyspace::OneShard);
     let new = groups(site, Keyspace::OneShard);
     let id = metadata(&site.cluster).rebuilds().newest().unwrap().id;
@@ -579,7 +585,7 @@ fn a_switch_may_be_repeated_but_not_cancelled() {
 
 #[test]
 fn only_administrators_can_access_the_new_shard_of_a_closed_cluster() {
-    let site = &mut Site::founded(3);
+    let site = &mut Site::bootstrapped(3);
     closed::close_at(site, 0);
     try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul)).unwrap();
     site.wait(Duration::from_secs(2));
@@ -587,7 +593,7 @@ fn only_administrators_can_access_the_new_shard_of_a_closed_cluster() {
     let set_quota = Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota: Some(1) });
     for at in site.running() {
         for request in [plain(set_quota.clone()), closed::backup(keyspace)] {
-            assert_eq!(site.cluster.answer(at, request), closed::REFUSED);
+            assert_eq!(site.cluster.execute(at, request), closed::REFUSED);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Tests that the cluster repairs itself automatically, and that every shard move finishes.
 
 use super::site::REPLACE_AFTER;
-use super::{Keyspace, Site, WayIn, rows};
+use super::{EntryPoint, Keyspace, Site, rows};
 use crate::harness::plain;
 use crate::scaling::{id, lane, metadata, voters};
 use base::GroupId;
-use base::limits::REPLICAS_USUAL;
+use base::limits::REPLICAS_DEFAULT;
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Presence;
 use node::event::{Body, Response};
@@ -24,7 +24,7 @@ fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
             Keyspace::Default | Keyspace::ZooKeeper | Keyspace::Consul => {
                 site.running().len().min(7)
             }
-            Keyspace::OneShard | Keyspace::ManyShards => REPLICAS_USUAL,
+            Keyspace::OneShard | Keyspace::ManyShards => REPLICAS_DEFAULT,
         };
         assert_eq!(site.voters(keyspace), wanted, "{keyspace:?}");
     }
@@ -36,8 +36,8 @@ fn dead_replicas_are_replaced_while_spare_members_remain(site: &mut Site) {
     let wanted = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     for deaths in rounds {
         // The single-shard keyspace always has a spare member.
-        let holders = site.nodes(Keyspace::Consul, WayIn::Follower);
-        let of_one_shard = site.nodes(Keyspace::OneShard, WayIn::Follower)[0];
+        let holders = site.nodes(Keyspace::Consul, EntryPoint::Follower);
+        let of_one_shard = site.nodes(Keyspace::OneShard, EntryPoint::Follower)[0];
         let others = holders
             .into_iter()
             .filter(|at| !lane(&site.cluster, *at).holds(site.group(Keyspace::OneShard)));
@@ -68,7 +68,7 @@ fn a_member_unreachable_only_from_the_metadata_leader_is_not_dead(site: &mut Sit
 fn a_member_can_be_drained_while_three_remain(site: &mut Site) {
     let node = id(&site.cluster, 1);
     let drain = Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true });
-    let response = site.cluster.answer(0, plain(drain));
+    let response = site.cluster.execute(0, plain(drain));
     assert!(!matches!(response, Response::KeyspaceUnchanged(_)), "{response:?}");
     site.cluster.run(|it| !metadata(it).keyspaces().has_holder(node));
     site.settle();

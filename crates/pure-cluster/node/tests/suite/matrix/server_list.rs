@@ -17,8 +17,8 @@ fn line(site: &Site, at: usize) -> Server {
     metadata.server_list().servers.into_iter().find(|it| urls.contains(&it.peer_url)).unwrap()
 }
 
-fn ask(site: &mut Site, change: MemberChange) -> Result<(), MemberError> {
-    match site.cluster.answer(0, plain(Body::ChangeMembers(change))) {
+fn submit(site: &mut Site, change: MemberChange) -> Result<(), MemberError> {
+    match site.cluster.execute(0, plain(Body::ChangeMembers(change))) {
         Response::Members(_) | Response::Joined { .. } => Ok(()),
         Response::Unchanged(why) => Err(why),
         other => panic!("{other:?}"),
@@ -26,7 +26,7 @@ fn ask(site: &mut Site, change: MemberChange) -> Result<(), MemberError> {
 }
 
 fn reconfigure(site: &mut Site, joining: Vec<Server>, leaving: Leaving) -> Result<(), MemberError> {
-    ask(site, MemberChange::Reconfigure(Reconfiguration { version: None, joining, leaving }))
+    submit(site, MemberChange::Reconfigure(Reconfiguration { version: None, joining, leaving }))
 }
 
 /// Waits for as long as a `reconfig` response would, and then immediately kills these nodes.
@@ -55,7 +55,7 @@ fn shrinks_to_one(history: History) {
 
 #[test]
 fn servers_that_have_left_can_be_stopped_immediately() {
-    shrinks_to_one(History::Founded);
+    shrinks_to_one(History::Bootstrapped);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn servers_that_have_left_can_be_stopped_immediately_after_every_history() {
 
 #[test]
 fn participants_become_observers_and_participants_again() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let lines = [1, 2].map(|at| line(&site, at));
     let observers = lines.clone().map(|it| Server { is_observer: true, ..it });
     reconfigure(&mut site, observers.into(), Leaving::These(Vec::new())).unwrap();
@@ -85,7 +85,7 @@ fn participants_become_observers_and_participants_again() {
 
 #[test]
 fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let [live, dead] = [1, 2].map(|at| line(&site, at));
     site.cluster.kill(2);
     site.wait(2 * REPLACE_AFTER);
@@ -99,11 +99,14 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
             leaving,
         })
     };
-    assert_eq!(ask(&mut site, remove(before.version - 1, &dead)), Err(MemberError::ListChanged));
-    assert_eq!(ask(&mut site, remove(before.version, &live)), Err(MemberError::ListWithoutQuorum));
+    assert_eq!(submit(&mut site, remove(before.version - 1, &dead)), Err(MemberError::ListChanged));
+    assert_eq!(
+        submit(&mut site, remove(before.version, &live)),
+        Err(MemberError::ListWithoutQuorum)
+    );
     assert_eq!(reconfigure(&mut site, Vec::new(), Leaving::All), Err(MemberError::LastVoter));
     assert_eq!(metadata(&site.cluster).server_list(), before);
-    ask(&mut site, remove(before.version, &dead)).unwrap();
+    submit(&mut site, remove(before.version, &dead)).unwrap();
     let recorded = metadata(&site.cluster).server_list().version;
     complete_and_kill(&mut site, []);
     assert_eq!(
@@ -118,9 +121,9 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
     let admit = |number, url: &str| {
         MemberChange::Admit(Server { number, peer_url: url.into(), ..dead.clone() })
     };
-    assert_eq!(ask(&mut site, admit(dead.number, &dead.peer_url)), Err(MemberError::IdTaken));
-    assert_eq!(ask(&mut site, admit(live.number, "http://new:2380")), Err(MemberError::IdTaken));
-    ask(&mut site, admit(77, "http://new:2380")).unwrap();
+    assert_eq!(submit(&mut site, admit(dead.number, &dead.peer_url)), Err(MemberError::IdTaken));
+    assert_eq!(submit(&mut site, admit(live.number, "http://new:2380")), Err(MemberError::IdTaken));
+    submit(&mut site, admit(77, "http://new:2380")).unwrap();
     let list = metadata(&site.cluster).server_list();
     assert!(list.version > recorded && list.servers.len() == 3, "{list:?}");
 }
@@ -129,7 +132,7 @@ fn a_change_needs_its_version_and_a_quorum_and_a_dead_server_can_leave() {
 /// get a vote once the old voters are unreachable.
 #[test]
 fn a_majority_of_voters_cannot_be_replaced_at_once() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let first = [1, 2].map(|at| line(&site, at));
     grow(&mut site.cluster, 6, false);
     let observers =
@@ -139,15 +142,15 @@ fn a_majority_of_voters_cannot_be_replaced_at_once() {
     complete_and_kill(&mut site, []);
     let moved = first.map(|it| Server { peer_url: format!("{}0", it.peer_url), ..it });
     let joining = [&moved[..], &observers(&site, false)].concat();
-    let refused = reconfigure(&mut site, joining, Leaving::These(Vec::new()));
-    assert_eq!(refused, Err(MemberError::ListWithoutQuorum));
+    let rejected = reconfigure(&mut site, joining, Leaving::These(Vec::new()));
+    assert_eq!(rejected, Err(MemberError::ListWithoutQuorum));
 }
 
 /// Regression test: a drain of another member was accepted right after the change, and the
 /// departing server was never removed.
 #[test]
 fn a_server_is_drained_by_the_same_entry_that_records_its_departure() {
-    let site = Site::founded(3);
+    let site = Site::bootstrapped(3);
     let mut metadata = metadata(&site.cluster).clone();
     let leaving = Leaving::These(vec![line(&site, 2).number]);
     let change = Reconfiguration { version: None, joining: Vec::new(), leaving };
@@ -163,7 +166,7 @@ fn unlist(numbers: Vec<u64>) -> MemberChange {
 /// Regression test: the change was recorded but could not finish, which blocked all later changes.
 #[test]
 fn no_live_server_starts_to_leave_right_after_another_server_hangs() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let node = id(&site.cluster, 1);
     let changes = [
         unlist(vec![line(&site, 1).number]),
@@ -173,7 +176,7 @@ fn no_live_server_starts_to_leave_right_after_another_server_hangs() {
     for change in changes {
         site.cluster.kill_unheard(2);
         site.wait(Duration::from_millis(10));
-        let response = site.cluster.answer(0, plain(Body::ChangeMembers(change)));
+        let response = site.cluster.execute(0, plain(Body::ChangeMembers(change)));
         assert!(!metadata(&site.cluster).members().is_drained(node), "{response:?}");
         site.assert_serves();
         site.cluster.start(2);
@@ -191,7 +194,7 @@ struct StalledDeparture {
 
 impl StalledDeparture {
     fn new() -> Self {
-        Self::of(Site::founded(3))
+        Self::of(Site::bootstrapped(3))
     }
 
     fn of(mut site: Site) -> Self {
@@ -200,25 +203,25 @@ impl StalledDeparture {
         let leaving = (leader + 2) % 3;
         let node = id(&site.cluster, leaving);
         let mut this = Self { site, leader, hanging, leaving };
-        this.ask(MemberChange::Retire { node, kept: 2 });
+        this.submit(MemberChange::Retire { node, kept: 2 });
         this.site.cluster.kill_unheard(hanging);
         this.site.wait(REPLACE_AFTER / 4);
         this.site.assert_serves();
-        let response = this.ask(unlist(Vec::new()));
+        let response = this.submit(unlist(Vec::new()));
         let is_blocked =
             matches!(&response, Response::Blocked(it) if it.why == MemberError::ListChanging);
         assert!(is_blocked, "{response:?}");
         this
     }
 
-    fn ask(&mut self, change: MemberChange) -> Response {
-        self.site.cluster.answer(self.leader, plain(Body::ChangeMembers(change)))
+    fn submit(&mut self, change: MemberChange) -> Response {
+        self.site.cluster.execute(self.leader, plain(Body::ChangeMembers(change)))
     }
 
     fn remove_hanging(&mut self) {
-        let silent =
-            metadata(&self.site.cluster).members().all().find(|it| it.is_silent).unwrap().id;
-        self.ask(MemberChange::Remove(silent));
+        let unresponsive =
+            metadata(&self.site.cluster).members().all().find(|it| it.is_unresponsive).unwrap().id;
+        self.submit(MemberChange::Remove(unresponsive));
     }
 
     fn assert_ends(mut self) {
@@ -247,14 +250,14 @@ fn a_hung_server_can_be_removed_while_a_departure_waits_for_it() {
 /// were moving and rejected all removals.
 #[test]
 fn a_leaving_server_that_leads_only_the_metadata_group_can_remove_a_hung_server() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     site.settle();
     let leader = site.cluster.leader();
     let leaving = (leader + 2) % 3;
     // `default` keeps its leader, because the target does not acknowledge its last entry.
     site.cluster.severed.insert((leaving, leader));
     site.cluster.put(leader, "k", "v");
-    site.cluster.ask(leader, plain(Body::MoveLeader(id(&site.cluster, leaving))));
+    site.cluster.submit(leader, plain(Body::MoveLeader(id(&site.cluster, leaving))));
     site.wait(REPLACE_AFTER / 4);
     site.cluster.heal();
     site.settle();
@@ -262,7 +265,7 @@ fn a_leaving_server_that_leads_only_the_metadata_group_can_remove_a_hung_server(
     assert!(lane(&site.cluster, leader).leads(GroupId::DEFAULT));
     let mut stalled = StalledDeparture::of(site);
     // Another role change invalidates the state that the leader saw before it became a standby.
-    stalled.ask(MemberChange::Add { peer_urls: vec!["http://new:2380".into()], learner: true });
+    stalled.submit(MemberChange::Add { peer_urls: vec!["http://new:2380".into()], learner: true });
     stalled.remove_hanging();
     stalled.assert_ends();
 }

@@ -2,7 +2,7 @@
 //! one.
 
 use super::driver::KEY;
-use super::{Client, Keyspace, Site, WayIn, rows};
+use super::{Client, EntryPoint, Keyspace, Site, rows};
 use node::event::{Consistency, WatchEvent};
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ fn every_entry_point_writes_reads_and_watches(site: &mut Site) {
 
 fn writes_reach_the_new_leader_when_the_old_one_loses_its_followers(site: &mut Site) {
     for keyspace in Keyspace::ALL {
-        let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
-        let leader = site.nodes(keyspace, WayIn::Leader)[0];
-        for follower in site.nodes(keyspace, WayIn::Follower) {
+        let Some(client) = site.client(keyspace, EntryPoint::WithoutReplica) else { continue };
+        let leader = site.nodes(keyspace, EntryPoint::Leader)[0];
+        for follower in site.nodes(keyspace, EntryPoint::Follower) {
             site.cluster.sever(leader, follower);
         }
         site.wait(FAILOVER);
@@ -48,10 +48,10 @@ fn writes_reach_the_new_leader_when_the_old_one_loses_its_followers(site: &mut S
 /// value.
 fn weak_reads_on_one_node_are_monotonic(site: &mut Site) {
     for keyspace in Keyspace::ALL {
-        let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
-        let mut current = site.nodes(keyspace, WayIn::Follower);
+        let Some(client) = site.client(keyspace, EntryPoint::WithoutReplica) else { continue };
+        let mut current = site.nodes(keyspace, EntryPoint::Follower);
         let behind = current.remove(0);
-        let writer = Client { keyspace, at: site.nodes(keyspace, WayIn::Leader)[0] };
+        let writer = Client { keyspace, at: site.nodes(keyspace, EntryPoint::Leader)[0] };
         current.push(writer.at);
         current.iter().for_each(|at| site.cluster.sever(behind, *at));
         assert_eq!(writer.write(site, KEY, "new"), Ok(()), "{writer:?}");
@@ -74,8 +74,8 @@ fn weak_reads_on_one_node_are_monotonic(site: &mut Site) {
 
 fn watches_resume_soon_after_the_leader_becomes_unresponsive(site: &mut Site) {
     for keyspace in Keyspace::ALL {
-        let leader = site.nodes(keyspace, WayIn::Leader)[0];
-        let writer = site.client(keyspace, WayIn::Follower).unwrap();
+        let leader = site.nodes(keyspace, EntryPoint::Leader)[0];
+        let writer = site.client(keyspace, EntryPoint::Follower).unwrap();
         let others = site.running().into_iter().filter(|at| *at != leader);
         let watches: Vec<_> =
             others.map(|at| (at, Client { keyspace, at }.watch(site, KEY))).collect();

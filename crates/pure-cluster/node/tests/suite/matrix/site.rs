@@ -10,7 +10,7 @@ use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
 use base::GroupId;
 use metadata::keyspace::KeyspaceChange;
 use node::event::{Body, Consistency, KeyRange, Response};
-use node::lane::boot::{BootOptions, RepairPolicy};
+use node::lane::boot::{BootOptions, ReplacementPolicy};
 use std::time::Duration;
 
 /// How long a member may be unresponsive before it is replaced.
@@ -25,7 +25,7 @@ pub(super) const WORK_PER_TURN: u64 = 128 << 10;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum History {
     /// Bootstrapped with four members.
-    Founded,
+    Bootstrapped,
     /// The keyspaces were created on one member, and the cluster then grew to nine.
     Grown,
     /// The keyspaces were created on seven members, and the cluster then shrank to five.
@@ -42,13 +42,13 @@ pub(super) enum History {
 
 /// The role that a client's node has in the shard of [`KEY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WayIn {
+pub(super) enum EntryPoint {
     Leader,
     Follower,
     WithoutReplica,
 }
 
-impl WayIn {
+impl EntryPoint {
     pub(super) const ALL: [Self; 3] = [Self::Leader, Self::Follower, Self::WithoutReplica];
 }
 
@@ -58,7 +58,8 @@ pub(super) struct Site {
 }
 
 pub(super) fn site_options(name: &str, seed: u64) -> BootOptions {
-    let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
+    let repair =
+        ReplacementPolicy { replace_after: Some(REPLACE_AFTER), ..ReplacementPolicy::default() };
     let options = options(name, seed);
     BootOptions {
         repair,
@@ -82,13 +83,13 @@ fn encrypted_options(name: &str, seed: u64) -> BootOptions {
 
 impl Site {
     pub(super) fn new(history: History) -> Self {
-        let mut site = Self::founded(match history {
-            History::Founded | History::Encrypted | History::Rebuilt => 4,
+        let mut site = Self::bootstrapped(match history {
+            History::Bootstrapped | History::Encrypted | History::Rebuilt => 4,
             History::Shrunk => 7,
             History::Grown | History::Restored => 1,
         });
         match history {
-            History::Founded => {}
+            History::Bootstrapped => {}
             History::Grown => grow(&mut site.cluster, 9, false),
             History::Shrunk => {
                 for at in [6, 5] {
@@ -108,17 +109,17 @@ impl Site {
         site
     }
 
-    pub(super) fn founded(members: usize) -> Self {
-        Self::founded_with(members, site_options)
+    pub(super) fn bootstrapped(members: usize) -> Self {
+        Self::bootstrapped_with(members, site_options)
     }
 
-    pub(super) fn founded_with(members: usize, options: fn(&str, u64) -> BootOptions) -> Self {
-        let mut site = Self { cluster: Cluster::founded(members, options) };
+    pub(super) fn bootstrapped_with(members: usize, options: fn(&str, u64) -> BootOptions) -> Self {
+        let mut site = Self { cluster: Cluster::bootstrapped(members, options) };
         site.cluster.run(Cluster::led);
         for keyspace in Keyspace::ALL {
             if let Some(new) = keyspace.definition() {
                 let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-                let made = site.cluster.answer(0, create);
+                let made = site.cluster.execute(0, create);
                 assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
             }
             Client { keyspace, at: 0 }.write(&mut site, KEY, "first").unwrap();
@@ -183,22 +184,22 @@ impl Site {
     }
 
     /// Returns the running nodes that have this role.
-    pub(super) fn nodes(&self, keyspace: Keyspace, way: WayIn) -> Vec<usize> {
+    pub(super) fn nodes(&self, keyspace: Keyspace, way: EntryPoint) -> Vec<usize> {
         let group = self.group(keyspace);
         let way_at = |at: usize| match lane(&self.cluster, at) {
-            lane if lane.leads(group) => WayIn::Leader,
-            lane if lane.holds(group) => WayIn::Follower,
-            _ => WayIn::WithoutReplica,
+            lane if lane.leads(group) => EntryPoint::Leader,
+            lane if lane.holds(group) => EntryPoint::Follower,
+            _ => EntryPoint::WithoutReplica,
         };
         self.running().into_iter().filter(|at| way_at(*at) == way).collect()
     }
 
     /// Returns a client on the first node with this role. If the role does not apply because every
     /// member has a replica, prints a note and returns `None`.
-    pub(super) fn client(&self, keyspace: Keyspace, way: WayIn) -> Option<Client> {
+    pub(super) fn client(&self, keyspace: Keyspace, way: EntryPoint) -> Option<Client> {
         let at = self.nodes(keyspace, way).first().copied();
         if at.is_none() {
-            assert_eq!(way, WayIn::WithoutReplica, "{keyspace:?}{}", self.cluster.summary());
+            assert_eq!(way, EntryPoint::WithoutReplica, "{keyspace:?}{}", self.cluster.summary());
             println!("{keyspace:?} {way:?} does not apply: every member has a replica");
         }
         at.map(|at| Client { keyspace, at })
@@ -206,8 +207,9 @@ impl Site {
 
     /// Returns a client for each keyspace and each applicable entry point.
     pub(super) fn clients(&self) -> Vec<Client> {
-        let cells =
-            Keyspace::ALL.into_iter().flat_map(|it| WayIn::ALL.map(|way| self.client(it, way)));
+        let cells = Keyspace::ALL
+            .into_iter()
+            .flat_map(|it| EntryPoint::ALL.map(|way| self.client(it, way)));
         cells.flatten().collect()
     }
 

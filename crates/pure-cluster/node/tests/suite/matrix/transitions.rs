@@ -3,9 +3,9 @@
 
 use super::site::{REPLACE_AFTER, site_options};
 use super::{Client, Keyspace, Site, rows};
-use crate::emptied::is_ready;
 use crate::harness::{Cluster, NAMES, plain};
 use crate::scaling::{id, lane, metadata, voters};
+use crate::wiped::is_ready;
 use base::{GroupId, NodeId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
@@ -20,13 +20,13 @@ rows!(
 
 const UNDER_WAY: Response = Response::Unchanged(MemberError::UnderWay);
 
-fn ask(site: &mut Site, at: usize, change: MemberChange) -> Response {
-    site.cluster.answer(at, plain(Body::ChangeMembers(change)))
+fn submit(site: &mut Site, at: usize, change: MemberChange) -> Response {
+    site.cluster.execute(at, plain(Body::ChangeMembers(change)))
 }
 
 fn complete(site: &mut Site, at: usize, change: &MemberChange) {
     for _ in 0..10 {
-        match ask(site, at, change.clone()) {
+        match submit(site, at, change.clone()) {
             Response::Members(_) => return,
             Response::Unchanged(MemberError::UnderWay | MemberError::HoldsShards)
             | Response::Blocked(_) => {}
@@ -39,7 +39,7 @@ fn complete(site: &mut Site, at: usize, change: &MemberChange) {
 /// Adds a node at a peer URL with `change`, starts it, and waits until it is ready.
 pub(super) fn start(site: &mut Site, via: usize, change: fn(Vec<String>) -> MemberChange) -> usize {
     let peer_urls = vec![format!("http://{}:2380", NAMES[site.cluster.nodes.len()])];
-    let Response::Joined { node, members } = ask(site, via, change(peer_urls)) else {
+    let Response::Joined { node, members } = submit(site, via, change(peer_urls)) else {
         panic!("it was not added")
     };
     let at = site.cluster.join(node, members);
@@ -59,7 +59,7 @@ fn votes_of(site: &Site, node: NodeId) -> Vec<GroupId> {
 }
 
 fn listed(site: &mut Site, at: usize, node: NodeId) -> Option<Member> {
-    let response = site.cluster.answer(at, plain(Body::Read(StateQuery::Members)));
+    let response = site.cluster.execute(at, plain(Body::Read(StateQuery::Members)));
     let Response::Members(members) = response else { panic!("{response:?}") };
     members.into_iter().find(|it| it.id == node)
 }
@@ -120,24 +120,24 @@ fn lose_at_once(
 /// the new set while the other replicas still needed the old one.
 #[test]
 fn a_growing_group_survives_a_failure_as_soon_as_its_leader_reports_that_it_can() {
-    for founders in [2, 4] {
+    for initial_members in [2, 4] {
         for group in [GroupId::METADATA, GroupId::DEFAULT] {
-            let mut site = Site { cluster: Cluster::founded(founders, site_options) };
+            let mut site = Site { cluster: Cluster::bootstrapped(initial_members, site_options) };
             site.cluster.run(Cluster::led);
             site.settle();
-            let peer_urls = vec![format!("http://{}:2380", NAMES[founders])];
+            let peer_urls = vec![format!("http://{}:2380", NAMES[initial_members])];
             let addition = MemberChange::Add { peer_urls, learner: false };
-            let Response::Joined { node, members } = ask(&mut site, 0, addition) else {
+            let Response::Joined { node, members } = submit(&mut site, 0, addition) else {
                 panic!("it was not added")
             };
             site.cluster.join(node, members);
-            lose_at_once(&mut site, group, founders / 2, |site, at, lost| {
+            lose_at_once(&mut site, group, initial_members / 2, |site, at, lost| {
                 let request = plain(Body::Shards { scans_sessions: false });
-                let response = site.cluster.answer(at, request);
+                let response = site.cluster.execute(at, request);
                 let Response::Shards(shards) = response else { panic!("{response:?}") };
                 let shard = shards.iter().find(|it| it.group == group).expect("it leads");
                 let remains = |node| !lost.contains(&node);
-                shard.voter_sets.iter().all(|it| it.are_enough(remains))
+                shard.voter_sets.iter().all(|it| it.is_quorum(remains))
             });
         }
     }
@@ -147,11 +147,11 @@ fn a_growing_group_survives_a_failure_as_soon_as_its_leader_reports_that_it_can(
 /// as soon as its promotion had started.
 #[test]
 fn a_keyspace_survives_a_failure_as_soon_as_its_status_counts_a_third_replica() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let keyspace = Keyspace::OneShard;
     let replicate = |site: &mut Site, replicas| {
         let change = KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas };
-        let response = site.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+        let response = site.cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
         assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
     };
     replicate(&mut site, 2);
@@ -161,7 +161,7 @@ fn a_keyspace_survives_a_failure_as_soon_as_its_status_counts_a_third_replica() 
     replicate(&mut site, 3);
     lose_at_once(&mut site, group, 1, |site, at, _| {
         let request = Client { keyspace, at }.request(Body::KeyspaceStatus);
-        let response = site.cluster.answer(at, request);
+        let response = site.cluster.execute(at, request);
         let Response::KeyspaceStatus(status) = response else { panic!("{response:?}") };
         status.voters.len() == 3 || status.followers.is_some_and(|it| it.synced == 2)
     });
@@ -171,17 +171,17 @@ fn a_keyspace_survives_a_failure_as_soon_as_its_status_counts_a_third_replica() 
 /// shrink was committed.
 #[test]
 fn a_keyspace_reports_no_fault_tolerance_as_soon_as_a_shrink_is_requested() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     let keyspace = Keyspace::OneShard;
     let spare = |site: &mut Site| {
         let response =
-            site.cluster.answer(0, Client { keyspace, at: 0 }.request(Body::KeyspaceStatus));
+            site.cluster.execute(0, Client { keyspace, at: 0 }.request(Body::KeyspaceStatus));
         let Response::KeyspaceStatus(status) = response else { panic!("{response:?}") };
         status.groups.iter().map(|it| it.spare()).min()
     };
     assert_eq!(spare(&mut site), Some(1));
     let change = KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas: 2 };
-    site.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+    site.cluster.execute(0, plain(Body::ChangeKeyspaces(change)));
     assert_eq!(site.voters(keyspace), 3, "the group has not begun the change");
     while site.voters(keyspace) == 3 {
         assert_eq!(spare(&mut site), Some(0));
@@ -193,7 +193,7 @@ fn a_keyspace_reports_no_fault_tolerance_as_soon_as_a_shrink_is_requested() {
 fn blocker_of(site: &mut Site, change: &MemberChange, obstacle: ChangeObstacle) -> NodeId {
     let mut responses = Vec::new();
     for _ in 0..4 {
-        match ask(site, 0, change.clone()) {
+        match submit(site, 0, change.clone()) {
             Response::Blocked(it) if it.obstacle == obstacle => return it.member.id,
             other => responses.push(other),
         }
@@ -210,12 +210,12 @@ fn blocked_changes_name_the_new_member_that_died_before_it_got_its_vote() {
         options.repair.replace_after = None;
         options
     };
-    let mut site = Site { cluster: Cluster::founded(4, options) };
+    let mut site = Site { cluster: Cluster::bootstrapped(4, options) };
     site.cluster.run(Cluster::led);
     let learner = start(&mut site, 0, |peer_urls| MemberChange::Add { peer_urls, learner: true });
     let peer_urls = vec![format!("http://{}:2380", NAMES[5])];
     let Response::Joined { node, members } =
-        ask(&mut site, 0, MemberChange::Add { peer_urls, learner: false })
+        submit(&mut site, 0, MemberChange::Add { peer_urls, learner: false })
     else {
         panic!("it was not added")
     };
@@ -224,7 +224,7 @@ fn blocked_changes_name_the_new_member_that_died_before_it_got_its_vote() {
     site.cluster.kill(newcomer);
 
     let leaving = id(&site.cluster, 3);
-    let Response::Servers(list) = site.cluster.answer(0, plain(Body::Read(StateQuery::Servers)))
+    let Response::Servers(list) = site.cluster.execute(0, plain(Body::Read(StateQuery::Servers)))
     else {
         panic!("it lists no servers")
     };
@@ -250,11 +250,11 @@ fn blocked_changes_name_the_new_member_that_died_before_it_got_its_vote() {
 
 #[test]
 fn a_drain_and_a_removal_name_the_stopped_member_that_must_take_the_shards() {
-    let mut site = Site::founded(4);
+    let mut site = Site::bootstrapped(4);
     let stopped = id(&site.cluster, 3);
     // An offline member is never replaced.
     let offline = KeyspaceChange::Offline { node: stopped, on: true };
-    site.cluster.answer(0, plain(Body::ChangeKeyspaces(offline)));
+    site.cluster.execute(0, plain(Body::ChangeKeyspaces(offline)));
     site.cluster.kill(3);
     let leaving = id(&site.cluster, 2);
     for change in [MemberChange::Drain(leaving), MemberChange::Remove(leaving)] {
@@ -266,7 +266,7 @@ fn a_drain_and_a_removal_name_the_stopped_member_that_must_take_the_shards() {
 #[test]
 #[ignore = "long"]
 fn every_member_is_replaced_in_turn_as_soon_as_the_previous_replacement_is_ready() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     for at in 0..5 {
         site.cluster.kill(at);
         site.wait(REPLACE_AFTER / 10);
@@ -278,10 +278,10 @@ fn every_member_is_replaced_in_turn_as_soon_as_the_previous_replacement_is_ready
 #[test]
 fn an_offline_voter_keeps_its_vote_and_an_added_member_takes_no_vote() {
     for is_offline in [true, false] {
-        let mut site = Site::founded(3);
+        let mut site = Site::bootstrapped(3);
         let node = id(&site.cluster, 0);
         let offline = KeyspaceChange::Offline { node, on: is_offline };
-        site.cluster.answer(1, plain(Body::ChangeKeyspaces(offline)));
+        site.cluster.execute(1, plain(Body::ChangeKeyspaces(offline)));
         site.cluster.kill(0);
         site.wait(REPLACE_AFTER / 10);
         let add = |peer_urls| MemberChange::Add { peer_urls, learner: false };
@@ -292,15 +292,15 @@ fn an_offline_voter_keeps_its_vote_and_an_added_member_takes_no_vote() {
 
 #[test]
 fn a_change_that_misses_its_deadline_is_not_listed_and_can_be_repeated() {
-    let mut site = Site::founded(1);
+    let mut site = Site::bootstrapped(1);
     let at = start(&mut site, 0, |peer_urls| MemberChange::Add { peer_urls, learner: true });
     site.wait(REPLACE_AFTER / 10);
     let node = id(&site.cluster, at);
     let mut hasty = plain(Body::ChangeMembers(MemberChange::Promote(node)));
     hasty.deadline = site.cluster.now + std::time::Duration::from_millis(100);
-    assert_eq!(site.cluster.answer(0, hasty), UNDER_WAY);
+    assert_eq!(site.cluster.execute(0, hasty), UNDER_WAY);
     assert_eq!(listed(&mut site, 0, node).unwrap().role, Role::Learner);
-    assert!(site.cluster.status(at).lacks_vote);
+    assert!(site.cluster.status(at).is_missing_vote);
 
     complete(&mut site, 0, &MemberChange::Promote(node));
     assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), [2; 5]);
@@ -315,7 +315,7 @@ fn a_change_that_misses_its_deadline_is_not_listed_and_can_be_repeated() {
 #[test]
 #[ignore = "long"]
 fn a_voter_that_is_stopped_after_its_successor_has_joined_loses_its_votes_too() {
-    let mut site = Site::founded(3);
+    let mut site = Site::bootstrapped(3);
     site.cluster.options = |name, seed| {
         let mut options = super::site::site_options(name, seed);
         options.repair.expected_voters = Some(3);

@@ -253,7 +253,7 @@ impl Progress {
     /// Returns true if a probe should be sent, because the logs are not known to match before
     /// `next` and no probe is in flight.
     #[must_use]
-    pub fn unsure(&self) -> bool {
+    pub fn needs_probe(&self) -> bool {
         matches!(self.mode, ReplicationMode::Probe { sent: None })
             && self.matched < self.next.prev()
     }
@@ -404,8 +404,8 @@ impl Progress {
     /// been resent, they are only sent again if the response to a later probe shows that the new
     /// copies were lost too.
     pub fn on_gap(&mut self, tried: Index, matched: Index) {
-        let answers_probe = self.loss_probes.awaits(tried);
-        let is_new = self.refilled != Some(matched) || answers_probe;
+        let responds_to_probe = self.loss_probes.awaits(tried);
+        let is_new = self.refilled != Some(matched) || responds_to_probe;
         if self.is_current_rejection(tried) && is_new {
             self.probe(matched.next());
             self.refilled = Some(matched);
@@ -428,12 +428,12 @@ impl Progress {
 
     /// Returns true if a rejection of `tried` refers to a message that is still outstanding.
     fn is_current_rejection(&mut self, tried: Index) -> bool {
-        if self.earlier_loss_probes.take_answer(tried) {
+        if self.earlier_loss_probes.take_response(tried) {
             // This responds to an earlier probe. A newer message may end at the same index, but its
             // response will arrive after this one.
             return false;
         }
-        self.loss_probes.take_answer(tried);
+        self.loss_probes.take_response(tried);
         // Ignore a rejection of entries that were already acknowledged, which would otherwise cause
         // endless probing.
         tried > self.matched
@@ -507,8 +507,8 @@ impl Progress {
         live
     }
 
-    /// Resets all timestamps to `now`. See `Protocol::timeless`.
-    pub const fn timeless(&mut self, now: Time) {
+    /// Resets all timestamps to `now`. See `Protocol::normalize_timing`.
+    pub const fn normalize_timing(&mut self, now: Time) {
         self.heard = now;
         self.acks.heard = now;
         self.lag = Lag::NONE;
@@ -588,7 +588,7 @@ impl LossProbes {
     }
 
     /// Consumes an outstanding probe for `tried`. Returns true if there was one.
-    fn take_answer(&mut self, tried: Index) -> bool {
+    fn take_response(&mut self, tried: Index) -> bool {
         let is_awaited = self.awaits(tried);
         self.count -= u8::from(is_awaited);
         is_awaited
@@ -636,7 +636,7 @@ mod tests {
         Timing { heartbeat: Duration::from_secs(1), election: Duration::from_secs(9) };
 
     /// Ticks until a loss probe is due. Returns the number of ticks and the index to probe.
-    fn asked_after(progress: &mut Progress) -> Option<(u32, Index)> {
+    fn requested_after(progress: &mut Progress) -> Option<(u32, Index)> {
         (1..100).find_map(|tick| {
             progress.on_tick(Time::ZERO, TIMING);
             progress.to_verify().map(|end| (tick, end))
@@ -646,15 +646,15 @@ mod tests {
     #[test]
     fn unacknowledged_entries_are_probed_with_backoff_instead_of_resent() {
         let mut progress = replicating();
-        assert_eq!(asked_after(&mut progress), None, "nothing is outstanding");
+        assert_eq!(requested_after(&mut progress), None, "nothing is outstanding");
         progress.on_sent(Index(7), 1);
-        assert_eq!(asked_after(&mut progress), Some((4, Index(7))));
+        assert_eq!(requested_after(&mut progress), Some((4, Index(7))));
         progress.on_sent(Index(9), 1);
-        assert_eq!(asked_after(&mut progress), Some((8, Index(9))));
+        assert_eq!(requested_after(&mut progress), Some((8, Index(9))));
         assert_eq!((probing(&progress), progress.next()), (false, Index(10)));
         progress.on_matched(Index(7));
         assert_eq!(
-            asked_after(&mut progress),
+            requested_after(&mut progress),
             Some((4, Index(9))),
             "progress should reset the backoff"
         );
@@ -664,7 +664,7 @@ mod tests {
         assert_eq!(progress.to_verify(), None, "an unresponsive follower should not be probed");
         let mut probe = Progress::new(Index(5), Time::ZERO);
         probe.on_sent(Index(9), 100);
-        assert_eq!(asked_after(&mut probe), Some((4, Index(9))));
+        assert_eq!(requested_after(&mut probe), Some((4, Index(9))));
         assert!(probe.on_reject(Index(9), Index(4)), "the message was lost");
         assert_eq!((probe.ready(), probe.next()), (true, Index(5)));
     }
@@ -680,7 +680,7 @@ mod tests {
         assert!(!probing(&progress), "entries use the bulk connection");
         progress.on_lost(true);
         assert!(
-            probing(&progress) && progress.unsure(),
+            probing(&progress) && progress.needs_probe(),
             "the leader should probe before resending"
         );
         assert_eq!(progress.next(), Index(10));
@@ -693,7 +693,7 @@ mod tests {
     /// was lost.
     #[test]
     fn response_to_an_earlier_message_does_not_resend_the_probe() {
-        for answer in [
+        for response in [
             |it: &mut Progress| it.on_held(Index(4)),
             |it: &mut Progress| {
                 it.on_matched(Index(4));
@@ -701,7 +701,7 @@ mod tests {
         ] {
             let mut progress = Progress::new(Index(5), Time::ZERO);
             progress.on_sent(Index(9), 100);
-            answer(&mut progress);
+            response(&mut progress);
             assert_eq!((probing(&progress), progress.next()), (false, Index(10)));
         }
     }
@@ -732,7 +732,7 @@ mod tests {
             let mut progress = Progress::new(Index(30), Time::ZERO);
             progress.on_sent(Index(39), 100);
             for question in 0..questions {
-                assert_eq!(asked_after(&mut progress), Some((4 << question, Index(39))));
+                assert_eq!(requested_after(&mut progress), Some((4 << question, Index(39))));
             }
             progress.on_gap(Index(29), Index(4));
             progress.on_sent(Index(5), 100);
@@ -747,7 +747,7 @@ mod tests {
             // show whether the entries were lost again.
             progress.on_gap(Index(39), Index(4));
             assert_eq!((probing(&progress), progress.next()), (false, Index(51)));
-            assert_eq!(asked_after(&mut progress), Some((4, Index(50))));
+            assert_eq!(requested_after(&mut progress), Some((4, Index(50))));
             progress.on_gap(Index(50), Index(4));
             assert_eq!(
                 (probing(&progress), progress.next()),
@@ -939,9 +939,9 @@ mod tests {
         assert!(!probing(&progress), "the evicted entries were already sent");
         progress.on_trimmed(Index(12), Index(15));
         assert_eq!((probing(&progress), progress.next(), progress.pin()), (true, Index(12), None));
-        assert!(progress.unsure(), "a probe is needed even without entries to send");
+        assert!(progress.needs_probe(), "a probe is needed even without entries to send");
         progress.on_sent(Index(11), 0);
-        assert!(!progress.unsure());
+        assert!(!progress.needs_probe());
     }
 
     /// Once the entries after a pinned checkpoint are evicted, the follower needs a newer

@@ -1,7 +1,7 @@
 //! Formats a cluster's output for transcripts.
 
 use super::{Flight, Output};
-use consensus::contract::{InputResponse, Lead, Refusal};
+use consensus::contract::{InputResponse, Lead, Rejection};
 
 pub fn output(from: base::NodeId, output: &Output) -> String {
     match output {
@@ -16,7 +16,7 @@ pub fn output(from: base::NodeId, output: &Output) -> String {
             format!("  {from} releases -> {to} {message}")
         }
         Output::Commit(index) => format!("  {from} commits {index}"),
-        Output::Response(answer) => format!("  {from} responds to {}", self::answer(answer)),
+        Output::Response(response) => format!("  {from} responds to {}", self::respond(response)),
         Output::Lead(lead) => format!("  {from} {}", self::lead(lead)),
         Output::Behind(peer, has) => format!("  {from} finds {peer} behind at {has}"),
         Output::Dropped(why) => format!("  {from} drops the input: {why}"),
@@ -27,15 +27,15 @@ pub fn flight(flight: &Flight) -> String {
     format!("{} => {} {}", flight.from, flight.to, flight.message)
 }
 
-fn answer(answer: &InputResponse) -> String {
-    match answer {
+fn respond(response: &InputResponse) -> String {
+    match response {
         InputResponse::Accepted { id, index, ballot } => {
             format!("{id}: accepted at {index}={ballot}")
         }
-        InputResponse::Error { id, why: Refusal::Busy } => format!("{id}: busy"),
-        InputResponse::Error { id, why: Refusal::Members(why) } => format!("{id}: {why}"),
-        InputResponse::Error { id, why: Refusal::NotLeader(None) } => format!("{id}: no leader"),
-        InputResponse::Error { id, why: Refusal::NotLeader(Some(who)) } => {
+        InputResponse::Error { id, why: Rejection::Busy } => format!("{id}: busy"),
+        InputResponse::Error { id, why: Rejection::Members(why) } => format!("{id}: {why}"),
+        InputResponse::Error { id, why: Rejection::NotLeader(None) } => format!("{id}: no leader"),
+        InputResponse::Error { id, why: Rejection::NotLeader(Some(who)) } => {
             format!("{id}: {who} leads")
         }
         InputResponse::ReadAt { id, index } => format!("{id}: read at {index}"),

@@ -97,7 +97,7 @@ pub struct World {
     pub now: Time,
     pub nodes: BTreeMap<NodeId, Node>,
     pub net: Vec<Flight>,
-    pub asks: u64,
+    pub requests: u64,
     pub lives: u64,
 }
 
@@ -117,7 +117,7 @@ impl World {
         });
         let nodes = nodes.collect();
         let net = Vec::new();
-        Self { kind, now: Time::ZERO, nodes, net, asks: 0, lives: 0 }
+        Self { kind, now: Time::ZERO, nodes, net, requests: 0, lives: 0 }
     }
 
     /// Restarts every node with an empty disk and the given retention limits.
@@ -139,8 +139,8 @@ impl World {
 
     /// Proposes a membership change on node `id`, and returns the response.
     pub fn change(&mut self, id: u64, change: Change) -> InputResponse {
-        let ask = self.ask();
-        self.turn(id, Input::Change { id: ask, change });
+        let request = self.submit();
+        self.turn(id, Input::Change { id: request, change });
         *self.node(id).responses.last().expect("the change should get a response")
     }
 
@@ -196,9 +196,9 @@ impl World {
     }
 
     pub fn propose(&mut self, id: u64, body: &str) -> Vec<Output> {
-        let ask = self.ask();
+        let request = self.submit();
         let body = body.as_bytes().to_vec().into();
-        self.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body })
+        self.turn(id, Input::Propose { id: request, kind: EntryKind::Command, body })
     }
 
     /// Takes a checkpoint of everything applied, and trims the log.
@@ -245,9 +245,9 @@ impl World {
         takes
     }
 
-    pub fn ask(&mut self) -> RequestId {
-        self.asks += 1;
-        RequestId(self.asks)
+    pub fn submit(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests)
     }
 
     pub fn deliver(&mut self, flight: Flight) -> Vec<Output> {

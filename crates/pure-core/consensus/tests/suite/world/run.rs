@@ -70,12 +70,12 @@ impl Run {
     fn propose(&mut self, world: &mut World, step: usize) {
         for id in 1..=NODES {
             let body = format!("{id} at {step}");
-            let ask = world.ask();
+            let request = world.submit();
             let delivered = committed_entries(world, id);
             let bytes = body.clone().into_bytes().into();
-            world.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body: bytes });
-            let accepted = world.node(id).responses.iter().find_map(|answer| match answer {
-                InputResponse::Accepted { id, ballot, .. } if *id == ask => Some(*ballot),
+            world.turn(id, Input::Propose { id: request, kind: EntryKind::Command, body: bytes });
+            let accepted = world.node(id).responses.iter().find_map(|response| match response {
+                InputResponse::Accepted { id, ballot, .. } if *id == request => Some(*ballot),
                 _ => None,
             });
             if let Some(ballot) = accepted {

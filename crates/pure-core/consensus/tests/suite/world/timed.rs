@@ -139,7 +139,7 @@ impl Timed {
             return self.world.node(leader).commit >= index;
         }
         let Some(leader) = self.world.leader() else { return false };
-        let id = self.world.ask();
+        let id = self.world.submit();
         let body = b"after".to_vec().into();
         self.world.turn(leader, Input::Propose { id, kind: EntryKind::Command, body });
         if let Some(InputResponse::Accepted { index, .. }) =

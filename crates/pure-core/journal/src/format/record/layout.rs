@@ -190,7 +190,7 @@ pub(crate) fn may_begin(bytes: &[u8], seal: &Seal) -> bool {
 
 /// Returns true if the first 16 bytes look like a header of this generation. The rest of the header
 /// may be incomplete.
-pub(crate) fn looks_begun(bytes: &[u8], seal: &Seal) -> bool {
+pub(crate) fn starts_like_header(bytes: &[u8], seal: &Seal) -> bool {
     may_begin(bytes, seal) && bytes.get(4..6) == Some(&[FORMAT, HEADER_WORDS])
 }
 

@@ -13,5 +13,5 @@ pub(crate) use cipher::{RecordCipher, TRAILER_BYTES};
 pub use layout::{
     ALIGN, DecodedRecord, FORMAT, HEADER_BYTES, ORIGIN_BYTES, decode, encode_header, stored_bytes,
 };
-pub(crate) use layout::{is_zero, looks_begun, may_begin};
+pub(crate) use layout::{is_zero, may_begin, starts_like_header};
 pub use types::{Owner, Record, RecordKind, RecordLink, Seal};

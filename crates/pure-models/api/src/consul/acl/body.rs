@@ -3,7 +3,7 @@
 
 use super::rules;
 use crate::consul::input::{Fields, Request, millis};
-use crate::consul::reply::{Checked, bad, left_out};
+use crate::consul::reply::{Checked, bad, not_supported};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -126,9 +126,9 @@ fn fields<'a>(
     let fields = request.fields()?;
     fields
         .allow_only(&[known, unsupported, &["Description"], &READ_ONLY, &TENANCY].concat(), what)?;
-    fields.refuse(&TENANCY, "namespaces and partitions")?;
+    fields.reject(&TENANCY, "namespaces and partitions")?;
     match unsupported.iter().find(|name| fields.is_set(name)) {
-        Some(name) => Err(left_out(&format!("the {name} field in {what}"))),
+        Some(name) => Err(not_supported(&format!("the {name} field in {what}"))),
         None => Ok(fields),
     }
 }
@@ -207,7 +207,7 @@ fn require_own_datacenter(request: &Request, names: &[String]) -> Checked<()> {
         return Ok(());
     }
     let own = &request.context.settings.datacenter;
-    Err(left_out(&format!("permissions that only apply to datacenters other than {own}")))
+    Err(not_supported(&format!("permissions that only apply to datacenters other than {own}")))
 }
 
 /// Returns the time from `now_ms` until the token expires, or 0 if it never expires.

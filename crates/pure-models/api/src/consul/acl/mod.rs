@@ -10,13 +10,13 @@ pub(super) mod setup;
 
 use super::call::{Call, Settings};
 use super::input::Request;
-use super::reply::{Checked, Reply, bad, left_out};
+use super::reply::{Checked, Reply, bad, not_supported};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use body::{HIDDEN, SentToken, id_in};
-use consul::{Action, DefaultPolicy, Read, Refusal, Response, Row, Secret, Token, Uuid};
+use consul::{Action, DefaultPolicy, Read, Rejection, Response, Row, Secret, Token, Uuid};
 use entries::Entries;
 use serde_json::json;
 use setup::default_policy_in;
@@ -32,7 +32,7 @@ pub(super) fn already_bootstrapped() -> Reply {
 #[must_use]
 pub fn default_policy_warning(settings: &Settings, response: &Response) -> Option<String> {
     let wanted = settings.acl_default_policy?;
-    if wanted == DefaultPolicy::Deny && response.refusal() == Some(&Refusal::AclDisabled) {
+    if wanted == DefaultPolicy::Deny && response.rejection() == Some(&Rejection::AclDisabled) {
         return Some(
             "the default ACL policy is set to deny, but ACLs are not enabled; run `consul acl bootstrap`".into(),
         );
@@ -77,7 +77,7 @@ fn one_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply +
             let is_own = row.token()?.secret == Secret::of(&secret);
             entries.token(row, if is_own { &secret } else { HIDDEN })
         });
-        entry.map_or_else(|| Refusal::UnknownToken.into(), |it| Reply::json(&it))
+        entry.map_or_else(|| Rejection::UnknownToken.into(), |it| Reply::json(&it))
     }
 }
 
@@ -111,9 +111,9 @@ pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
         default_policy: request.context.settings.acl_default_policy.unwrap_or_default(),
     };
     let show = created_token(request, secret);
-    let render = move |response: &Response| match response.refusal() {
+    let render = move |response: &Response| match response.rejection() {
         None => show(response),
-        Some(Refusal::Exists) => already_bootstrapped(),
+        Some(Rejection::Exists) => already_bootstrapped(),
         Some(why) => why.clone().into(),
     };
     Ok(Call::Write { command: request.command(action), render: Box::new(render) })
@@ -166,9 +166,9 @@ fn clone_token(request: &Request, original: Uuid) -> Checked<Call> {
     let SentToken { token, secret } = body::new_token(request, String::new())?;
     let token = Token { description: fields.name(&["Description"])?, ..token }.into();
     let show = created_token(request, secret);
-    let render = move |response: &Response| match response.refusal() {
+    let render = move |response: &Response| match response.rejection() {
         None => show(response),
-        Some(Refusal::Missing) => Refusal::UnknownToken.into(),
+        Some(Rejection::Missing) => Rejection::UnknownToken.into(),
         Some(why) => why.clone().into(),
     };
     let command = request.command(Action::CloneToken { original, token });
@@ -177,7 +177,7 @@ fn clone_token(request: &Request, original: Uuid) -> Checked<Call> {
 
 fn read_token(request: &Request, read: Read, secret: String) -> Checked<Call> {
     if request.params.flag("expanded")? {
-        return Err(left_out("expanded tokens"));
+        return Err(not_supported("expanded tokens"));
     }
     request.read(read, one_token(request, secret))
 }
@@ -192,7 +192,7 @@ pub(super) fn token(request: &Request) -> Checked<Call> {
 
 pub(super) fn tokens(request: &Request) -> Checked<Call> {
     if request.params.get("authmethod").is_some() {
-        return Err(left_out("auth methods"));
+        return Err(not_supported("auth methods"));
     }
     let has_policy = selector(request, "policy");
     let has_role = selector(request, "role");

@@ -7,8 +7,8 @@
 use crate::consul::reply::Reply;
 use alloc::format;
 use base::{GroupId, Index};
-use consul::{DefaultPolicy, Refusal, Response, Secret};
-use model::acl_memory::{AclMemory, SeenAcls};
+use consul::{DefaultPolicy, Rejection, Response, Secret};
+use model::acl_memory::{AclRecord, SeenAcls};
 
 /// The ACL settings in a member's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -30,7 +30,7 @@ pub struct AclState {
     /// The stored default policy, or `None` if ACLs are not enabled.
     pub stored: Option<DefaultPolicy>,
     /// The metadata group's record of the ACLs.
-    pub memory: AclMemory,
+    pub memory: AclRecord,
 }
 
 /// Identifies the keyspace states that are recent enough to authorize tokens.
@@ -93,14 +93,14 @@ impl AclSetup {
                 None if !self.denies() && !memory.requires_acls() => {
                     AclStep::Serve(CheckedStates { group, since: Index::ZERO })
                 }
-                None if memory == AclMemory::Never => AclStep::AwaitBootstrap,
+                None if memory == AclRecord::Never => AclStep::AwaitBootstrap,
                 None => AclStep::AwaitAdministrator,
             };
         };
         if self.denies() && !seen.denies || memory.is_weakened_by(seen) {
             return AclStep::StoreDeny;
         }
-        let since = state.remembered_at().map_or(index, |it| it.min(index));
+        let since = state.recorded_at().map_or(index, |it| it.min(index));
         AclStep::Serve(CheckedStates { group, since })
     }
 }
@@ -115,17 +115,17 @@ impl AclState {
 
     /// Returns the stored ACLs if they still have to be recorded in the metadata group.
     #[must_use]
-    pub fn unremembered(&self) -> Option<SeenAcls> {
+    pub fn unrecorded(&self) -> Option<SeenAcls> {
         let seen = self.seen()?;
         let mut after = self.memory;
         after.note(seen);
-        (after != self.memory && self.remembered_at().is_none()).then_some(seen)
+        (after != self.memory && self.recorded_at().is_none()).then_some(seen)
     }
 
     /// Returns the index at which the metadata group recorded the same policy for the same group,
     /// if it did.
-    fn remembered_at(&self) -> Option<Index> {
-        let AclMemory::Seen(old) = self.memory else { return None };
+    fn recorded_at(&self) -> Option<Index> {
+        let AclRecord::Seen(old) = self.memory else { return None };
         (old.group == self.group && old.denies == self.seen()?.denies).then_some(old.index)
     }
 }
@@ -134,21 +134,21 @@ impl BootstrapCheck {
     /// Returns an error response, unless the bootstrap request may be sent to this state's group.
     /// `socket` is the path of the member's admin socket.
     #[must_use]
-    pub fn refusal(self, state: &AclState, socket: &str) -> Option<Reply> {
+    pub fn rejection(self, state: &AclState, socket: &str) -> Option<Reply> {
         // The state machine rejects a second bootstrap itself, and recognizes retries of the first
         // one.
         if state.stored.is_some() {
             return None;
         }
-        if !self.is_by_user && state.memory != AclMemory::Never {
-            return AclStep::AwaitAdministrator.refusal(socket);
+        if !self.is_by_user && state.memory != AclRecord::Never {
+            return AclStep::AwaitAdministrator.rejection(socket);
         }
         let disabled = "ACL support disabled: restart the servers with acl.enabled or \
              --consul-acl-default-policy to close the cluster, or with --open or \
              TRIMARAN_OPEN=true to keep it open";
         // After a restore, the error above directs the administrator here, and bootstrapping closes
         // the cluster.
-        (self.is_open_by_default && state.memory == AclMemory::Never)
+        (self.is_open_by_default && state.memory == AclRecord::Never)
             .then(|| Reply::error(401, disabled))
     }
 }
@@ -157,10 +157,10 @@ impl AclStep {
     /// Returns the error response for requests received during this step, or `None` if they can be
     /// served. `socket` is the path of the member's admin socket.
     #[must_use]
-    pub fn refusal(self, socket: &str) -> Option<Reply> {
+    pub fn rejection(self, socket: &str) -> Option<Reply> {
         match self {
             Self::Serve(_) => None,
-            Self::StoreDeny => Some(Refusal::Denied.into()),
+            Self::StoreDeny => Some(Rejection::Denied.into()),
             Self::Bootstrap(_) | Self::AwaitBootstrap => Some(Reply::error(
                 403,
                 "Permission denied: ACLs are not bootstrapped yet; run `consul acl bootstrap`",
@@ -196,18 +196,18 @@ mod tests {
             group: GroupId(group),
             index: Index(index),
             stored,
-            memory: AclMemory::Seen(seen),
+            memory: AclRecord::Seen(seen),
         }
     }
 
     #[test]
     fn only_a_later_state_of_the_same_group_replaces_a_recorded_deny() {
         let later = state(2, 11, Some(Allow));
-        assert_eq!(later.unremembered(), later.seen());
+        assert_eq!(later.unrecorded(), later.seen());
         let restored = AclState { memory: later.memory.inherited(true), ..later };
         for weaker in [state(2, 9, Some(Allow)), state(3, 11, Some(Allow)), restored] {
             assert_eq!(AclSetup::default().step(&weaker), AclStep::StoreDeny);
-            assert_eq!(weaker.unremembered(), None);
+            assert_eq!(weaker.unrecorded(), None);
         }
     }
 

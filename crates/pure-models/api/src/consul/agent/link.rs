@@ -18,7 +18,7 @@ use base::Revision;
 use base::codec::{Codec, Reader};
 use bytes::Bytes;
 use consul::{
-    Action, Check, Command, Enrollment, HeartbeatContext, Node, Query, Read, Refusal, Response,
+    Action, Check, Command, Enrollment, HeartbeatContext, Node, Query, Read, Rejection, Response,
     Secret, Update, Uuid,
 };
 use model::Consistency;
@@ -85,7 +85,7 @@ pub fn decode<T: Codec>(status: u16, body: Bytes) -> Result<T, CallError> {
         200 => whole(body.clone())
             .ok_or_else(|| CallError::Unavailable("received a malformed response".into())),
         401 | 403 => Err(CallError::Denied(text())),
-        400 | 404 | 413 | 422 | 501 | 507 => Err(CallError::Refused(text())),
+        400 | 404 | 413 | 422 | 501 | 507 => Err(CallError::Rejected(text())),
         _ => Err(CallError::Unavailable(text())),
     }
 }
@@ -158,12 +158,16 @@ pub fn translate(
 /// response to a stale heartbeat carries the revision to use when retrying.
 fn reply_to_heartbeat(response: &Response) -> Reply {
     let response = Response { rows: Vec::new(), ..response.clone() };
-    if response.refusal() == Some(&Refusal::Stale) { binary(&response) } else { reply(&response) }
+    if response.rejection() == Some(&Rejection::Stale) {
+        binary(&response)
+    } else {
+        reply(&response)
+    }
 }
 
 fn reply(response: &Response) -> Reply {
-    match response.refusal() {
-        Some(Refusal::Conflict(text)) => Reply::error(422, text.clone()),
+    match response.rejection() {
+        Some(Rejection::Conflict(text)) => Reply::error(422, text.clone()),
         Some(why) => why.clone().into(),
         None => binary(response),
     }
@@ -203,7 +207,7 @@ fn validate_read(read: &Read) -> Checked<()> {
 fn validate_check(check: &Check) -> Checked<()> {
     validate_id(&check.id)?;
     checked_name(&check.service_id).and(checked_name(&check.monitor.kind))?;
-    definition::refuse_reserved(&check.id, &check.service_id)?;
+    definition::reject_reserved(&check.id, &check.service_id)?;
     let fits = check.name.len() <= LABEL_BYTES_MAX
         && check.notes.len().max(check.output.len()) <= REPORTED_BYTES_MAX;
     require(fits && check.monitor.definition.is_empty(), "check")

@@ -8,16 +8,16 @@ pub(super) mod registration;
 use super::call::{Cluster, Render};
 use super::filter::{Entry, Filter};
 use super::input::Request;
-use super::reply::{Checked, JsonWriter, Reply, bad, left_out};
+use super::reply::{Checked, JsonWriter, Reply, bad, not_supported};
 use super::{definition, format as shape};
-use agent::{Change, Outcome, Refused, View};
+use agent::{Change, Outcome, Rejected, View};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::hash64;
-use consul::{Check, Health, Node, Refusal, Service};
+use consul::{Check, Health, Node, Rejection, Service};
 use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
@@ -97,14 +97,14 @@ impl LocalView {
     }
 }
 
-impl From<Refused> for Reply {
-    fn from(why: Refused) -> Self {
+impl From<Rejected> for Reply {
+    fn from(why: Rejected) -> Self {
         match why {
-            Refused::Denied => Refusal::Denied.into(),
-            Refused::UnknownService(id) => Self::error(404, unknown("service", &id)),
-            Refused::UnknownCheck(id) => Self::error(404, unknown("check", &id)),
-            Refused::Invalid(text) => Self::error(500, text),
-            Refused::Full(text) => Self::error(507, text),
+            Rejected::Denied => Rejection::Denied.into(),
+            Rejected::UnknownService(id) => Self::error(404, unknown("service", &id)),
+            Rejected::UnknownCheck(id) => Self::error(404, unknown("check", &id)),
+            Rejected::Invalid(text) => Self::error(500, text),
+            Rejected::Full(text) => Self::error(507, text),
         }
     }
 }
@@ -213,13 +213,13 @@ pub(super) fn mark(request: &Request, status: Health) -> Checked<Local> {
 
 pub(super) fn update(request: &Request) -> Checked<Local> {
     let fields = request.fields()?;
-    fields.refuse_unknown(&["Status", "Output"], "the update")?;
+    fields.reject_unknown(&["Status", "Output"], "the update")?;
     set_status(request, definition::status(&fields.text("Status")?)?, fields.text("Output")?)
 }
 
 pub(super) fn join(request: &Request) -> Checked<Local> {
     if request.params.flag("wan")? {
-        return Err(left_out("federation"));
+        return Err(not_supported("federation"));
     }
     let address = request.required_name("address")?;
     if !address.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:[]".contains(it)) {
@@ -241,7 +241,7 @@ impl Cluster {
                 return Ok(());
             }
         }
-        Err(left_out(
+        Err(not_supported(
             "joining other hosts from a server; run `consul join` on the client agent, or set \
              retry_join on the new server",
         ))
@@ -254,7 +254,7 @@ pub(super) fn set_token(request: &Request) -> Checked<Local> {
         "default" | "acl_token" => Control::SetDefaultToken(secret),
         "agent" | "acl_agent_token" => Control::SetAgentToken(secret),
         _ => {
-            return Err(left_out(
+            return Err(not_supported(
                 "setting this token at runtime; set it in the configuration instead",
             ));
         }

@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Time;
-use consul::{Permit, Refusal, Response, Row, Secret};
+use consul::{Permit, Rejection, Response, Row, Secret};
 use core::time::Duration;
 use model::{RequestError, Unavailable};
 
@@ -46,7 +46,7 @@ pub struct Permits {
 
 #[derive(Debug)]
 struct Known {
-    asked: Time,
+    requested: Time,
     confirmed: Time,
     rows: Vec<Arc<Row>>,
 }
@@ -65,14 +65,14 @@ impl Permits {
     #[must_use]
     pub fn recent(&self, check: &PermitCheck) -> Option<Result<Permit, Reply>> {
         let known = self.known.get(&(check.secret.0, check.writes))?;
-        (check.now.since(known.asked) < AGE_MAX).then(|| known.permit(check))
+        (check.now.since(known.requested) < AGE_MAX).then(|| known.permit(check))
     }
 
     /// Returns true if there is a permit to fall back on when the servers are unreachable.
     #[must_use]
     pub fn knows(&self, check: &PermitCheck) -> bool {
         let known = self.known.get(&(check.secret.0, check.writes));
-        self.is_open || known.is_some_and(|it| it.may_stand_in(check))
+        self.is_open || known.is_some_and(|it| it.is_valid_fallback(check))
     }
 
     /// Handles the servers' response to a permission lookup.
@@ -97,20 +97,20 @@ impl Permits {
             }
             Err(_) => {}
         }
-        let fallback = self.known.remove(&key).filter(|it| it.may_stand_in(check));
-        let confirmed = |rows| Known { asked: check.now, confirmed: check.now, rows };
+        let fallback = self.known.remove(&key).filter(|it| it.is_valid_fallback(check));
+        let confirmed = |rows| Known { requested: check.now, confirmed: check.now, rows };
         let known = match result {
             Ok(response) => confirmed(response.rows),
             Err(CallError::Unavailable(_) | CallError::NoKeyspace) => match fallback {
-                Some(known) => Known { asked: check.now, ..known },
+                Some(known) => Known { requested: check.now, ..known },
                 None if self.is_open => confirmed(Vec::new()),
                 None => return Err(RequestError::from(Unavailable::NoLeader).into()),
             },
             Err(CallError::Denied(text)) => return Err(Reply::error(403, text)),
-            Err(CallError::Refused(text)) => return Err(Reply::error(500, text)),
+            Err(CallError::Rejected(text)) => return Err(Reply::error(500, text)),
         };
         if self.known.len() >= TOKENS_MAX {
-            let oldest = self.known.iter().min_by_key(|(_, it)| it.asked).map(|(key, _)| *key);
+            let oldest = self.known.iter().min_by_key(|(_, it)| it.requested).map(|(key, _)| *key);
             oldest.iter().for_each(|key| _ = self.known.remove(key));
         }
         self.known.entry(key).or_insert(known).permit(check)
@@ -118,7 +118,7 @@ impl Permits {
 }
 
 impl Known {
-    fn may_stand_in(&self, check: &PermitCheck) -> bool {
+    fn is_valid_fallback(&self, check: &PermitCheck) -> bool {
         check.last_heard.since(self.confirmed) <= FALLBACK_AGE_MAX
     }
 
@@ -126,6 +126,6 @@ impl Known {
         let permit = Permit::of(self.rows.clone());
         let is_expired =
             permit.token().and_then(|it| it.expires_ms()).is_some_and(|end| end <= check.wall_ms);
-        if is_expired { Err(Refusal::UnknownToken.into()) } else { Ok(permit) }
+        if is_expired { Err(Rejection::UnknownToken.into()) } else { Ok(permit) }
     }
 }

@@ -91,12 +91,12 @@ impl Source {
 }
 
 pub(super) fn service(fields: &Fields, source: Source) -> Checked<Registration> {
-    fields.refuse_unknown(&Vec::from_iter(SERVICE_FIELDS.split(' ')), "the service")?;
+    fields.reject_unknown(&Vec::from_iter(SERVICE_FIELDS.split(' ')), "the service")?;
     let mut service = definition::service(fields, "", true)?;
     if matches!(source, Source::File { .. }) {
-        fields.object("Weights")?.refuse_unknown(&["Passing", "Warning"], "the weights")?;
+        fields.object("Weights")?.reject_unknown(&["Passing", "Warning"], "the weights")?;
         fields.map("TaggedAddresses", |value, name| {
-            Fields::of(value, name)?.refuse_unknown(&["Address", "Port"], "a tagged address")
+            Fields::of(value, name)?.reject_unknown(&["Address", "Port"], "a tagged address")
         })?;
     }
     for tag in tags_of(&service.address) {
@@ -136,7 +136,7 @@ pub(super) fn lone_check(fields: &Fields, source: Source) -> Checked<Registratio
 }
 
 fn check(fields: &Fields, id: String, source: Source) -> Checked<CheckDefinition> {
-    fields.refuse_unknown(&Vec::from_iter(CHECK_FIELDS.split(' ')), "the check")?;
+    fields.reject_unknown(&Vec::from_iter(CHECK_FIELDS.split(' ')), "the check")?;
     let is_script =
         ["Args", "ScriptArgs", "Script", "DockerContainerID"].iter().any(|it| fields.is_set(it));
     if is_script && source != (Source::File { allows_scripts: true }) {
@@ -146,9 +146,9 @@ fn check(fields: &Fields, id: String, source: Source) -> Checked<CheckDefinition
              configuration files, with enable_local_script_checks set",
         ));
     }
-    let left_out = ["Script", "DockerContainerID", "H2PING", "UDP", "OSService"];
-    fields.refuse(&left_out, "this check type")?;
-    fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
+    let not_supported = ["Script", "DockerContainerID", "H2PING", "UDP", "OSService"];
+    fields.reject(&not_supported, "this check type")?;
+    fields.reject(&["Namespace", "Partition"], "namespaces and partitions")?;
     let runner = runner(fields, source)?;
     let after = Some(fields.duration("DeregisterCriticalServiceAfter")?).filter(|it| !it.is_zero());
     let check = definition::check(fields, String::new(), checked_name(&id)?)?;

@@ -11,7 +11,7 @@ use alloc::string::ToString;
 use base::Revision;
 use base::consistency::Freshness;
 use consul::{
-    Action, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response, Secret,
+    Action, Command, Health, Liveness, Permit, Query, Read, Rejection, Resource, Response, Secret,
     WatchFilter,
 };
 use core::mem::take;
@@ -273,10 +273,10 @@ impl Exchange {
             (_, Err(why)) => return Step::Reply(why.into()),
             (stage, Ok(served)) => (stage, served),
         };
-        let is_refused = response.refusal().is_some();
+        let is_rejected = response.rejection().is_some();
         match stage {
             Stage::Reading(render) => self.reply_to_read(render(&response), freshness.linearizable),
-            Stage::Lookup { token, otherwise, render } if !is_refused => {
+            Stage::Lookup { token, otherwise, render } if !is_rejected => {
                 match (timer_in(&response, otherwise.as_deref()), otherwise) {
                     (Some(timer), otherwise) => {
                         let renewal = Query { token, read: Read::Renew(timer) };
@@ -287,14 +287,14 @@ impl Exchange {
                     (None, None) => Step::Reply(render(&response)),
                 }
             }
-            Stage::Renewal { found, render, .. } if !is_refused => Step::Reply(render(&found)),
+            Stage::Renewal { found, render, .. } if !is_rejected => Step::Reply(render(&found)),
             Stage::Renewal { otherwise: Some(command), render, .. } => self.write(command, render),
             Stage::Final(render)
             | Stage::Trying { render, .. }
             | Stage::Lookup { render, .. }
             | Stage::Renewal { render, .. } => Step::Reply(render(&response)),
             Stage::Removal { server, command } => {
-                if let Some(why) = response.refusal() {
+                if let Some(why) = response.rejection() {
                     return Step::Reply(why.clone().into());
                 }
                 let permit = Permit::of(response.rows);
@@ -302,22 +302,24 @@ impl Exchange {
                     // Submit the command anyway. The state machine denies it too, and the denial is
                     // audited.
                     return match command {
-                        Some(command) => self.write(command, Box::new(|_| Refusal::Denied.into())),
-                        None => Step::Reply(Refusal::Denied.into()),
+                        Some(command) => {
+                            self.write(command, Box::new(|_| Rejection::Denied.into()))
+                        }
+                        None => Step::Reply(Rejection::Denied.into()),
                     };
                 }
                 self.stage = Stage::Removal { server: server.clone(), command };
                 Step::RemoveServer(server)
             }
             Stage::Cluster { .. } | Stage::Held(_) | Stage::Contact(_) | Stage::Over => {
-                out_of_turn()
+                unexpected_step()
             }
         }
     }
 
     /// Handles the end of a [`Step::Wait`].
     pub fn on_wait_ended(&mut self, end: WaitEnd) -> Step {
-        let Stage::Held(mut held) = take(&mut self.stage) else { return out_of_turn() };
+        let Stage::Held(mut held) = take(&mut self.stage) else { return unexpected_step() };
         held.wait.pause = PAUSE;
         match end {
             WaitEnd::Change(revision) => {
@@ -337,12 +339,14 @@ impl Exchange {
 
     /// Handles the result of a [`Step::DescribeCluster`].
     pub fn on_cluster(&mut self, cluster: Result<Cluster, RequestError>) -> Step {
-        let Stage::Cluster { query, render } = take(&mut self.stage) else { return out_of_turn() };
+        let Stage::Cluster { query, render } = take(&mut self.stage) else {
+            return unexpected_step();
+        };
         match (cluster, query) {
             (Err(why), _) => Step::Reply(why.into()),
             (Ok(cluster), None) => Step::Reply(render(&cluster, &Response::default())),
             (Ok(cluster), Some(query)) => {
-                let render = move |it: &Response| match it.refusal() {
+                let render = move |it: &Response| match it.rejection() {
                     Some(why) => why.clone().into(),
                     None => render(&cluster, it),
                 };
@@ -354,7 +358,7 @@ impl Exchange {
     /// Handles the result of a [`Step::RemoveServer`], which indicates whether the server existed.
     pub fn on_removed(&mut self, was_server: Result<bool, Reply>) -> Step {
         let Stage::Removal { server, command } = take(&mut self.stage) else {
-            return out_of_turn();
+            return unexpected_step();
         };
         let reply = match was_server {
             Ok(true) => Reply::done(),
@@ -362,9 +366,9 @@ impl Exchange {
             Err(reply) => return Step::Reply(reply),
         };
         let Some(command) = command else { return Step::Reply(reply) };
-        let render = move |response: &Response| match response.refusal() {
+        let render = move |response: &Response| match response.rejection() {
             None => Reply::done(),
-            Some(Refusal::Missing) => reply.clone(),
+            Some(Rejection::Missing) => reply.clone(),
             Some(why) => why.clone().into(),
         };
         self.write(command, Box::new(render))
@@ -372,7 +376,7 @@ impl Exchange {
 
     /// Handles the result of a [`Step::FindContact`]. Pass `None` if the node has no information.
     pub fn on_contact(&mut self, contact: Option<Contact>) -> Step {
-        let Stage::Contact(reply) = take(&mut self.stage) else { return out_of_turn() };
+        let Stage::Contact(reply) = take(&mut self.stage) else { return unexpected_step() };
         let contact = contact.unwrap_or(Contact { has_leader: false, age: NO_CONTACT });
         Step::Reply(with_freshness(reply, contact, "stale"))
     }
@@ -449,7 +453,7 @@ impl Exchange {
     /// Handles a heartbeat the way release 0.2 did, for clusters below version 3.
     fn look_up_without_context(&mut self, heartbeat: Command, render: Render) -> Step {
         let Command { token, action: Action::Heartbeat { enrollment, .. } } = heartbeat else {
-            return out_of_turn();
+            return unexpected_step();
         };
         let lookup = Query { token, read: Read::Presence(enrollment.node.name.clone()) };
         let otherwise = Some(Box::new(Command { token, action: Action::Enroll(enrollment) }));
@@ -491,7 +495,7 @@ const fn is_retryable(why: RequestError) -> bool {
     }
 }
 
-fn out_of_turn() -> Step {
+fn unexpected_step() -> Step {
     Step::Reply(Reply::error(500, "Internal error: received a result for an unexpected step"))
 }
 

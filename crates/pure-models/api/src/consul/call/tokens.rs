@@ -8,7 +8,7 @@
 use alloc::collections::BTreeMap;
 
 use base::Time;
-use consul::{DefaultPolicy, Permit, Refusal, Response, Secret, Token, Uuid};
+use consul::{DefaultPolicy, Permit, Rejection, Response, Secret, Token, Uuid};
 use core::time::Duration;
 use model::{Access, BadRequest, Consistency, Forbidden, RequestError};
 
@@ -56,13 +56,13 @@ pub enum TokenStep {
 /// A cache of the tokens that a node has seen recently.
 #[derive(Debug, Default)]
 pub struct Tokens {
-    holders: BTreeMap<[u8; 32], Remembered>,
+    holders: BTreeMap<[u8; 32], CachedToken>,
     /// Whether ACLs were enabled at the last lookup.
     has_acls: bool,
 }
 
 #[derive(Debug)]
-struct Remembered {
+struct CachedToken {
     at: Time,
     /// The Unix time in milliseconds at which the token expires.
     expires_ms: u64,
@@ -71,14 +71,14 @@ struct Remembered {
 
 impl Holder {
     /// The holder used for all callers while ACLs are disabled.
-    const ANYBODY: Self =
+    const UNRESTRICTED: Self =
         Self { accessor: None, access: Access::change(true), default_policy: None };
 
     /// The holder used for a caller whose token has not been looked up yet, while ACLs are enabled.
     const UNKNOWN: Self = Self { accessor: None, access: Access::NONE, default_policy: None };
 
     fn of(permit: &Permit) -> Self {
-        let Some(token) = permit.token() else { return Self::ANYBODY };
+        let Some(token) = permit.token() else { return Self::UNRESTRICTED };
         Self {
             accessor: Some(token.accessor),
             access: permit.access(),
@@ -101,7 +101,7 @@ impl Tokens {
         match self.holders.get(&secret.0) {
             Some(it) if it.holder.accessor.is_some() == self.has_acls => it.holder.clone(),
             _ if self.has_acls => Holder::UNKNOWN,
-            _ => Holder::ANYBODY,
+            _ => Holder::UNRESTRICTED,
         }
     }
 
@@ -110,7 +110,7 @@ impl Tokens {
     pub fn begin(&self, check: &TokenCheck) -> TokenStep {
         let recent =
             self.holders.get(&check.secret.0).filter(|it| check.now.since(it.at) < HOLDER_AGE_MAX);
-        let is_valid = |it: &&Remembered| {
+        let is_valid = |it: &&CachedToken| {
             base::mutant!(RememberedTokenOutlivesExpiry, check.wall_ms < it.expires_ms, true)
         };
         match recent.filter(is_valid).map(|it| check.judge(it.holder.clone())) {
@@ -131,9 +131,9 @@ impl Tokens {
             Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Response::default(),
             Err(why) => return TokenStep::Done(Err(why)),
         };
-        let is_known = match response.refusal() {
-            None | Some(Refusal::AclDisabled) => true,
-            Some(Refusal::UnknownToken) => false,
+        let is_known = match response.rejection() {
+            None | Some(Rejection::AclDisabled) => true,
+            Some(Rejection::UnknownToken) => false,
             // The token's policies do not fit in a response. Fail, so that this is not mistaken for
             // ACLs being disabled.
             Some(_) => return TokenStep::Done(Err(BadRequest::TooLarge.into())),
@@ -142,13 +142,13 @@ impl Tokens {
         let expires_ms = permit.token().and_then(Token::expires_ms).unwrap_or(u64::MAX);
         let is_expired = expires_ms <= check.wall_ms;
         let holder = (is_known && !is_expired).then(|| Holder::of(&permit));
-        self.has_acls = holder != Some(Holder::ANYBODY);
+        self.has_acls = holder != Some(Holder::UNRESTRICTED);
         self.holders.remove(&check.secret.0);
         if let Some(holder) = holder.clone() {
             if self.holders.len() >= HOLDERS_MAX {
                 self.holders.clear();
             }
-            self.holders.insert(check.secret.0, Remembered { at: check.now, expires_ms, holder });
+            self.holders.insert(check.secret.0, CachedToken { at: check.now, expires_ms, holder });
         }
         match holder.ok_or(Forbidden::TokenInvalid).and_then(|it| check.judge(it)) {
             // Retry with a linearizable read, since this node may not have applied a new token or

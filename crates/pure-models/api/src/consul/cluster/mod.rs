@@ -27,14 +27,15 @@ pub enum AgentState {
     /// unresponsive too.
     Spared,
     /// The agent's services are critical, but its sessions are still valid.
-    Silent,
+    Unresponsive,
     /// The agent's services are critical and its sessions have ended.
     Failed,
 }
 
 impl AgentState {
     /// All states.
-    pub const ALL: [Self; 5] = [Self::Left, Self::Alive, Self::Spared, Self::Silent, Self::Failed];
+    pub const ALL: [Self; 5] =
+        [Self::Left, Self::Alive, Self::Spared, Self::Unresponsive, Self::Failed];
 
     /// Returns the state of the given agent.
     #[must_use]
@@ -42,7 +43,7 @@ impl AgentState {
         match agent.liveness {
             Liveness::Suspect if agent.extensions > 0 => Self::Spared,
             Liveness::Alive | Liveness::Suspect => Self::Alive,
-            Liveness::Silent => Self::Silent,
+            Liveness::Unresponsive => Self::Unresponsive,
             Liveness::Failed => Self::Failed,
             Liveness::Left => Self::Left,
         }
@@ -55,7 +56,7 @@ impl AgentState {
             Self::Left => "left",
             Self::Alive => "alive",
             Self::Spared => "spared",
-            Self::Silent => "silent",
+            Self::Unresponsive => "silent",
             Self::Failed => "failed",
         }
     }
@@ -211,7 +212,7 @@ impl GossipMember<'_> {
         let status = match self.liveness {
             Liveness::Alive | Liveness::Suspect => 1,
             Liveness::Left => 3,
-            Liveness::Silent | Liveness::Failed => 4,
+            Liveness::Unresponsive | Liveness::Failed => 4,
         };
         let build = format!("{VERSION}:trimaran");
         let tags = [
@@ -244,7 +245,7 @@ pub fn lone_server(name: &str, host: &str, port: u16, datacenter: &str) -> Reply
 pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     let is_wan = request.params.has("wan");
-    let may_know_of_more = request.may_know_of_more();
+    let may_see_filter_notice = request.may_see_filter_notice();
     let render = move |cluster: &Cluster, response: &Response| {
         let agents = || response.rows.iter().filter_map(|row| row.presence());
         let is_at =
@@ -270,7 +271,7 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
             agent: Some(AgentState::of(it)),
         });
         let reply = Reply::list(servers.chain(others).map(|it| it.json(&datacenter)));
-        reply.with_filter_notice(response.is_filtered && may_know_of_more)
+        reply.with_filter_notice(response.is_filtered && may_see_filter_notice)
     };
     Ok(Call::Cluster { query: Some(request.query(Read::Agents)), render: Box::new(render) })
 }

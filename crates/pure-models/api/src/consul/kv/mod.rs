@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use base::limits::TXN_OPS;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use consul::{Action, Failure, Op, Read, Refusal, Response, Row, Target, Uuid, Value, Verb};
+use consul::{Action, Failure, Op, Read, Rejection, Response, Row, Target, Uuid, Value, Verb};
 use serde_json::{Value as Json, json};
 
 /// The transaction verbs. The first five also apply to nodes, services and checks.
@@ -169,12 +169,12 @@ fn write(request: &Request, op: Op) -> Checked<Call> {
     } else {
         Uuid(0)
     };
-    let render = move |response: &Response| match response.refusal() {
+    let render = move |response: &Response| match response.rejection() {
         None => Reply::json(&true.into()),
-        Some(Refusal::Stale | Refusal::Locked | Refusal::LockDelay | Refusal::NotHolder) => {
-            Reply::json(&false.into())
-        }
-        Some(Refusal::UnknownSession) => {
+        Some(
+            Rejection::Stale | Rejection::Locked | Rejection::LockDelay | Rejection::NotHolder,
+        ) => Reply::json(&false.into()),
+        Some(Rejection::UnknownSession) => {
             Reply::error(500, format!("invalid session \"{session}\""))
         }
         Some(why) => why.clone().into(),
@@ -275,17 +275,17 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
         let name = names.get(*op as usize).map_or("", String::as_str);
         let reply = Reply::from(why.clone());
         let text = match why {
-            Refusal::Missing => "it doesn't exist".into(),
+            Rejection::Missing => "it doesn't exist".into(),
             _ => String::from_utf8_lossy(&reply.body),
         };
         json!({ "OpIndex": op, "What": format!("failed to {name}, {text}") })
     };
-    match response.refusal() {
+    match response.rejection() {
         Some(
-            why @ (Refusal::UnknownToken
-            | Refusal::NoSpace
-            | Refusal::TooLarge
-            | Refusal::TooCostly),
+            why @ (Rejection::UnknownToken
+            | Rejection::NoSpace
+            | Rejection::TooLarge
+            | Rejection::TooCostly),
         ) => why.clone().into(),
         Some(_) => {
             let errors: Vec<Json> = response.failures.iter().map(error).collect();

@@ -3,14 +3,14 @@
 use crate::consul::call::Call;
 use crate::consul::format as shape;
 use crate::consul::input::{Fields, Request, checked_name, millis};
-use crate::consul::reply::{Checked, Reply, bad, left_out};
+use crate::consul::reply::{Checked, Reply, bad, not_supported};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::time::parse_duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use consul::{Action, Event, NODE_CHECK, Read, Refusal, Response, Row, Session, Uuid};
+use consul::{Action, Event, NODE_CHECK, Read, Rejection, Response, Row, Session, Uuid};
 use core::time::Duration;
 use serde_json::{Value as Json, json};
 
@@ -49,7 +49,7 @@ fn id_in(request: &Request) -> Checked<Uuid> {
 pub(in crate::consul) fn create(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
     let known = "Name Node Behavior Checks NodeChecks ServiceChecks LockDelay TTL ID CreateIndex ModifyIndex";
-    fields.refuse_unknown(&Vec::from_iter(known.split(' ')), "the session")?;
+    fields.reject_unknown(&Vec::from_iter(known.split(' ')), "the session")?;
     let context = request.context;
     let node = Some(fields.name(&["Node"])?)
         .filter(|it| !it.is_empty())
@@ -124,9 +124,9 @@ pub(in crate::consul) fn destroy(request: &Request) -> Checked<Call> {
 pub(in crate::consul) fn renew(request: &Request) -> Checked<Call> {
     let not_found =
         Reply::error(404, format!("Session id '{}' not found", request.required_name("session")?));
-    let render = move |response: &Response| match response.refusal() {
+    let render = move |response: &Response| match response.rejection() {
         None if !response.rows.is_empty() => entries(response),
-        None | Some(Refusal::Missing) => not_found.clone(),
+        None | Some(Rejection::Missing) => not_found.clone(),
         Some(why) => why.clone().into(),
     };
     Ok(Call::Renew {
@@ -158,7 +158,7 @@ fn event_entry(row: &Row) -> Option<Json> {
 
 pub(in crate::consul) fn fire(request: &Request) -> Checked<Call> {
     if ["node", "service", "tag"].into_iter().any(|name| request.params.get(name).is_some()) {
-        return Err(left_out("event filters: every agent receives every event"));
+        return Err(not_supported("event filters: every agent receives every event"));
     }
     if request.body.len() > EVENT_BYTES_MAX {
         return Err(Reply::error(

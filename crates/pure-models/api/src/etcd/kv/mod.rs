@@ -59,17 +59,17 @@ impl KvRequest {
     /// Applies the consistency level given in the request metadata. This has no effect on writes,
     /// or on transactions with comparisons, since their callers assume that the result is up to
     /// date.
-    pub fn with(self, asked: Consistency) -> Result<Self, Status> {
+    pub fn with(self, requested: Consistency) -> Result<Self, Status> {
         let Self::Read { query, level } = self else { return Ok(self) };
         let is_marked = match &query {
             Query::Txn(txn) if !txn.compare.is_empty() => return Ok(Self::Read { query, level }),
             Query::Txn(txn) if txn.success.is_empty() && txn.failure.is_empty() => false,
             _ => level.is_weak(),
         };
-        if is_marked && !asked.is_weak() {
+        if is_marked && !requested.is_weak() {
             return Err(Status::CONSISTENCY_CONFLICT);
         }
-        Ok(Self::Read { query, level: asked })
+        Ok(Self::Read { query, level: requested })
     }
 }
 
@@ -131,12 +131,12 @@ fn write(
 /// ranges are serializable. Unlike in etcd, a transaction with comparisons may not, because callers
 /// assume that their result is up to date.
 fn txn_level(request: &wire::TxnRequest) -> Consistency {
-    let old_will_do = |op: &wire::RequestOp| match &op.request {
+    let is_serializable = |op: &wire::RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
         _ => false,
     };
     let mut ops = request.success.iter().chain(&request.failure);
-    if request.compare.is_empty() && ops.all(old_will_do) {
+    if request.compare.is_empty() && ops.all(is_serializable) {
         Consistency::EVENTUAL
     } else {
         Consistency::LINEARIZABLE

@@ -45,7 +45,7 @@ fn below(version: &str) -> Option<(u32, u32)> {
 mod tests {
     use super::*;
 
-    fn asked(action: DowngradeAction, version: &str) -> Status {
+    fn requested(action: DowngradeAction, version: &str) -> Status {
         let version = version.into();
         downgrade(&wire::DowngradeRequest { action: action.into(), version })
     }
@@ -54,8 +54,8 @@ mod tests {
     fn malformed_version_is_rejected() {
         for version in ["", "3", "3.", "3.x", "3.4.", "3.4.1.2", "+3.4", "-3.4", "3.4.99999999999"]
         {
-            let refused = asked(DowngradeAction::Validate, version);
-            assert_eq!(refused, Status::DOWNGRADE_VERSION_FORMAT, "{version}");
+            let rejected = requested(DowngradeAction::Validate, version);
+            assert_eq!(rejected, Status::DOWNGRADE_VERSION_FORMAT, "{version}");
         }
     }
 
@@ -63,18 +63,18 @@ mod tests {
     fn only_the_previous_minor_version_passes_target_validation() {
         let (major, minor) = below(VERSION).unwrap();
         for action in [DowngradeAction::Validate, DowngradeAction::Enable] {
-            let ask = |major, minor| asked(action, &format!("{major}.{minor}"));
-            assert_eq!(ask(major, minor), Status::NOT_CAPABLE);
-            assert_eq!(asked(action, &format!("{major}.{minor}.7")), Status::NOT_CAPABLE);
-            assert_eq!(ask(major, minor + 1), Status::DOWNGRADE_TARGET);
-            assert_eq!(ask(major, minor - 1), Status::DOWNGRADE_TARGET);
-            assert_eq!(ask(major - 1, minor), Status::DOWNGRADE_TARGET);
+            let query = |major, minor| requested(action, &format!("{major}.{minor}"));
+            assert_eq!(query(major, minor), Status::NOT_CAPABLE);
+            assert_eq!(requested(action, &format!("{major}.{minor}.7")), Status::NOT_CAPABLE);
+            assert_eq!(query(major, minor + 1), Status::DOWNGRADE_TARGET);
+            assert_eq!(query(major, minor - 1), Status::DOWNGRADE_TARGET);
+            assert_eq!(query(major - 1, minor), Status::DOWNGRADE_TARGET);
         }
     }
 
     #[test]
     fn cancel_reports_no_inflight_downgrade() {
-        assert_eq!(asked(DowngradeAction::Cancel, "3.4"), Status::NO_DOWNGRADE);
+        assert_eq!(requested(DowngradeAction::Cancel, "3.4"), Status::NO_DOWNGRADE);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use proto::cause::condition::{
 };
 use proto::etcdserverpb as wire;
 
-const LACKS_VALUE: &str =
+const MISSING_VALUE: &str =
     "a shard has stopped on this member because a write needs a large value that cannot be read";
 
 const VALUES_UNREADABLE: &str = "this member cannot read some large values";
@@ -63,12 +63,12 @@ pub struct NodeStatus {
     pub disk_stalled: Option<Duration>,
     /// Whether one of the member's replicas is blocked because an entry needs a large value that
     /// cannot be read.
-    pub lacks_value: bool,
+    pub is_missing_value: bool,
     /// Whether the member is waiting for large values that could not be read from its disk.
     pub has_unreadable_values: bool,
     /// A description of the part of the log that this member lost. Until the log is repaired, the
     /// member does not vote or count towards a quorum.
-    pub healing: Option<String>,
+    pub repairing: Option<String>,
     /// The reason why this member has stopped serving, if its entries differ from those committed
     /// by a majority.
     pub diverged: Option<String>,
@@ -168,23 +168,24 @@ fn errors(status: &NodeStatus) -> Vec<String> {
     });
     let stalled = status.disk_stalled.map(|it| format!("{DISK_STALLED} {} s", it.as_secs()));
     let alarms = status.alarms.iter().map(alarm::text);
-    let healing = status.healing.as_ref().map(|what| {
+    let repairing = status.repairing.as_ref().map(|what| {
         format!("{LOG_DAMAGED} and is excluded from quorums until the log is repaired: {what}")
     });
     // Only report a missing vote if it is not already explained by a log repair or by being a
     // learner.
     let non_voting = (status.non_voting && !status.learner)
         .then(|| format!("{NO_VOTE}: its data directory is new"));
-    let healing = healing.or(non_voting);
+    let repairing = repairing.or(non_voting);
     let unreadable = status.has_unreadable_values.then_some(VALUES_UNREADABLE);
-    let lacks_value = status.lacks_value.then_some(LACKS_VALUE).or(unreadable).map(String::from);
+    let is_missing_value =
+        status.is_missing_value.then_some(MISSING_VALUE).or(unreadable).map(String::from);
     leaderless
         .into_iter()
         .chain(disk_full)
         .chain(too_small)
         .chain(stalled)
-        .chain(lacks_value)
-        .chain(healing)
+        .chain(is_missing_value)
+        .chain(repairing)
         .chain(alarms)
         .collect()
 }
@@ -215,11 +216,11 @@ mod tests {
             disk_full: false,
             disk_missing: 0,
             disk_stalled: None,
-            lacks_value: false,
+            is_missing_value: false,
             has_unreadable_values: false,
             learner: true,
             non_voting: false,
-            healing: None,
+            repairing: None,
             diverged: None,
         }
     }
@@ -278,8 +279,8 @@ mod tests {
 
     #[test]
     fn hash_kv_with_a_non_positive_revision_uses_the_latest() {
-        let asked = |revision| hash_kv(wire::HashKvRequest { revision });
-        assert_eq!((asked(0), asked(-3), asked(7)), (None, None, Some(Revision(7))));
+        let requested = |revision| hash_kv(wire::HashKvRequest { revision });
+        assert_eq!((requested(0), requested(-3), requested(7)), (None, None, Some(Revision(7))));
     }
 
     #[test]

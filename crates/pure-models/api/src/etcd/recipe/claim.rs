@@ -122,7 +122,7 @@ impl Claim {
                 self.on_response(response).unwrap_or_else(|why| self.leave(why))
             }
             Outcome::Error(why) => {
-                self.request.retry(why).unwrap_or_else(|| self.leave(recipe::refused(why)))
+                self.request.retry(why).unwrap_or_else(|| self.leave(recipe::rejected(why)))
             }
             Outcome::Changes(_) | Outcome::Lost => self.check_predecessor(),
         };

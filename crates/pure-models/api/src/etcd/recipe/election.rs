@@ -71,7 +71,7 @@ pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
 /// Builds the response to `Leader`.
 pub fn leads(response: etcd::Response, header: Header) -> Result<wire::LeaderResponse, Status> {
     let revision = response.revision;
-    let kv = found_key(response)?.ok_or(Status::NOBODY_ELECTED)?;
+    let kv = found_key(response)?.ok_or(Status::NO_ELECTION_LEADER)?;
     Ok(seen(ObservedLeader { kv, revision }, header))
 }
 

@@ -148,7 +148,7 @@ pub(super) fn plain(status: Status) -> Status {
 /// Converts a node error for the Lock and Election services. It keeps its usual code so that
 /// clients can fail over.
 #[must_use]
-pub fn refused(why: RequestError) -> Status {
+pub fn rejected(why: RequestError) -> Status {
     match why {
         RequestError::SeveralShards(shards) => Status::of_shards(
             shards,

@@ -54,7 +54,7 @@ impl Observer {
             Outcome::Lost => self.read_leader(None),
             Outcome::Error(why) => {
                 let retry = self.request.retry(why);
-                retry.unwrap_or_else(|| Next::End(Err(recipe::refused(why))))
+                retry.unwrap_or_else(|| Next::End(Err(recipe::rejected(why))))
             }
         }
     }

@@ -146,7 +146,7 @@ impl StreamWatch {
     /// Returns true if a progress request should be answered with a notification for `revision`.
     /// This is never the case while the watch is opening, since its creation response and events
     /// may still be pending.
-    pub(super) fn answers(&mut self, revision: Revision) -> bool {
+    pub(super) fn responds(&mut self, revision: Revision) -> bool {
         let open = matches!(self.state, WatchPhase::Behind | WatchPhase::Live);
         open && self.next <= revision.next() && mem::take(&mut self.awaits_progress)
     }

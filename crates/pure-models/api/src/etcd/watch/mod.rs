@@ -199,18 +199,18 @@ impl WatchStream {
         let first = if create.key.is_empty() { &b"\0"[..] } else { &create.key };
         let range = range::keys(first, &create.range_end);
         if let Err(why) = range::check_revision(create.start_revision) {
-            return self.refuse(&why.text, header);
+            return self.reject(&why.text, header);
         }
         let from = match u64::try_from(create.start_revision) {
-            Err(_) => return self.refuse(&Status::COMPACTED.text, header),
+            Err(_) => return self.reject(&Status::COMPACTED.text, header),
             Ok(0) => None,
             Ok(revision) => Some(Revision(revision)),
         };
         if matches!(&range, KeyRange::Span { start, end } if start >= end) {
-            return self.refuse(error::WATCH_EMPTY_RANGE, header);
+            return self.reject(error::WATCH_EMPTY_RANGE, header);
         }
         let Some(id) = self.pick_id(create.watch_id) else {
-            return self.refuse(error::WATCH_DUPLICATE_ID, header);
+            return self.reject(error::WATCH_DUPLICATE_ID, header);
         };
         // Drop any pending progress request, since its bookmark would incorrectly cover the new
         // watch too.
@@ -248,15 +248,15 @@ impl WatchStream {
     /// Rejects a create request by reporting the watch as both created and cancelled. The response
     /// is sent after the responses to all earlier create requests.
     #[must_use]
-    pub fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {
-        let refusal = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
+    pub fn reject(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {
+        let rejection = WatchResponse { created: true, ..canceled(NO_WATCH_ID, reason, header) };
         let latest = self.latest.and_then(|key| self.ids.get(&key));
         match latest.and_then(|id| self.watches.get_mut(id)).map(|watch| &mut watch.state) {
             Some(WatchPhase::Opening { queued }) => {
-                queued.push(refusal);
+                queued.push(rejection);
                 Vec::new()
             }
-            _ => vec![StreamOut::Send(refusal)],
+            _ => vec![StreamOut::Send(rejection)],
         }
     }
 
@@ -282,8 +282,9 @@ impl WatchStream {
             notified.extend(watches.all(|it| it.last_sent <= revision).then_some(NO_WATCH_ID));
         } else if self.pending_progress.is_some() {
             for other in ids {
-                let answers = self.watches.get_mut(&other).is_some_and(|it| it.answers(revision));
-                notified.extend((answers && !(due && other == id)).then_some(other));
+                let responses =
+                    self.watches.get_mut(&other).is_some_and(|it| it.responds(revision));
+                notified.extend((responses && !(due && other == id)).then_some(other));
             }
         }
         notified.into_iter().map(|id| response(id, header)).collect()
@@ -335,8 +336,8 @@ impl WatchStream {
         self.pending_progress = None;
         match watch.state {
             WatchPhase::Opening { queued } => {
-                let refusal = canceled(NO_WATCH_ID, reason, header);
-                let mut responses = vec![WatchResponse { created: true, ..refusal }];
+                let rejection = canceled(NO_WATCH_ID, reason, header);
+                let mut responses = vec![WatchResponse { created: true, ..rejection }];
                 responses.extend(queued);
                 responses
             }

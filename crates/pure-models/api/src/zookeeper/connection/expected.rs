@@ -45,13 +45,13 @@ pub(super) enum Expected {
 /// A reply that is ready to be encoded. It is independent of its connection, so it can be encoded
 /// on another thread.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ClientReply {
     pub(super) expected: Expected,
     pub(super) header: ReplyHeader,
     pub(super) outcomes: Vec<Outcome>,
 }
 
-impl Answer {
+impl ClientReply {
     /// Returns the memory used by the reply's lists. This excludes the names themselves, which are
     /// shared with the state.
     #[must_use]
@@ -67,13 +67,13 @@ impl Answer {
 
     /// Appends the reply. Returns an error if the connection must be closed afterwards.
     pub fn append_to(self, out: &mut Vec<u8>) -> Result<(), Disconnect> {
-        self.expected.answer(self.header, &self.outcomes, out)
+        self.expected.respond(self.header, &self.outcomes, out)
     }
 }
 
 impl Expected {
     /// Returns the error code to send to the client if the node rejected this step.
-    pub(super) fn refusal(&self, why: RequestError) -> Result<Option<Code>, Disconnect> {
+    pub(super) fn rejection(&self, why: RequestError) -> Result<Option<Code>, Disconnect> {
         Ok(match (why, self) {
             // Clients must be able to log in, and to find out why a login failed.
             (
@@ -109,7 +109,7 @@ impl Expected {
 
     /// Appends any missed events, followed by the reply. Returns an error if the connection must be
     /// closed afterwards.
-    fn answer(
+    fn respond(
         &self,
         header: ReplyHeader,
         outcomes: &[Outcome],

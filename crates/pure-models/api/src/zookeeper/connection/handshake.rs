@@ -34,12 +34,12 @@ impl Handshake {
     ) -> Result<Self, Code> {
         let _version = input.int()?;
         let seen = input.long()?;
-        let asked = input.int()?;
+        let requested = input.int()?;
         let id = input.long()?;
         let sent = input.string()?;
         let accepts_read_only = input.boolean().ok();
-        let asked = Duration::from_millis(asked.try_into().unwrap_or(0));
-        let timeout = asked.max(settings.session_timeout_min).min(settings.session_timeout_max);
+        let requested = Duration::from_millis(requested.try_into().unwrap_or(0));
+        let timeout = requested.max(settings.session_timeout_min).min(settings.session_timeout_max);
         let timeout_ms = timeout.as_millis().min(i32::MAX as u128) as u64;
         let [random, _] = &peer.random;
         let password = if id == 0 { Bytes::copy_from_slice(random) } else { sent };
@@ -54,7 +54,7 @@ impl Handshake {
     }
 
     /// Appends the response. Returns the session, or `None` for a read-only connection.
-    pub(super) fn answer(
+    pub(super) fn respond(
         &self,
         response: Result<Reply, RequestError>,
         settings: &Settings,

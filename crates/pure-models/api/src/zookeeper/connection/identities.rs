@@ -32,7 +32,7 @@ enum SaslStage {
     Challenged,
     /// The nonce has been used. It is only valid for one response, even if the connection stays
     /// open after an incorrect one.
-    Answered,
+    Responded,
 }
 
 impl Identities {
@@ -89,8 +89,8 @@ impl Identities {
                 self.sasl = SaslStage::Challenged;
                 return Ok(auth::challenge(&nonce));
             }
-            SaslStage::Challenged => self.sasl = SaslStage::Answered,
-            SaslStage::Answered => return Err(Code::AuthFailed),
+            SaslStage::Challenged => self.sasl = SaslStage::Responded,
+            SaslStage::Responded => return Err(Code::AuthFailed),
         }
         let verified = auth::verify(settings, &nonce, token);
         let proof = Proof::Sasl { is_right: verified.is_some() };

@@ -26,7 +26,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{Revision, mutant};
 use bytes::Bytes;
-pub use expected::Answer;
+pub use expected::ClientReply;
 use expected::Expected;
 use handshake::Handshake;
 use identities::Identities;
@@ -170,7 +170,7 @@ impl Connection {
             Code::Unimplemented | Code::AuthFailed | Code::SessionClosedRequireSaslAuth => {
                 (self.read(Vec::new()), Expected::Last { error: Some(code) })
             }
-            _ => self.refuse(code),
+            _ => self.reject(code),
         });
         if matches!(expected, Expected::Last { .. } | Expected::FailedSasl { error: Some(_) }) {
             self.phase = Phase::Ending;
@@ -229,12 +229,12 @@ impl Connection {
     pub fn on_reconfigured(&mut self, result: Result<(), Code>) -> Result<Step, Disconnect> {
         let (xid, _) = self.reconfig.take().ok_or(Disconnect::NO_REQUEST)?;
         let (step, expected) =
-            result.map_or_else(|code| self.refuse(code), |()| self.read_configuration());
+            result.map_or_else(|code| self.reject(code), |()| self.read_configuration());
         self.pending.push_back((xid, expected));
         Ok(step)
     }
 
-    fn refuse(&self, code: Code) -> (Step, Expected) {
+    fn reject(&self, code: Code) -> (Step, Expected) {
         (self.read(Vec::new()), Expected::Known { result: Err(code), is_list: false })
     }
 
@@ -343,16 +343,16 @@ impl Connection {
         response: Result<Response, RequestError>,
         out: &mut Vec<u8>,
     ) -> Result<(), Disconnect> {
-        self.answer(response, out)?.map_or(Ok(()), |answer| answer.append_to(out))
+        self.respond(response, out)?.map_or(Ok(()), |reply| reply.append_to(out))
     }
 
     /// Like [`Connection::on_response`], but only appends the reply to a handshake. Other replies
     /// are returned, and the caller must append them before any later output.
-    pub fn answer(
+    pub fn respond(
         &mut self,
         response: Result<Response, RequestError>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<Answer>, Disconnect> {
+    ) -> Result<Option<ClientReply>, Disconnect> {
         // Clients only log in when they connect, so force a reconnect.
         if let Err(RequestError::Forbidden(why)) = response
             && (!self.needed_user || why == Forbidden::TokenInvalid)
@@ -363,13 +363,13 @@ impl Connection {
             it.replies.pop().unwrap_or(Reply { zxid: Revision::ZERO, outcomes: Vec::new() })
         });
         if let Phase::Connecting(handshake) = &self.phase {
-            let session = handshake.answer(response, &self.settings, out)?;
+            let session = handshake.respond(response, &self.settings, out)?;
             self.phase = session.map_or(Phase::ReadOnly, Phase::Session);
             return Ok(None);
         }
         let (xid, expected) = self.pending.pop_front().ok_or(Disconnect::NO_REQUEST)?;
         let mut served = self.zxid;
-        let (outcomes, refusal) = match response {
+        let (outcomes, rejection) = match response {
             Ok(Reply { zxid, outcomes }) => {
                 // Only a node without a leader can be behind its client.
                 if zxid.0.cast_signed() < self.zxid && matches!(self.phase, Phase::ReadOnly) {
@@ -378,9 +378,9 @@ impl Connection {
                 served = served.max(zxid.0.cast_signed());
                 (outcomes, None)
             }
-            Err(why) => (Vec::new(), expected.refusal(why)?),
+            Err(why) => (Vec::new(), expected.rejection(why)?),
         };
-        let error = refusal.or_else(|| expected.error(&outcomes)).or(self.earlier_error.take());
+        let error = rejection.or_else(|| expected.error(&outcomes)).or(self.earlier_error.take());
         let is_check = self.pending.is_empty();
         if let Some((xid, ReconfigStage::Checking(change))) = self.reconfig.take_if(|_| is_check)
             && error.is_none()
@@ -394,7 +394,7 @@ impl Connection {
         let is_hidden = mutant!(ZxidBeforeWatches, expected.may_precede_watches(error), false);
         let zxid = if is_hidden { 0 } else { served };
         self.zxid = self.zxid.max(zxid);
-        Ok(Some(Answer { expected, header: ReplyHeader { xid, zxid, error }, outcomes }))
+        Ok(Some(ClientReply { expected, header: ReplyHeader { xid, zxid, error }, outcomes }))
     }
 
     /// Appends a watch event.

@@ -7,7 +7,7 @@ mod text;
 
 pub use clients::{ClientReport, ClientStats, Traffic};
 pub use report::{Figure, Followers, KeyspaceReport, Report};
-pub use text::answer_word;
+pub use text::respond_to_word;
 
 /// Returns the four-letter word at the start of a connection, if any. This is unambiguous, because
 /// four lowercase letters would be too large as a frame length.

@@ -1,15 +1,15 @@
 //! Tests the output formats of the four-letter words, which scripts parse.
 
-use super::{ClientStats, KeyspaceReport, Report, answer_word};
+use super::{ClientStats, KeyspaceReport, Report, respond_to_word};
 use crate::zookeeper::settings::{Settings, WORDS};
 use base::{Revision, Time};
 use core::time::Duration;
 use zookeeper::{Outcome, Response, SessionSummary, WatchReport};
 
-fn answer(word: &str, report: Report) -> String {
+fn respond(word: &str, report: Report) -> String {
     let settings = Settings { words: WORDS.map(String::from).into(), ..Settings::default() };
     let keyspace = KeyspaceReport { leads: Some(true), sessions: 2, ..KeyspaceReport::default() };
-    answer_word(word, &settings, &Report { keyspace: Some(keyspace), ..report })
+    respond_to_word(word, &settings, &Report { keyspace: Some(keyspace), ..report })
 }
 
 #[test]
@@ -31,12 +31,12 @@ fn a_response_is_timed_from_its_own_request_although_pings_overtake_it() {
         ..Report::default()
     };
     assert_eq!(
-        answer("cons", report(&stats)),
+        respond("cons", report(&stats)),
         " /10.0.0.1:4711[1](queued=1,recved=4,sent=3,sid=0x1a,lop=GETD,est=99,to=4000,lcxid=0x7,lzxid=0x1a,lresp=8,\
          llat=5,minlat=1,avglat=3,maxlat=5)\n(2 connections not shown)\n\n"
     );
     stats.reset();
-    let stat = answer("stat", report(&stats));
+    let stat = respond("stat", report(&stats));
     assert!(stat.contains("Clients:\n /10.0.0.1:4711[1](queued=1,recved=0,sent=0)\n"), "{stat}");
     assert!(stat.contains("\n\nLatency min/avg/max: 1/3.025/5\nReceived: 4\nSent: 3\n"), "{stat}");
 }
@@ -57,6 +57,6 @@ fn watch_and_session_lists_are_grouped_and_count_omitted_items() {
              Sessions with Ephemerals (1):\n0x1:\n\t/e\n(2 ephemeral nodes not shown)\n",
         ),
     ] {
-        assert_eq!(answer(word, report.clone()), expected);
+        assert_eq!(respond(word, report.clone()), expected);
     }
 }

@@ -19,7 +19,7 @@ const VERSION: &str =
 /// Returns the output for a four-letter word. Statistics that the node does not measure are
 /// omitted.
 #[must_use]
-pub fn answer_word(word: &str, settings: &Settings, report: &Report) -> String {
+pub fn respond_to_word(word: &str, settings: &Settings, report: &Report) -> String {
     let serving = report.keyspace.and_then(|it| match it.leads {
         Some(true) if it.is_only_member && settings.has_standalone_mode => Some(("standalone", it)),
         Some(true) => Some(("leader", it)),
@@ -28,7 +28,7 @@ pub fn answer_word(word: &str, settings: &Settings, report: &Report) -> String {
         None => settings.has_read_only_mode.then_some(("read-only", it)),
     });
     match (word, serving) {
-        _ if !settings.answers(word) => {
+        _ if !settings.responds(word) => {
             format!("{word} is not executed because it is not in the whitelist.\n")
         }
         ("ruok", _) => "imok".into(),

@@ -62,7 +62,7 @@ fn a_registration_resets_the_deregister_timeout() {
 
 #[test]
 fn changes_during_a_partition_reach_the_catalog_afterwards() {
-    for condition in [Condition::CutOff, Condition::Deaf] {
+    for condition in [Condition::CutOff, Condition::ResponsesLost] {
         let mut site = Site::with_hosts(3);
         site.register(&probed("reaped", json!({ "DeregisterCriticalServiceAfter": "1m" })));
         site.register(&with_ttl("expired", "10s"));
@@ -227,13 +227,13 @@ fn a_full_keyspace_rejects_definitions_but_accepts_statuses_and_removals() {
     site.wait(100_000);
     assert_eq!(site.get("catalog/services"), json!({ "web": [] }));
     assert_eq!(site.status("h1", "serfHealth"), "passing");
-    assert_eq!(site.hosts[0].refused, ["new", "web"], "each refusal is told once");
+    assert_eq!(site.hosts[0].rejected, ["new", "web"], "each refusal is told once");
     let is_update = |it: &&Call| matches!(it, Call::Reconcile { .. });
     assert!(site.hosts[0].calls.iter().filter(is_update).count() < 40, "the pauses grow to 8 s");
     site.quota = 1 << 40;
     site.wait(8000);
     assert_eq!(site.get("catalog/services"), json!({ "new": [], "web": ["v2"] }));
-    assert_eq!(site.hosts[0].agent.figures().refused, 0);
+    assert_eq!(site.hosts[0].agent.figures().rejected, 0);
 }
 
 #[test]

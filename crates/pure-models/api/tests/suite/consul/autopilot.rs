@@ -56,11 +56,11 @@ fn a_cluster_is_healthy_with_a_leader_and_all_its_members() {
         assert_eq!((code, &body["FailureTolerance"]), (status, &json!(tolerance)), "{members}");
         assert_eq!(body["Healthy"], status == 200, "{members}");
     }
-    let silent = json!({
+    let unresponsive = json!({
         "ID": "00000000-0000-0000-0000-000000000002", "Name": "n2", "Address": "[::1]:2380",
         "SerfStatus": "failed", "Leader": false, "Voter": true, "Healthy": false,
     });
-    assert_eq!(health("vVv", Some(1)).1["Servers"][1], silent);
+    assert_eq!(health("vVv", Some(1)).1["Servers"][1], unresponsive);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{Site, text_of};
 use api::consul::Call;
 use base::KeyspaceId;
-use consul::{Action, Check, Data, Health, Op, Read, Refusal, Response, Service, Target, Verb};
+use consul::{Action, Check, Data, Health, Op, Read, Rejection, Response, Service, Target, Verb};
 use model::Envelope;
 use model::contract::{DataModel, Response as _};
 use model::machine::entry;
@@ -88,7 +88,7 @@ fn keys_are_listed_regardless_of_the_size_of_their_values() {
     }
     assert!(forwarded(&site, "kv/?keys").bytes() < 1 << 20);
     assert_eq!(site.get("kv/?keys").as_array().unwrap().len(), 130);
-    assert_eq!(forwarded(&site, "kv/?recurse").refusal(), Some(&Refusal::TooLarge));
+    assert_eq!(forwarded(&site, "kv/?recurse").rejection(), Some(&Rejection::TooLarge));
 }
 
 /// Regression test: a control character takes six bytes in JSON. Only arrays had a size limit, and
@@ -167,13 +167,16 @@ fn a_deletion_that_may_be_undone_counts_towards_the_limit() {
     for deletion in [pair(Verb::DeleteTree, "old/".into(), Vec::new()), Op::new(Verb::Delete, node)]
     {
         // After a failure, a key deletion is not even started.
-        let after_failure =
-            if deletion.verb == Verb::DeleteTree { Refusal::Missing } else { Refusal::TooCostly };
-        for (ops, refusal) in [
-            ([deletion.clone(), missing()], Refusal::TooCostly),
+        let after_failure = if deletion.verb == Verb::DeleteTree {
+            Rejection::Missing
+        } else {
+            Rejection::TooCostly
+        };
+        for (ops, rejection) in [
+            ([deletion.clone(), missing()], Rejection::TooCostly),
             ([missing(), deletion], after_failure),
         ] {
-            assert_eq!(site.apply(&txn(ops)).refusal(), Some(&refusal));
+            assert_eq!(site.apply(&txn(ops)).rejection(), Some(&rejection));
             assert!(site.machine.last_work() < work_max, "{}", site.machine.last_work());
             assert_eq!(Data::hash(&site.machine), before);
         }

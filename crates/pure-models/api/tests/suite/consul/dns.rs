@@ -54,13 +54,13 @@ fn resolve(site: &Site, name: &str, kind: TYPE, seed: u64, failing: Option<&Look
     Answer { code, records, additional, lookups }
 }
 
-fn ask(site: &Site, name: &str, kind: TYPE) -> Answer {
+fn query(site: &Site, name: &str, kind: TYPE) -> Answer {
     resolve(site, name, kind, 1, None)
 }
 
 /// Returns the number of addresses that DNS has for a service.
 pub(super) fn address_count(site: &Site, service: &str) -> usize {
-    ask(site, &format!("{service}.service"), TYPE::A).records.len()
+    query(site, &format!("{service}.service"), TYPE::A).records.len()
 }
 
 /// Returns a site in which the node `a` has an IPv4 and an IPv6 address, and `h` is an alias for
@@ -110,11 +110,11 @@ fn a_tagged_address_replaces_the_address_of_its_family() {
         ("own.service", "10.2.0.5", None),
         ("on.service", "10.9.0.1", Some("fd00::1")),
     ] {
-        assert_eq!(ask(&site, name, TYPE::A).records, [format!("{name} {ipv4}")]);
+        assert_eq!(query(&site, name, TYPE::A).records, [format!("{name} {ipv4}")]);
         let expected = Vec::from_iter(ipv6.map(|it| format!("{name} {it}")));
-        assert_eq!(ask(&site, name, TYPE::AAAA).records, expected);
+        assert_eq!(query(&site, name, TYPE::AAAA).records, expected);
     }
-    let located = ask(&site, "on.service", TYPE::SRV);
+    let located = query(&site, "on.service", TYPE::SRV);
     assert_eq!(located.additional, ["a.node.dc1 10.9.0.1", "a.node.dc1 fd00::1"]);
     assert_eq!(located.lookups, 1);
 }
@@ -136,11 +136,11 @@ fn an_alias_inside_the_domain_is_returned_with_its_addresses() {
         ("far.service", TYPE::A, &["far.service db.example.org"]),
         ("self.service", TYPE::A, &["self.service 10.9.0.1"]),
     ] {
-        let answer = ask(&site, name, kind);
+        let answer = query(&site, name, kind);
         assert_eq!(answer.code, "NOERROR", "{name}");
         assert_eq!(answer.records, records);
     }
-    let located = ask(&site, "db.service", TYPE::SRV);
+    let located = query(&site, "db.service", TYPE::SRV);
     assert_eq!(located.records, ["db.service h.node"]);
     assert_eq!(located.additional, ["h.node A.Node", "A.Node 10.9.0.1", "A.Node fd00::1"]);
 }
@@ -165,11 +165,11 @@ fn loops_long_chains_and_many_aliases_take_few_lookups() {
         register_at(&mut site, &format!("t{number}"), "10.3.0.1");
         register_at(&mut site, "many", &format!("t{number}.service.consul"));
     }
-    let looped = ask(&site, "ping.service", TYPE::A);
+    let looped = query(&site, "ping.service", TYPE::A);
     assert_eq!(looped.records, ["ping.service pong.service", "pong.service ping.service"]);
-    assert_eq!(ask(&site, "ping.service", TYPE::SRV).lookups, 2);
-    assert_eq!(ask(&site, "s0.service", TYPE::A).records.len(), LOOKUPS_MAX);
-    let located = ask(&site, "many.service", TYPE::SRV);
+    assert_eq!(query(&site, "ping.service", TYPE::SRV).lookups, 2);
+    assert_eq!(query(&site, "s0.service", TYPE::A).records.len(), LOOKUPS_MAX);
+    let located = query(&site, "many.service", TYPE::SRV);
     assert_eq!((located.records.len(), located.additional.len()), (30, LOOKUPS_MAX - 1));
     for seed in 0..20 {
         let chosen = resolve(&site, "many.service", TYPE::A, seed, None);
@@ -184,7 +184,7 @@ fn a_reverse_name_points_to_a_node_or_else_to_a_service() {
     register_at(&mut site, "same", "10.0.0.2");
     for (name, owner) in [("2.0.1.10", "web.service.dc1"), ("2.0.0.10", "b.node.dc1")] {
         let name = format!("{name}.in-addr.arpa");
-        assert_eq!(ask(&site, &name, TYPE::PTR).records, [format!("{name} {owner}")]);
+        assert_eq!(query(&site, &name, TYPE::PTR).records, [format!("{name} {owner}")]);
     }
-    assert_eq!(ask(&site, "3.0.1.10.in-addr.arpa", TYPE::PTR).code, "NXDOMAIN");
+    assert_eq!(query(&site, "3.0.1.10.in-addr.arpa", TYPE::PTR).code, "NXDOMAIN");
 }

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 /// The time from an agent's last heartbeat until it is removed from DNS. `FAILED_MS` is the time
 /// until its sessions end.
-const SILENT_MS: u64 = 3700;
+const UNRESPONSIVE_MS: u64 = 3700;
 const FAILED_MS: u64 = 20_000;
 const REAP_MS: u64 = 72 * 3600 * 1000;
 const NO_FILES: Change = Change::Files(Vec::new());
@@ -42,22 +42,22 @@ fn member_status(site: &mut Site) -> Json {
     found.map_or(Json::Null, |it| it["Status"].clone())
 }
 
-fn is_refused(site: &Site, at: usize) -> bool {
-    matches!(site.hosts[at].agent.contact(), Contact::Lost(CallError::Refused(it)) if it.contains("in use"))
+fn is_rejected(site: &Site, at: usize) -> bool {
+    matches!(site.hosts[at].agent.contact(), Contact::Lost(CallError::Rejected(it)) if it.contains("in use"))
 }
 
 #[test]
 fn an_unresponsive_host_leaves_dns_long_before_it_loses_its_lock() {
     let mut site = with_lock(3);
     site.hosts[0].condition = Condition::Dead;
-    site.wait(SILENT_MS - 1);
+    site.wait(UNRESPONSIVE_MS - 1);
     assert_eq!((address_count(&site, "web"), member_status(&mut site)), (3, json!(1)));
     site.wait(1);
     assert_eq!((address_count(&site, "web"), member_status(&mut site)), (2, json!(4)));
     assert_eq!(site.call("PUT", "session/create", "").status, 500, "serfHealth is critical");
     site.machine.validate();
     site.restart();
-    site.wait(FAILED_MS - SILENT_MS - 1);
+    site.wait(FAILED_MS - UNRESPONSIVE_MS - 1);
     assert!(is_locked(&mut site));
     site.wait(1);
     assert!(!is_locked(&mut site));
@@ -102,9 +102,9 @@ fn a_session_without_checks_outlives_a_failed_host_until_the_host_is_reaped() {
 fn every_new_leader_resets_the_timeout_of_every_agent() {
     let mut site = with_lock(3);
     site.hosts[0].condition = Condition::Dead;
-    site.wait(SILENT_MS);
+    site.wait(UNRESPONSIVE_MS);
     for _ in 0..3 {
-        site.wait(FAILED_MS - SILENT_MS - 1);
+        site.wait(FAILED_MS - UNRESPONSIVE_MS - 1);
         // No heartbeat arrives while there is no leader.
         site.now_ms += 60_000;
         site.elect();
@@ -112,7 +112,7 @@ fn every_new_leader_resets_the_timeout_of_every_agent() {
         assert_eq!((address_count(&site, "web"), is_locked(&mut site)), (2, true));
         site.elect();
     }
-    site.wait(FAILED_MS - SILENT_MS);
+    site.wait(FAILED_MS - UNRESPONSIVE_MS);
     assert_eq!((address_count(&site, "web"), is_locked(&mut site)), (2, false));
 }
 
@@ -156,10 +156,10 @@ fn a_second_agent_gets_a_name_only_when_the_sessions_of_the_first_have_ended() {
     site.wait(5000);
     site.hosts[0].condition = Condition::Dead;
     site.wait(FAILED_MS - 1);
-    assert!(is_refused(&site, second) && is_locked(&mut site));
+    assert!(is_rejected(&site, second) && is_locked(&mut site));
     assert_eq!(site.names("catalog/services"), "web");
     site.wait(1001);
-    assert!(!is_refused(&site, second) && !is_locked(&mut site));
+    assert!(!is_rejected(&site, second) && !is_locked(&mut site));
     let node = site.get("catalog/node/h1");
     assert_eq!(node["Node"]["Address"], "10.0.9.9");
     assert_eq!(Vec::from_iter(node["Services"].as_object().unwrap().keys()), ["db"]);
@@ -167,7 +167,7 @@ fn a_second_agent_gets_a_name_only_when_the_sessions_of_the_first_have_ended() {
     // The first agent resumes, and briefly assumes that it still owns the name.
     site.hosts[0].condition = Condition::Connected;
     site.wait(5000);
-    assert!(is_refused(&site, 0));
+    assert!(is_rejected(&site, 0));
     assert_eq!(site.get("catalog/node/h1"), node);
     site.machine.validate();
 }
@@ -194,12 +194,12 @@ fn a_copy_of_a_directory_at_another_address_is_rejected_until_the_original_has_f
     site.boot_id = Some(Uuid(2));
     let copy = site.add_host(node_at("h1", "10.0.9.9"));
     site.wait(2 * FAILED_MS);
-    assert!(is_refused(&site, copy) && !is_refused(&site, 0));
+    assert!(is_rejected(&site, copy) && !is_rejected(&site, 0));
     assert_eq!(site.get("catalog/node/h1"), before);
     // Once the original has failed, the copy counts as the same host with a new address.
     site.hosts[0].condition = Condition::Dead;
     site.wait(FAILED_MS - 1);
-    assert!(is_refused(&site, copy));
+    assert!(is_rejected(&site, copy));
     site.wait(1001);
     assert!(!is_locked(&mut site));
     assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.9");
@@ -212,9 +212,9 @@ fn many_hosts_that_return_with_new_addresses_do_not_wait_for_each_other() {
         site.hosts[at].condition = Condition::Dead;
         site.add_host(node_at(&format!("h{}", at + 1), &format!("10.0.9.{at}")));
     }
-    site.wait(SILENT_MS + 1001);
+    site.wait(UNRESPONSIVE_MS + 1001);
     assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.0");
-    assert!((4..7).all(|at| !is_refused(&site, at)));
+    assert!((4..7).all(|at| !is_rejected(&site, at)));
 }
 
 /// Regression test: the hosts were rejected for ten minutes, while DNS returned the addresses of
@@ -229,9 +229,9 @@ fn many_hosts_that_return_without_their_data_wait_less_than_a_minute() {
         site.add_host(Node { name: format!("h{}", at + 1), ..new });
     }
     site.wait(FAILED_MS);
-    assert!((4..7).all(|at| is_refused(&site, at)) && is_locked(&mut site));
+    assert!((4..7).all(|at| is_rejected(&site, at)) && is_locked(&mut site));
     site.wait(FAILED_MS + 10_000);
-    assert!((4..7).all(|at| !is_refused(&site, at)) && !is_locked(&mut site));
+    assert!((4..7).all(|at| !is_rejected(&site, at)) && !is_locked(&mut site));
     assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.0");
     assert_ne!(site.get(&lasting), json!([]), "it does not depend on the agent");
     site.machine.validate();
@@ -265,7 +265,7 @@ fn an_agent_that_resumes_heartbeats_is_not_replaced_by_a_delayed_entry() {
     site.wait(2000);
     let node = Node { name: "h1".into(), ..node_at("other", "10.0.9.9") };
     let heartbeat = Enrollment { node, started_ms: 1, interval_ms: 1000 };
-    assert!(site.apply(&Action::Replace(heartbeat.into()).into()).refusal().is_some());
+    assert!(site.apply(&Action::Replace(heartbeat.into()).into()).rejection().is_some());
     assert!(is_locked(&mut site));
 }
 
@@ -333,7 +333,7 @@ fn force_leave_removes_only_an_unresponsive_host_which_may_rejoin_later() {
     assert!(is_locked(&mut site));
     for (path, status) in [("h1", json!(3)), ("h1?prune", Json::Null)] {
         site.hosts[0].condition = Condition::CutOff;
-        site.wait(SILENT_MS);
+        site.wait(UNRESPONSIVE_MS);
         site.put(&format!("agent/force-leave/{path}"), "");
         assert_eq!((site.get("catalog/node/h1"), member_status(&mut site)), (Json::Null, status));
         assert!(!is_locked(&mut site));
@@ -371,7 +371,7 @@ fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     let namesake = Node { id: "another".into(), ..moved.clone() };
     site.apply(&Action::MoveAgents(vec![namesake]).into());
     site.wait(1000);
-    assert!(is_refused(&site, 0));
+    assert!(is_rejected(&site, 0));
     assert_eq!(site.get("catalog/service/consul")[0]["Address"], "10.0.0.1");
 
     site.apply(&Action::MoveAgents(vec![moved]).into());
@@ -379,7 +379,7 @@ fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     assert_eq!([&instance["Address"], &instance["TaggedAddresses"]["lan"]], ["10.0.0.9"; 2]);
     site.restart();
     site.wait(2 * FAILED_MS);
-    assert!(!is_refused(&site, 0) && is_locked(&mut site));
+    assert!(!is_rejected(&site, 0) && is_locked(&mut site));
 }
 
 /// Restarts the first agent after a pause that is too short for its host to be declared failed.
@@ -441,7 +441,7 @@ fn a_reboot_releases_locks_in_a_full_keyspace() {
 
 #[test]
 fn a_reboot_is_applied_once_even_if_the_agent_crashes_around_its_heartbeat() {
-    for condition in [Condition::CutOff, Condition::Deaf] {
+    for condition in [Condition::CutOff, Condition::ResponsesLost] {
         let mut site = with_lock(3);
         site.boot_id = Some(Uuid(2));
         site.hosts[0].agent = site.new_agent(node_at("h1", "10.0.0.1"));
@@ -464,7 +464,7 @@ fn a_delayed_heartbeat_of_the_previous_boot_is_not_another_reboot() {
     take_new_lock(&mut site);
     // Any agent process at the same address may take over an unresponsive agent's name.
     site.hosts[0].condition = Condition::CutOff;
-    site.wait(SILENT_MS);
+    site.wait(UNRESPONSIVE_MS);
     deliver_old_heartbeats(&mut site);
     assert!(has_new_lock(&mut site));
 }
@@ -505,7 +505,7 @@ fn a_delayed_heartbeat_does_not_undo_force_leave() {
     for (path, status) in [("h1", json!(3)), ("h1?prune", Json::Null)] {
         let mut site = with_lock(3);
         site.hosts[0].condition = Condition::Dead;
-        site.wait(SILENT_MS);
+        site.wait(UNRESPONSIVE_MS);
         site.put(&format!("agent/force-leave/{path}"), "");
         deliver_old_heartbeats(&mut site);
         assert_eq!((site.get("catalog/node/h1"), member_status(&mut site)), (Json::Null, status));
@@ -527,7 +527,7 @@ fn a_running_agent_moves_immediately_and_a_delayed_heartbeat_does_not_move_it_ba
 fn an_agent_that_restarts_at_a_new_address_in_the_same_boot_keeps_its_lock() {
     let mut site = with_lock(3);
     site.hosts[0].agent = site.new_agent(node_at("h1", "10.0.0.8"));
-    site.wait(SILENT_MS);
+    site.wait(UNRESPONSIVE_MS);
     assert_eq!(address_of_first_host(&mut site), "10.0.0.8");
     assert!(is_locked(&mut site));
 }
@@ -537,7 +537,7 @@ fn during_an_upgrade_a_moved_host_leaves_dns_and_then_returns_at_its_new_address
     let mut site = with_lock(3);
     site.version = Version::V2;
     site.hosts[0].agent.set_node(node_at("h1", "10.0.0.8"));
-    site.wait(SILENT_MS);
+    site.wait(UNRESPONSIVE_MS);
     assert_eq!(address_count(&site, "web"), 2);
     site.wait(FAILED_MS);
     assert_eq!(

@@ -63,7 +63,7 @@ fn a_service_is_synced_with_its_own_token_and_a_rejection_blocks_no_other_servic
     site.put("catalog/deregister", r#"{"Node":"h1"}"#);
     site.wait(1000);
     assert_eq!(site.names("catalog/services"), "www");
-    assert_eq!(site.hosts[0].refused, ["web"]);
+    assert_eq!(site.hosts[0].rejected, ["web"]);
 
     site.restart_agent(0, 1, &agent::Change::Files(Vec::new()));
     assert_eq!(site.names("catalog/services"), "www", "the token is saved with its service");
@@ -149,7 +149,7 @@ fn every_change_at_an_agent_needs_permission_for_its_service_or_the_node() {
             assert!(status == 200 || after == before, "{name}: {path} {body}");
         }
     }
-    assert!(site.hosts[0].refused.is_empty(), "the servers allow what the agent does");
+    assert!(site.hosts[0].rejected.is_empty(), "the servers allow what the agent does");
 }
 
 /// The agent process checks `agent:write` permission for each of these requests.
@@ -227,14 +227,14 @@ fn an_outage_does_not_restore_revoked_permissions() {
     let web = token(&mut site, "web", WEB);
     let check = check_at(&web, 0);
     let mut permits = Permits::new(true);
-    let mut ask = |site: &mut Site| {
+    let mut query = |site: &mut Site| {
         [site.own_rights(&web, true), outage()].map(|it| verdict(permits.on_result(&check, it)))
     };
-    assert_eq!(ask(&mut site), [200, 200]);
+    assert_eq!(query(&mut site), [200, 200]);
     set_rules(&mut site, "web", "");
-    assert_eq!(ask(&mut site), [0, 0]);
+    assert_eq!(query(&mut site), [0, 0]);
     site.wait(3_600_000);
-    assert_eq!(ask(&mut site), [403, 500]);
+    assert_eq!(query(&mut site), [403, 500]);
 }
 
 #[test]

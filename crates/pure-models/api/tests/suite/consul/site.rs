@@ -8,7 +8,7 @@ use base::codec::{Codec, Reader};
 use base::consistency::Freshness;
 use base::{KeyspaceId, NodeId, Time};
 use consul::{
-    Action, Command, Health, Machine, Node, Query, Read, Refusal, Response, Secret, Uuid,
+    Action, Command, Health, Machine, Node, Query, Read, Rejection, Response, Secret, Uuid,
 };
 use model::contract::{DataModel, Query as _};
 use model::machine::snapshot::{Frozen, Restore};
@@ -56,7 +56,7 @@ pub(super) struct Host {
     /// The calls that the agent has made.
     pub(super) calls: Vec<agent::Call>,
     /// The services that the agent has reported to the operator as rejected.
-    pub(super) refused: Vec<String>,
+    pub(super) rejected: Vec<String>,
     /// The agent's saved definitions.
     saved: Vec<u8>,
 }
@@ -67,7 +67,7 @@ pub(super) enum Condition {
     /// The agent's calls are lost.
     CutOff,
     /// The agent's calls arrive, but the responses are lost.
-    Deaf,
+    ResponsesLost,
     Dead,
 }
 
@@ -130,7 +130,7 @@ impl Site {
             health: Health::Passing,
             probes: Vec::new(),
             calls: Vec::new(),
-            refused: Vec::new(),
+            rejected: Vec::new(),
             saved,
         });
         self.settle();
@@ -278,7 +278,7 @@ impl Site {
                     host.probes.push(*probe);
                 }
                 Output::Reap => self.change(at, &Change::Reap, &Caller::default()).unwrap(),
-                Output::Refused { service, .. } => host.refused.push(service),
+                Output::Rejected { service, .. } => host.rejected.push(service),
                 Output::Cancel(_) | Output::StatusChanged | Output::Contact(_) => {}
             }
         }
@@ -298,7 +298,7 @@ impl Site {
         let lost = Err(CallError::Unavailable("no reply".into()));
         match self.hosts[at].condition {
             Condition::Connected => self.link(&secret, call),
-            Condition::Deaf => {
+            Condition::ResponsesLost => {
                 _ = self.link(&secret, call);
                 lost
             }
@@ -353,7 +353,7 @@ impl Site {
         };
         match self.machine.admit(command, &space, 0) {
             Admission::Fits(_) => self.apply(command),
-            Admission::Refused(_) | Admission::Undecided => self.machine.no_space(),
+            Admission::Rejected(_) | Admission::Undecided => self.machine.no_space(),
         }
     }
 
@@ -361,7 +361,7 @@ impl Site {
     /// entry.
     fn renew(&mut self, timer: i64) -> Response {
         let Some(time) = self.machine.sessions().unwrap().time(timer) else {
-            return Response { failures: Refusal::Missing.into(), ..Response::default() };
+            return Response { failures: Rejection::Missing.into(), ..Response::default() };
         };
         if time.fixed {
             self.apply(&Action::Renew { new_leader: false, ids: vec![timer] }.into());

@@ -9,7 +9,7 @@ use crate::acl::{
     TOKEN_LINKS_MAX, Token,
 };
 use crate::key::{self, Topic};
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Row, Value};
 use crate::uuid::Uuid;
 use alloc::format;
@@ -21,8 +21,8 @@ pub use permit::Permit;
 use permit::rows_of;
 pub(super) use permit::{is_enabled, permit};
 
-pub(super) const fn allow(is_allowed: bool) -> Result<(), Refusal> {
-    if is_allowed { Ok(()) } else { Err(Refusal::Denied) }
+pub(super) const fn allow(is_allowed: bool) -> Result<(), Rejection> {
+    if is_allowed { Ok(()) } else { Err(Rejection::Denied) }
 }
 
 /// Returns the ACL resource that controls read and write access to a value.
@@ -41,8 +41,8 @@ pub(super) fn guard(value: &Value) -> (Resource, &str) {
     }
 }
 
-fn conflict<T>(text: &str) -> Result<T, Refusal> {
-    Err(Refusal::Conflict(text.into()))
+fn conflict<T>(text: &str) -> Result<T, Rejection> {
+    Err(Rejection::Conflict(text.into()))
 }
 
 pub(crate) fn protection(table: &Table) -> AclCoverage {
@@ -61,9 +61,9 @@ pub(crate) fn protection(table: &Table) -> AclCoverage {
     }
 }
 
-fn administer(table: &mut Table, permit: &Permit) -> Result<(), Refusal> {
+fn administer(table: &mut Table, permit: &Permit) -> Result<(), Rejection> {
     if !is_enabled(table) {
-        return Err(Refusal::AclDisabled);
+        return Err(Rejection::AclDisabled);
     }
     allow(permit.writes(Resource::Acl, ""))?;
     table.touch(Topic::Acl);
@@ -74,9 +74,9 @@ pub(super) fn bootstrap(
     table: &mut Table,
     token: &Token,
     default_policy: DefaultPolicy,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     if is_enabled(table) {
-        return Err(Refusal::Exists);
+        return Err(Rejection::Exists);
     }
     table.set(key::DEFAULT_POLICY.into(), Value::DefaultPolicy(default_policy));
     let rule =
@@ -110,7 +110,7 @@ pub(super) fn set_default_policy(
     table: &mut Table,
     permit: &Permit,
     default_policy: DefaultPolicy,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     administer(table, permit)?;
     table.set(key::DEFAULT_POLICY.into(), Value::DefaultPolicy(default_policy));
     Ok(())
@@ -123,12 +123,12 @@ pub(super) fn set_token(
     permit: &Permit,
     token: &Token,
     is_update: bool,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     administer(table, permit)?;
     let policies = resolve(table, key::POLICIES, &token.policies)?;
     let roles = resolve(table, key::ROLES, &token.roles)?;
     let new = Token { policies, roles, ..token.clone() };
-    require_few_links(table, &new)?;
+    check_link_limit(table, &new)?;
     if is_update { update_token(table, new) } else { create_token(table, new) }
 }
 
@@ -138,12 +138,12 @@ pub(super) fn clone_token(
     permit: &Permit,
     original: Uuid,
     token: &Token,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     administer(table, permit)?;
     let original = table.get(&key::of(key::TOKENS, original)).and_then(|row| row.token());
-    let original = original.ok_or(Refusal::Missing)?;
+    let original = original.ok_or(Rejection::Missing)?;
     let ttl_ms = match original.expires_ms() {
-        Some(end) if end <= token.created_ms => return Err(Refusal::Missing),
+        Some(end) if end <= token.created_ms => return Err(Rejection::Missing),
         Some(end) => end - token.created_ms,
         None => 0,
     };
@@ -160,7 +160,7 @@ pub(super) fn clone_token(
     create_token(table, new)
 }
 
-fn create_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Refusal> {
+fn create_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Rejection> {
     let key = key::of(key::TOKENS, token.accessor);
     let by_secret = key::secret(&token.secret.0);
     if table.get(&key).is_some() || table.count(&by_secret) > 0 {
@@ -171,9 +171,9 @@ fn create_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Refusa
     Ok(store_token(table, Token { timer, ..token }))
 }
 
-fn update_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Refusal> {
+fn update_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Rejection> {
     let old = table.get(&key::of(key::TOKENS, token.accessor)).and_then(|row| row.token());
-    let old = old.ok_or(Refusal::Missing)?;
+    let old = old.ok_or(Rejection::Missing)?;
     if token.secret != Secret::default() && token.secret != old.secret {
         return conflict("The SecretID of a token cannot be changed");
     }
@@ -199,7 +199,7 @@ fn store_token(table: &mut Table, token: Token) -> Vec<Arc<Row>> {
 }
 
 /// Rejects a token that exceeds [`TOKEN_LINKS_MAX`] when combined with its roles.
-fn require_few_links(table: &mut Table, token: &Token) -> Result<(), Refusal> {
+fn check_link_limit(table: &mut Table, token: &Token) -> Result<(), Rejection> {
     table.meter_mut().charge(Meter::VISIT * token.roles.len() as u64);
     let roles = rows_of(table, key::ROLES, &token.roles).filter_map(|row| row.role());
     let count = token.link_count() + roles.map(AclRole::link_count).sum::<usize>();
@@ -214,7 +214,7 @@ fn require_few_links(table: &mut Table, token: &Token) -> Result<(), Refusal> {
 }
 
 /// Resolves a list of policy or role IDs and names to IDs, removing duplicates.
-fn resolve(table: &mut Table, kind: &str, given: &[String]) -> Result<Vec<String>, Refusal> {
+fn resolve(table: &mut Table, kind: &str, given: &[String]) -> Result<Vec<String>, Rejection> {
     // Resolving a name requires a scan.
     let work = (Meter::VISIT + Meter::STEP * table.count(kind)) * given.len() as u64;
     table.meter_mut().charge(work);
@@ -243,7 +243,7 @@ pub(super) fn delete_token(
     table: &mut Table,
     permit: &Permit,
     accessor: Uuid,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     administer(table, permit)?;
     if accessor == ANONYMOUS {
         return conflict("Delete operation not permitted on the anonymous token");
@@ -272,14 +272,14 @@ pub(super) fn set_policy(
     permit: &Permit,
     policy: &AclPolicy,
     is_update: bool,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     administer(table, permit)?;
     let work = Meter::VISIT * table.count(key::POLICIES);
     table.meter_mut().charge(work);
     let key = key::of(key::POLICIES, policy.id);
     match (table.get(&key).is_some(), is_update) {
-        (false, true) => return Err(Refusal::Missing),
-        (true, false) => return Err(Refusal::Exists),
+        (false, true) => return Err(Rejection::Missing),
+        (true, false) => return Err(Rejection::Exists),
         (true, true) if policy.id == MANAGEMENT => {
             return conflict("The global-management policy cannot be changed");
         }
@@ -300,7 +300,7 @@ pub(super) fn set_policy(
     Ok(table.cloned(&key))
 }
 
-pub(super) fn delete_policy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Refusal> {
+pub(super) fn delete_policy(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Rejection> {
     administer(table, permit)?;
     if id == MANAGEMENT {
         return conflict("Delete operation not permitted on the builtin global-management policy");
@@ -315,14 +315,14 @@ pub(super) fn set_role(
     permit: &Permit,
     role: &AclRole,
     is_update: bool,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     administer(table, permit)?;
     let work = Meter::VISIT * table.count(key::ROLES);
     table.meter_mut().charge(work);
     let key = key::of(key::ROLES, role.id);
     let links_before = match (table.get(&key).and_then(|row| row.role()), is_update) {
-        (None, true) => return Err(Refusal::Missing),
-        (Some(_), false) => return Err(Refusal::Exists),
+        (None, true) => return Err(Rejection::Missing),
+        (Some(_), false) => return Err(Rejection::Exists),
         (old, _) => old.map_or(0, AclRole::link_count),
     };
     if id_named(table, key::ROLES, &role.name).is_some_and(|id| id != role.id) {
@@ -335,24 +335,24 @@ pub(super) fn set_role(
     // This also applies to new roles, since tokens may still refer to a deleted role with the same
     // ID.
     if has_grown {
-        require_few_links_with_role(table, role.id)?;
+        check_link_limit_for_role(table, role.id)?;
     }
     rows.append(&mut table.cloned(&key));
     Ok(rows)
 }
 
-/// Calls [`require_few_links`] for every token that has the given role. This takes one pass over
+/// Calls [`check_link_limit`] for every token that has the given role. This takes one pass over
 /// all tokens.
-fn require_few_links_with_role(table: &mut Table, role: Uuid) -> Result<(), Refusal> {
+fn check_link_limit_for_role(table: &mut Table, role: Uuid) -> Result<(), Rejection> {
     let id = role.to_string();
     let has_role = |row: &&Arc<Row>| row.token().is_some_and(|it| it.roles.contains(&id));
     let rows: Vec<_> = table.scan(key::TOKENS).filter(has_role).cloned().collect();
     let work = Meter::VISIT * table.count(key::TOKENS);
     table.meter_mut().charge(work);
-    rows.iter().filter_map(|row| row.token()).try_for_each(|it| require_few_links(table, it))
+    rows.iter().filter_map(|row| row.token()).try_for_each(|it| check_link_limit(table, it))
 }
 
-pub(super) fn delete_role(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Refusal> {
+pub(super) fn delete_role(table: &mut Table, permit: &Permit, id: Uuid) -> Result<(), Rejection> {
     administer(table, permit)?;
     table.remove(&key::of(key::ROLES, id));
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::acl::{DefaultPolicy, Resource, Rights, Secret, Sources, Token};
 use crate::key;
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Row, Value};
 use crate::state::table::Table;
 use alloc::collections::BTreeSet;
@@ -19,9 +19,9 @@ pub struct Permit(Vec<Arc<Row>>);
 impl Permit {
     /// Creates a permit from the rows of a [`crate::Read::OwnToken`] response.
     ///
-    /// The caller must check [`crate::Response::refusal`] first. A failed response has no rows and
+    /// The caller must check [`crate::Response::rejection`] first. A failed response has no rows and
     /// would yield a permit that allows everything, which is only correct for
-    /// [`Refusal::AclDisabled`]. The caller must also check [`Token::expires_ms`].
+    /// [`Rejection::AclDisabled`]. The caller must also check [`Token::expires_ms`].
     #[must_use]
     pub const fn of(rows: Vec<Arc<Row>>) -> Self {
         Self(rows)
@@ -100,13 +100,13 @@ pub(crate) fn is_enabled(table: &Table) -> bool {
 }
 
 /// Looks up a caller's token. Tokens are ignored while ACLs are disabled.
-pub(crate) fn permit(table: &Table, secret: Option<Secret>) -> Result<Permit, Refusal> {
+pub(crate) fn permit(table: &Table, secret: Option<Secret>) -> Result<Permit, Rejection> {
     let Some(secret) = secret else { return Ok(Permit::default()) };
     let Some(default) = table.get(key::DEFAULT_POLICY.as_bytes()) else {
         return Ok(Permit::default());
     };
-    let row = table.follow(key::secret(&secret.0)).next().ok_or(Refusal::UnknownToken)?;
-    let token = row.token().ok_or(Refusal::UnknownToken)?;
+    let row = table.follow(key::secret(&secret.0)).next().ok_or(Rejection::UnknownToken)?;
+    let token = row.token().ok_or(Rejection::UnknownToken)?;
     let mut rows = Vec::from([Arc::clone(row)]);
     let mut policies: BTreeSet<&String> = token.policies.iter().collect();
     for role in rows_of(table, key::ROLES, &token.roles) {

@@ -4,9 +4,9 @@ use super::{Catalog, presences};
 use crate::acl::Resource;
 use crate::catalog::{MEMBERS, NODE_CHECK, Node};
 use crate::key;
-use crate::presence::Liveness::{Alive, Failed, Left, Silent, Suspect};
+use crate::presence::Liveness::{Alive, Failed, Left, Suspect, Unresponsive};
 use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Update};
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Row, Value};
 use crate::state::acl::{Permit, allow};
 use crate::state::table::Table;
@@ -18,13 +18,13 @@ use alloc::vec::Vec;
 use base::Revision;
 use model::{KeyRange, Meter};
 
-/// The durations of the `Alive`, `Suspect` and `Silent` states, in tenths of the heartbeat
+/// The durations of the `Alive`, `Suspect` and `Unresponsive` states, in tenths of the heartbeat
 /// interval. If several agents stop at the same time, all of them become `Suspect` before the first
-/// becomes `Silent`. The total is longer than Consul's gossip protocol takes to detect a failure in
+/// becomes `Unresponsive`. The total is longer than Consul's gossip protocol takes to detect a failure in
 /// a cluster of 5,000 hosts.
 const ALIVE_TENTHS: u64 = 22;
 const SUSPECT_TENTHS: u64 = 15;
-const SILENT_TENTHS: u64 = 163;
+const UNRESPONSIVE_TENTHS: u64 = 163;
 /// The duration and maximum number of `Suspect` extensions, which apply while most agents are
 /// suspect. They add up to ten minutes.
 const EXTENSION_TENTHS: u64 = 50;
@@ -41,7 +41,7 @@ pub(in crate::state) fn heartbeat(
     permit: &Permit,
     heartbeat: &Enrollment,
     context: &HeartbeatContext,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     let node = &heartbeat.node.name;
     allow_enrollment(catalog.table, permit, node)?;
     let boot_key = key::boot_id(node);
@@ -56,7 +56,7 @@ pub(in crate::state) fn heartbeat(
     }
     let is_delayed = context.seen_revision < revision_to_have_seen(catalog.table, heartbeat);
     if base::mutant!(DelayedHeartbeatEnrolls, is_delayed, false) {
-        return Err(Refusal::Stale);
+        return Err(Rejection::Stale);
     }
 
     if let Some(old) = old.filter(|it| it.is_replaced_by(heartbeat)) {
@@ -87,7 +87,7 @@ fn is_same_host_at_any_address(
         // Containers share a boot ID, so a second process could be a clone. It has to wait until
         // the first process misses a heartbeat.
         Alive => old.is_of(new),
-        Suspect | Silent | Failed => old.is_of(new) || is_same_boot,
+        Suspect | Unresponsive | Failed => old.is_of(new) || is_same_boot,
     }
 }
 
@@ -115,7 +115,7 @@ pub(in crate::state) fn enroll(
     mut catalog: Catalog,
     permit: &Permit,
     heartbeat: &Enrollment,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     allow_enrollment(catalog.table, permit, &heartbeat.node.name)?;
     let old = lookup::presence(catalog.table, &heartbeat.node.name);
     old.map_or(Ok(()), |old| require_name(old, heartbeat))?;
@@ -154,7 +154,7 @@ pub(in crate::state) fn replace(
     mut catalog: Catalog,
     permit: &Permit,
     heartbeat: &Enrollment,
-) -> Result<Vec<Arc<Row>>, Refusal> {
+) -> Result<Vec<Arc<Row>>, Rejection> {
     allow_enrollment(catalog.table, permit, &heartbeat.node.name)?;
     let old = lookup::presence(catalog.table, &heartbeat.node.name);
     if let Some(old) = old.filter(|it| it.is_replaced_by(heartbeat)).cloned() {
@@ -163,7 +163,7 @@ pub(in crate::state) fn replace(
     enroll(catalog, permit, heartbeat)
 }
 
-fn allow_enrollment(table: &Table, permit: &Permit, name: &str) -> Result<(), Refusal> {
+fn allow_enrollment(table: &Table, permit: &Permit, name: &str) -> Result<(), Rejection> {
     allow(permit.rights().writes(Resource::Node, name))?;
     // Also check the stored node name, which may differ in case.
     let stored = lookup::require_node(table, name).ok();
@@ -173,23 +173,23 @@ fn allow_enrollment(table: &Table, permit: &Permit, name: &str) -> Result<(), Re
 /// Checks that the enrolling agent may use the node name. A different host can only take over a
 /// name after the previous host's sessions have ended. A restarted agent can reclaim its name
 /// immediately, and can even do so from a new address while most agents are unresponsive.
-fn require_name(old: &Presence, new: &Enrollment) -> Result<(), Refusal> {
+fn require_name(old: &Presence, new: &Enrollment) -> Result<(), Rejection> {
     let has_same_data = old.id == new.node.id && old.agent.node == new.node.name;
     let is_same_host = has_same_data && old.address == new.node.address;
     let is_free = match old.liveness {
         // This is a delayed heartbeat from an agent that has since left.
-        Left if old.is_of(new) => return Err(Refusal::Conflict("The agent has left".into())),
+        Left if old.is_of(new) => return Err(Rejection::Conflict("The agent has left".into())),
         Failed | Left => true,
         Alive => is_same_host && old.agent.started_ms <= new.started_ms,
         // If many hosts come back with new addresses at once, they would otherwise all stay suspect
         // for ten minutes.
         Suspect if old.extensions > 0 => has_same_data,
         // Ignore the start time here, since the host's clock may have been set back.
-        Suspect | Silent => is_same_host,
+        Suspect | Unresponsive => is_same_host,
     };
     is_free.then_some(()).ok_or_else(|| {
         let Presence { agent, id, address, .. } = old;
-        Refusal::Conflict(format!(
+        Rejection::Conflict(format!(
             "The node name {} is in use by another agent, which has the ID {id} and the address {address}",
             agent.node
         ))
@@ -215,7 +215,7 @@ fn enter(table: &mut Table, presence: Presence, liveness: Liveness) {
         Alive => part(ALIVE_TENTHS),
         Suspect if presence.extensions > 0 => part(EXTENSION_TENTHS),
         Suspect => part(SUSPECT_TENTHS),
-        Silent => base::mutant!(SilenceEndsSessionsEarly, part(SILENT_TENTHS), 1),
+        Unresponsive => base::mutant!(SilenceEndsSessionsEarly, part(UNRESPONSIVE_TENTHS), 1),
         Failed | Left => REAP_MS,
     };
     presences::set(table, Presence { liveness, ..presence }, lasts_ms);
@@ -241,10 +241,10 @@ pub(in crate::state) fn on_timer(mut catalog: Catalog, old: &Presence) {
             );
         }
         Suspect => {
-            enter(table, old.clone(), Silent);
+            enter(table, old.clone(), Unresponsive);
             catalog.set_node_check(node, false);
         }
-        Silent => fail(&mut catalog, old),
+        Unresponsive => fail(&mut catalog, old),
         Failed => delete_node(&mut catalog, node),
         Left => presences::remove(table, node),
     }
@@ -288,11 +288,11 @@ pub(in crate::state) fn reconcile(
     agent: &AgentRun,
     sequence: u64,
     update: &Update,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let is_definition = matches!(update, Update::Define { .. });
     allow(is_definition || permit.rights().writes(Resource::Node, &agent.node))?;
-    let row = current(catalog.table, agent).ok_or(Refusal::Stale)?;
-    let old = row.presence().filter(|it| it.sequence < sequence).ok_or(Refusal::Stale)?;
+    let row = current(catalog.table, agent).ok_or(Rejection::Stale)?;
+    let old = row.presence().filter(|it| it.sequence < sequence).ok_or(Rejection::Stale)?;
     let mut doomed = Vec::new();
     match update {
         // Do not record the sequence number, so that a service's token cannot be used to exhaust
@@ -323,7 +323,7 @@ pub(in crate::state) fn leave(
     catalog: Catalog,
     permit: &Permit,
     agent: &AgentRun,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     allow(permit.rights().writes(Resource::Node, &agent.node))?;
     if let Some(old) = current(catalog.table, agent).as_ref().and_then(|row| row.presence()) {
         depart(catalog, old, false);
@@ -337,16 +337,16 @@ pub(in crate::state) fn force_leave(
     permit: &Permit,
     node: &str,
     prunes: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     allow(permit.rights().writes(Resource::Operator, ""))?;
-    let old = lookup::presence(catalog.table, node).ok_or(Refusal::Missing)?.clone();
+    let old = lookup::presence(catalog.table, node).ok_or(Rejection::Missing)?.clone();
     match old.liveness {
         Alive => {}
         Left if prunes => presences::remove(catalog.table, node),
         Left => {}
         // Clear the start time, so that an agent that was merely partitioned can rejoin once it has
         // seen this revision.
-        Suspect | Silent | Failed => {
+        Suspect | Unresponsive | Failed => {
             let agent = AgentRun { started_ms: 0, ..old.agent };
             depart(catalog, &Presence { agent, ..old }, prunes);
         }

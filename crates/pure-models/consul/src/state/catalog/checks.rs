@@ -3,12 +3,12 @@
 
 use super::changed_nodes::ChangedNodes;
 use crate::acl::{Resource, Rights};
-use crate::catalog::{CHECKS_MAX, Check, TAG_BYTES_MAX, has_room};
+use crate::catalog::{CHECKS_MAX, Check, TAG_BYTES_MAX, has_space};
 use crate::key::{self, Topic};
 use crate::presence::Report;
 use alloc::vec::Vec;
 
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::Value;
 use crate::state::acl::allow;
 use crate::state::table::Table;
@@ -24,7 +24,7 @@ pub(in crate::state) struct Checks<'a> {
 
 impl Checks<'_> {
     /// Authorizes and stores a check definition from a client.
-    pub(super) fn define(&mut self, rights: &Rights, check: &Check) -> Result<(), Refusal> {
+    pub(super) fn define(&mut self, rights: &Rights, check: &Check) -> Result<(), Rejection> {
         let mut new = Check {
             node: lookup::require_node(self.table, &check.node)?,
             service_name: String::new(),
@@ -36,7 +36,7 @@ impl Checks<'_> {
             allow(rights.writes(Resource::Node, &new.node))?;
         } else {
             let missing =
-                || Refusal::Conflict(format!("ServiceID {:?} does not exist", check.service_id));
+                || Rejection::Conflict(format!("ServiceID {:?} does not exist", check.service_id));
             let service =
                 lookup::service(self.table, &check.node, &check.service_id).ok_or_else(missing)?;
             allow(rights.writes(Resource::Service, &service.name))?;
@@ -45,7 +45,7 @@ impl Checks<'_> {
         }
         let is_new = lookup::check(self.table, &check.node, &check.id)
             .is_none_or(|old| old.service_id != new.service_id);
-        require_room(self.table, &new.node, &new.service_id, &new.service_tags, is_new.into())?;
+        require_space(self.table, &new.node, &new.service_id, &new.service_tags, is_new.into())?;
         self.set(new);
         Ok(())
     }
@@ -119,17 +119,17 @@ impl Checks<'_> {
 
 /// Checks that a service with the given tags can have `more` additional checks. If `service_id` is
 /// empty, this applies to the node instead.
-pub(super) fn require_room(
+pub(super) fn require_space(
     table: &Table,
     node: &str,
     service_id: &str,
     tags: &[String],
     more: u64,
-) -> Result<(), Refusal> {
-    if !has_room(table.count(key::checks_of(node, service_id)) + more, tags) {
+) -> Result<(), Rejection> {
+    if !has_space(table.count(key::checks_of(node, service_id)) + more, tags) {
         let limits =
             format!("{CHECKS_MAX} checks, and {TAG_BYTES_MAX} bytes of tags in all its checks");
-        return Err(Refusal::Conflict(format!("a node or a service can have at most {limits}")));
+        return Err(Rejection::Conflict(format!("a node or a service can have at most {limits}")));
     }
     Ok(())
 }

@@ -14,13 +14,13 @@ use crate::catalog::{Check, Health, MEMBERS, NODE_CHECK, Node, Service};
 use crate::key::{self, Topic};
 use crate::presence::Liveness;
 use crate::request::{Op, Target, Verb};
-use crate::response::Refusal;
+use crate::response::Rejection;
 use crate::row::{Row, Value};
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 pub(super) use changed_nodes::ChangedNodes;
-use checks::{Checks, require_room};
+use checks::{Checks, require_space};
 
 /// Provides access to the catalog for the duration of a command.
 pub(super) struct Catalog<'a> {
@@ -34,12 +34,12 @@ impl Catalog<'_> {
     }
 
     /// Executes a catalog operation.
-    pub(super) fn run(&mut self, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
+    pub(super) fn run(&mut self, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Rejection> {
         let key = match &op.target {
             Target::Node(node) => key::node(&node.name),
             Target::Service(service) => key::on_node(key::SERVICES, &service.node, &service.id),
             Target::Check(check) => key::on_node(key::CHECKS, &check.node, &check.id),
-            Target::Pair { .. } => return Err(Refusal::Missing),
+            Target::Pair { .. } => return Err(Rejection::Missing),
         };
         let old = self.table.get(&key).cloned();
         // Service registrations include their node. No node permission is needed as long as the
@@ -65,11 +65,11 @@ impl Catalog<'_> {
         }
         let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == op.index;
         match (op.verb, &old) {
-            (Verb::Cas | Verb::DeleteCas, _) if !is_expected => return Err(Refusal::Stale),
-            (Verb::DeleteCas, None) => return Err(Refusal::Stale),
+            (Verb::Cas | Verb::DeleteCas, _) if !is_expected => return Err(Rejection::Stale),
+            (Verb::DeleteCas, None) => return Err(Rejection::Stale),
             (Verb::Set | Verb::Cas | Verb::Register, _) => self.set_target(rights, op)?,
             (Verb::Delete | Verb::DeleteCas, _) => self.delete_each(old.as_slice()),
-            (_, None) => return Err(Refusal::Missing),
+            (_, None) => return Err(Rejection::Missing),
 
             _ => {}
         }
@@ -91,7 +91,7 @@ impl Catalog<'_> {
         }
     }
 
-    fn set_target(&mut self, rights: &Rights, op: &Op) -> Result<(), Refusal> {
+    fn set_target(&mut self, rights: &Rights, op: &Op) -> Result<(), Rejection> {
         match &op.target {
             Target::Node(node) => {
                 allow(rights.writes(Resource::Node, &node.name))?;
@@ -100,7 +100,7 @@ impl Catalog<'_> {
             Target::Service(service) => {
                 allow(rights.writes(Resource::Service, &service.name))?;
                 let node = lookup::require_node(self.table, &service.node)?;
-                require_room(self.table, &node, &service.id, &service.tags, 0)?;
+                require_space(self.table, &node, &service.id, &service.tags, 0)?;
                 self.set_service(Service { node, ..Service::clone(service) });
             }
             Target::Check(check) => self.checks().define(rights, check)?,
@@ -120,8 +120,8 @@ impl Catalog<'_> {
     }
 
     /// Updates a node's `serfHealth` check according to whether its agent is responsive.
-    pub(super) fn set_node_check(&mut self, node: &str, is_heard: bool) {
-        let (status, output) = match is_heard {
+    pub(super) fn set_node_check(&mut self, node: &str, is_responsive: bool) {
+        let (status, output) = match is_responsive {
             true => (Health::Passing, "Agent alive and reachable"),
             false => (Health::Critical, "Agent not live or unreachable"),
         };
@@ -179,7 +179,7 @@ impl Catalog<'_> {
             .into_iter()
             .for_each(|it| self.table.touch(it));
         if self.table.count(key::instances(name)) == 0 {
-            self.table.bury(&Topic::Service(name).key());
+            self.table.delete_with_tombstone(&Topic::Service(name).key());
         }
     }
 
@@ -201,7 +201,7 @@ impl Catalog<'_> {
                 presences::remove(self.table, &node.name);
                 self.table.remove(&row.key);
                 self.table.touch(Topic::Nodes);
-                self.table.bury(&Topic::Node(&node.name).key());
+                self.table.delete_with_tombstone(&Topic::Node(&node.name).key());
             }
             Value::Service(service) => {
                 let checks = self.table.linked(key::checks_of(&service.node, &service.id));

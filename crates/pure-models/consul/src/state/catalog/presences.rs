@@ -11,7 +11,7 @@ pub(in crate::state) const fn index_of(liveness: Liveness) -> Option<&'static st
     match liveness {
         Liveness::Alive => Some(key::ALIVE),
         Liveness::Suspect => Some(key::SUSPECT),
-        Liveness::Silent | Liveness::Failed | Liveness::Left => None,
+        Liveness::Unresponsive | Liveness::Failed | Liveness::Left => None,
     }
 }
 

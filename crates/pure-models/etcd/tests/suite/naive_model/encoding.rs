@@ -17,7 +17,7 @@ use proptest::prelude::*;
 fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
     match entry::decode::<etcd::Data>(body)? {
         (envelope, Payload::Command(command)) => Ok((envelope, command)),
-        (_, Payload::Refusal(_) | Payload::ClearAlarm | Payload::Rebuild(_)) => {
+        (_, Payload::Rejection(_) | Payload::ClearAlarm | Payload::Rebuild(_)) => {
             Err(CodecError::Invalid { what: "alarm", got: 0 })
         }
         (_, Payload::Fence(got)) => Err(CodecError::Invalid { what: "fence", got }),
@@ -85,8 +85,8 @@ fn nested(depth: usize) -> Command {
 fn decoder_limits_txn_nesting_depth() {
     let body = |depth| encode(&Envelope::default(), &nested(depth));
     assert!(decode(body(TXN_DEPTH_MAX)).is_ok());
-    let refused = decode(body(TXN_DEPTH_MAX + 1));
-    assert!(matches!(refused, Err(CodecError::Invalid { what: "transaction depth", .. })));
+    let rejected = decode(body(TXN_DEPTH_MAX + 1));
+    assert!(matches!(rejected, Err(CodecError::Invalid { what: "transaction depth", .. })));
 }
 
 #[test]
@@ -148,8 +148,8 @@ fn compact_lease_and_alarm_commands_match_their_golden_bytes() {
 fn expiry_of_too_many_leases_is_rejected() {
     let mut bytes = vec![2, 0, 0, 0, 0, 0, 1, 8, 0xf5, 3];
     bytes.extend([0; 8 * 501]);
-    let refused = decode(bytes.into());
-    assert!(matches!(refused, Err(CodecError::Invalid { what: "lease count", got: 501 })));
+    let rejected = decode(bytes.into());
+    assert!(matches!(rejected, Err(CodecError::Invalid { what: "lease count", got: 501 })));
 }
 
 #[test]

@@ -22,10 +22,10 @@ use std::cell::Cell;
 
 /// Applies a command as the next entry. The log time in seconds equals the entry's index.
 fn apply(machine: &mut Machine, command: &Command) -> Response {
-    apply_numbered(machine, command, None).unwrap()
+    apply_idempotent(machine, command, None).unwrap()
 }
 
-fn apply_numbered(
+fn apply_idempotent(
     machine: &mut Machine,
     command: &Command,
     sequence: Option<(u64, u64)>,
@@ -54,7 +54,7 @@ fn is_as_at(machine: &Machine, naive: &Naive, revision: Revision) {
 
 /// The cases that a run must cover to be meaningful.
 #[derive(Default)]
-struct Met {
+struct Coverage {
     changed: Cell<u32>,
     duplicate: Cell<u32>,
     nested: Cell<u32>,
@@ -76,7 +76,7 @@ fn count(cell: &Cell<u32>, met: bool) {
 #[test]
 #[ignore = "long"]
 fn state_machine_matches_the_naive_model() {
-    let met = Met::default();
+    let met = Coverage::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..3];
     let step = (strategy::command(), strategy::query(), strategy::numbering(), sweeps);
     let steps = vec(step, 1..50);
@@ -101,12 +101,12 @@ fn state_machine_matches_the_naive_model() {
             });
             let log_time = log_time_at(machine.applied().next());
             let wanted = match sequence {
-                Some((client, sequence)) => naive.apply_numbered(command, log_time, client, sequence),
+                Some((client, sequence)) => naive.apply_idempotent(command, log_time, client, sequence),
                 None => Ok(naive.apply(command, log_time)),
             };
-            let response = apply_numbered(&mut machine, command, sequence);
+            let response = apply_idempotent(&mut machine, command, sequence);
             prop_assert_eq!(&response, &wanted, "{:?}", command);
-            prop_assert_eq!(apply_numbered(&mut unswept, command, sequence), wanted);
+            prop_assert_eq!(apply_idempotent(&mut unswept, command, sequence), wanted);
             prop_assert_eq!(machine.range(query), naive.query(query), "{:?}", query);
             prop_assert_eq!(unswept.range(query), naive.query(query), "{:?}", query);
             if *budget > 0 {
@@ -143,7 +143,7 @@ fn state_machine_matches_the_naive_model() {
     assert_all_met(&met);
 }
 
-fn assert_all_met(met: &Met) {
+fn assert_all_met(met: &Coverage) {
     for (what, met) in [
         ("changed", &met.changed),
         ("duplicate", &met.duplicate),
@@ -177,7 +177,7 @@ fn is_same_beside(machine: &Machine, naive: &Naive) {
     }
 }
 
-fn note(met: &Met, response: &Response, changed: bool) {
+fn note(met: &Coverage, response: &Response, changed: bool) {
     count(&met.changed, changed);
     count(&met.compacted, matches!(response.result, Ok(OpResult::Compact)));
     count(&met.no_space, response.result == Err(KvError::NoSpace));

@@ -64,7 +64,7 @@ impl Naive {
         self.state(Revision(u64::MAX))
     }
 
-    pub(crate) fn apply_numbered(
+    pub(crate) fn apply_idempotent(
         &mut self,
         command: &Command,
         log_time: u64,
@@ -211,9 +211,9 @@ impl Naive {
     fn apply_txn(&mut self, command: &Command) -> Response {
         let before = self.changes.len();
         let txn = alone(command);
-        let refusal = self.refusal(&txn).or_else(|| self.alarmed(&txn));
-        let refusal = refusal.or_else(|| self.refusal_by_state(&txn));
-        let result = refusal.map_or_else(|| Ok(self.run(&txn)), Err);
+        let rejection = self.rejection(&txn).or_else(|| self.alarmed(&txn));
+        let rejection = rejection.or_else(|| self.rejection_by_state(&txn));
+        let result = rejection.map_or_else(|| Ok(self.run(&txn)), Err);
         if self.changes.len() > before {
             self.revision = self.revision.next();
         }
@@ -227,12 +227,12 @@ impl Naive {
     pub(crate) fn query(&self, query: &RangeQuery) -> Response {
         let txn =
             Txn { compare: vec![], success: vec![TxnOp::Range(query.clone())], failure: vec![] };
-        let refusal = self.refusal(&txn).or_else(|| self.refusal_by_state(&txn));
-        let result = refusal.map_or_else(|| Ok(range(&self.now(), self, query)), Err);
+        let rejection = self.rejection(&txn).or_else(|| self.rejection_by_state(&txn));
+        let result = rejection.map_or_else(|| Ok(range(&self.now(), self, query)), Err);
         Response { revision: self.revision, result: result.map(OpResult::Range) }
     }
 
-    fn refusal(&self, txn: &Txn) -> Option<KvError> {
+    fn rejection(&self, txn: &Txn) -> Option<KvError> {
         if has_empty_key(txn) {
             return Some(KvError::EmptyKey);
         }
@@ -248,9 +248,9 @@ impl Naive {
         (holds, if holds { &txn.success } else { &txn.failure })
     }
 
-    fn refusal_by_state(&self, txn: &Txn) -> Option<KvError> {
+    fn rejection_by_state(&self, txn: &Txn) -> Option<KvError> {
         self.taken(txn).1.iter().find_map(|op| match op {
-            TxnOp::Txn(txn) => self.refusal_by_state(txn),
+            TxnOp::Txn(txn) => self.rejection_by_state(txn),
             TxnOp::DeleteRange(_) => None,
             TxnOp::Range(query) => match query.revision? {
                 at if at > self.revision => Some(KvError::FutureRevision),

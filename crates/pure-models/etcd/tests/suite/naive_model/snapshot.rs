@@ -1,7 +1,7 @@
 //! Tests that a state machine restored from a snapshot is identical to the original, for any
 //! history.
 
-use super::{apply_numbered, count, everything, strategy};
+use super::{apply_idempotent, count, everything, strategy};
 use crate::shortcuts::Shortcuts;
 use base::checksum::hash64;
 use base::{KeyspaceId, Revision};
@@ -59,12 +59,12 @@ fn is_same(one: &Machine, other: &Machine) {
 
 /// The cases that a run must cover to be meaningful.
 #[derive(Default)]
-struct Met {
+struct Coverage {
     unswept: Cell<u32>,
     compacted: Cell<u32>,
     leased: Cell<u32>,
     again: Cell<u32>,
-    refused: Cell<u32>,
+    rejected: Cell<u32>,
 }
 
 /// Three state machines apply the same commands. One sweeps occasionally, one never sweeps, and one
@@ -72,7 +72,7 @@ struct Met {
 #[test]
 #[ignore = "long"]
 fn restored_snapshot_behaves_like_the_original_state_machine() {
-    let met = Met::default();
+    let met = Coverage::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..4];
     let thaws = prop::bool::weighted(0.15);
     let step = (strategy::command(), strategy::numbering(), sweeps, thaws);
@@ -84,7 +84,7 @@ fn restored_snapshot_behaves_like_the_original_state_machine() {
                 let last: u64 = last_write.get(&client).copied().unwrap_or(0);
                 (client, last.saturating_add_signed(step))
             });
-            let results = machines.each_mut().map(|it| apply_numbered(it, command, sequence));
+            let results = machines.each_mut().map(|it| apply_idempotent(it, command, sequence));
             prop_assert_eq!(&results[0], &results[1]);
             prop_assert_eq!(&results[0], &results[2]);
             if let Some((client, number)) = sequence {
@@ -133,14 +133,14 @@ fn resealed(bytes: &[u8]) -> Bytes {
 #[test]
 #[ignore = "long"]
 fn corrupted_chunks_are_rejected_or_restore_a_valid_state() {
-    let met = Met::default();
+    let met = Coverage::default();
     let step = (strategy::command(), strategy::numbering());
     let change = (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 1u8..=255);
     let cases = ProptestConfig::with_cases(1500);
     proptest!(cases, |(steps in vec(step, 1..25), changes in vec(change, 1..3))| {
         let mut machine = Machine::new(KeyspaceId(0));
         for (command, numbering) in &steps {
-            let _ = apply_numbered(&mut machine, command, numbering.map(|(client, _)| (client, 1)));
+            let _ = apply_idempotent(&mut machine, command, numbering.map(|(client, _)| (client, 1)));
         }
         let mut told = chunks(&machine);
         for (which, at, by) in changes {
@@ -153,14 +153,14 @@ fn corrupted_chunks_are_rejected_or_restore_a_valid_state() {
             told[which] = resealed(&told[which]);
         }
         match restore(&told) {
-            Err(_) => count(&met.refused, true),
+            Err(_) => count(&met.rejected, true),
             Ok(other) => {
                 other.validate();
                 prop_assert_eq!(told, chunks(&other), "one state has one encoding");
             }
         }
     });
-    assert!(met.refused.get() > 1000, "refused {} times", met.refused.get());
+    assert!(met.rejected.get() > 1000, "refused {} times", met.rejected.get());
 }
 
 proptest! {

@@ -88,11 +88,11 @@ fn incomplete(
     seen: &[Accepted],
 ) -> Option<String> {
     let mut open = disk.log.iter().filter(|slot| slot.accepted < ballot);
-    let silent = open.find(|slot| {
+    let unresponsive = open.find(|slot| {
         reported.contains(&slot.entry.index) && !seen.iter().any(|it| it.entry == slot.entry)
     })?;
-    let index = silent.entry.index;
-    let accepted = silent.accepted;
+    let index = unresponsive.entry.index;
+    let accepted = unresponsive.accepted;
     Some(format!(
         "{id} promised ballot {ballot} without reporting slot {index}, which it accepted in \
          ballot {accepted}"
@@ -107,13 +107,13 @@ fn missing(
     ballot: Ballot,
     mut stretches: impl Iterator<Item = (Index, Index)>,
 ) -> Option<String> {
-    let lacks = |index: Index| {
+    let is_missing = |index: Index| {
         let accepted = disk.slot(index).map(|slot| slot.accepted);
         let known = accepted.is_some() && index <= chosen;
         index > disk.checkpoint.index && accepted != Some(ballot) && !known
     };
     let index = stretches
-        .find_map(|(first, last)| (first.0..=last.0).map(Index).find(|index| lacks(*index)))?;
+        .find_map(|(first, last)| (first.0..=last.0).map(Index).find(|index| is_missing(*index)))?;
     Some(format!(
         "{id} acknowledged slot {index} in ballot {ballot}, but has not durably accepted it in \
          that ballot"

@@ -29,7 +29,7 @@ pub fn grant_pre_vote(question: &Message) -> Message {
 
 /// Builds a pre-vote rejection in `term`, from a node whose log is ahead of all others.
 #[must_use]
-pub const fn refusal(from: NodeId, term: u64) -> Message {
+pub const fn rejection(from: NodeId, term: u64) -> Message {
     let last = Place { ballot: Ballot::new(u64::MAX, from), index: Index(u64::MAX) };
     Message { term, non_voting: false, content: Content::PreVoteResponse { granted: false, last } }
 }

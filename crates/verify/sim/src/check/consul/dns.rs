@@ -10,7 +10,7 @@ const NXDOMAIN: u8 = 3;
 
 /// Checks that each answer lists the healthy instances at the revision that its node read, and is
 /// NXDOMAIN only if there are none. If the read failed, the answer must be SERVFAIL.
-pub(super) fn check_answers(history: &History, log: &Log) -> Result<(), String> {
+pub(super) fn check_responses(history: &History, log: &Log) -> Result<(), String> {
     for answer in &history.answers {
         let at = |revision| log.healthy.range(..=revision).next_back().map(|(_, it)| it.clone());
         let healthy = answer.revision.and_then(at).unwrap_or_default();

@@ -73,14 +73,14 @@ pub struct TokenUse {
     /// The time when the write was sent.
     pub sent: Time,
     /// The time when the response arrived.
-    pub answered: Time,
+    pub responded: Time,
     /// The wall clock of the receiving node when the write was sent, in milliseconds.
     pub wall_ms: u64,
     /// Whether the node had not applied the ACL bootstrap yet, so that only the state machine
     /// checked the token.
     pub is_unchecked: bool,
     /// Whether the write was rejected with status 403.
-    pub is_refused: bool,
+    pub is_rejected: bool,
 }
 
 /// An acknowledged request that started or reset the TTL of a session or check.
@@ -124,7 +124,7 @@ pub struct Poll {
     /// The maximum time that the query was allowed to block.
     pub wait: Duration,
     /// The time when the response arrived.
-    pub answered: Time,
+    pub responded: Time,
     /// The `X-Consul-Index` header of the response.
     pub index: Revision,
     /// The hash of the result. See [`super::content_of`].
@@ -153,10 +153,10 @@ pub struct Wait {
 
 impl fmt::Display for Poll {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { resource, known, sent, answered, index, .. } = self;
+        let Self { resource, known, sent, responded, index, .. } = self;
         let mode = if self.is_stale { "stale" } else { "consistent" };
         write!(f, "a {mode} query for resource {resource} with index {}, sent at {sent}", known.0)?;
-        write!(f, ", returned index {} at {answered}", index.0)
+        write!(f, ", returned index {} at {responded}", index.0)
     }
 }
 

@@ -100,13 +100,13 @@ pub fn agent_of(node: &str) -> String {
 
 /// The sessions, checks and agents in one state of the keyspace.
 #[derive(Default)]
-struct Living {
+struct LiveRows {
     sessions: Rows,
     checks: Rows,
     agents: Rows,
 }
 
-impl Living {
+impl LiveRows {
     fn of(model: &ConsulModel) -> Self {
         let rows = |read: Read| model.query(&read.into()).rows;
         Self {
@@ -149,7 +149,7 @@ impl Log {
     pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
         let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
         let mut model = ConsulModel::default();
-        let mut living = Living::default();
+        let mut living = LiveRows::default();
         let mut responses = Vec::new();
         let mut rows = vec![None; resources.len()];
         log.add_versions(&model, resources, &mut rows, Time::ZERO);
@@ -161,7 +161,7 @@ impl Log {
             }
             let revision_before = model.revision();
             responses.push(model.apply(&command, log_time));
-            let before = core::mem::replace(&mut living, Living::of(&model));
+            let before = core::mem::replace(&mut living, LiveRows::of(&model));
             let ids = living.expired_since(&before, &command.action);
             log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at }));
             match command.action {

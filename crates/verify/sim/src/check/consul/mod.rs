@@ -29,7 +29,7 @@ const CHECKERS: [(&str, Checker); 11] = [
     ("consul/index", queries::check_indexes),
     ("consul/missed", queries::check_missed),
     ("consul/woken", queries::check_woken),
-    ("consul/dns", dns::check_answers),
+    ("consul/dns", dns::check_responses),
     ("consul/token", tokens::check_uses),
 ];
 

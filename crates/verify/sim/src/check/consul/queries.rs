@@ -3,7 +3,7 @@
 use super::history::{History, Poll, Wait};
 use super::log::Log;
 
-fn refuse_polls(
+fn reject_polls(
     history: &History,
     what: &str,
     is_wrong: impl Fn(&Poll) -> bool,
@@ -14,10 +14,10 @@ fn refuse_polls(
 /// Checks that each result matches the state at its index. Unless the query allowed stale results,
 /// it must also include every change applied before the query was sent.
 pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
-    refuse_polls(history, "a result does not match the state at its index", |poll| {
+    reject_polls(history, "a result does not match the state at its index", |poll| {
         log.content_at(poll.resource, poll.index) != Some(poll.content)
     })?;
-    refuse_polls(history, "a consistent query returned a stale result", |poll| {
+    reject_polls(history, "a consistent query returned a stale result", |poll| {
         let newest = log.of(poll.resource).iter().rfind(|it| it.at < poll.sent);
         !poll.is_stale && newest.is_some_and(|it| poll.index < it.revision)
     })
@@ -26,11 +26,11 @@ pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
 /// Checks that a response's index is never lower than the index in its query. A linearizable query
 /// must also not return a lower index than any client received before it was sent.
 pub(super) fn check_indexes(history: &History, _: &Log) -> Result<(), String> {
-    refuse_polls(history, "the query index decreased", |poll| {
+    reject_polls(history, "the query index decreased", |poll| {
         if poll.is_stale {
             return poll.index < poll.known;
         }
-        let mut earlier = history.polls.iter().take_while(|it| it.answered < poll.sent);
+        let mut earlier = history.polls.iter().take_while(|it| it.responded < poll.sent);
         poll.index < poll.known
             || earlier.any(|it| it.resource == poll.resource && poll.index < it.index)
     })
@@ -60,9 +60,9 @@ pub(crate) fn check_missed(history: &History, log: &Log) -> Result<(), String> {
 /// A new check output does not wake a query or raise the index. However, it does end a query that
 /// was woken by another change.
 pub(super) fn check_woken(history: &History, log: &Log) -> Result<(), String> {
-    refuse_polls(history, "a blocking query returned early without a change", |poll| {
+    reject_polls(history, "a blocking query returned early without a change", |poll| {
         let is_same = log.content_at(poll.resource, poll.known) == Some(poll.content);
-        let is_early = poll.answered < poll.sent + poll.wait;
+        let is_early = poll.responded < poll.sent + poll.wait;
         let shows_new_output = is_same && poll.may_have_new_output;
         is_early && !shows_new_output && (poll.index <= poll.known || poll.could_compare && is_same)
     })

@@ -10,8 +10,8 @@ pub(super) fn check_uses(history: &History, _: &Log) -> Result<(), String> {
     for write in &history.token_uses {
         let Some(life) = history.tokens.get(&write.token) else { continue };
         let is_expired = life.expires_ms <= write.wall_ms;
-        let what = match write.is_refused {
-            true if !is_expired && write.answered < life.stored_until => {
+        let what = match write.is_rejected {
+            true if !is_expired && write.responded < life.stored_until => {
                 "a valid token was rejected"
             }
             false if is_expired && !write.is_unchecked => "a write with an expired token succeeded",

@@ -9,10 +9,10 @@ use node::request::snapshot::Snapshot;
 /// Checks that a backup contains every write that was acknowledged before the backup was requested.
 /// Backups that are marked as partial are exempt.
 #[must_use]
-pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
+pub fn is_missing(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     let revision = snapshot.revision();
-    let lacks = !snapshot.is_partial && revision < acknowledged;
-    lacks.then(|| {
+    let is_missing = !snapshot.is_partial && revision < acknowledged;
+    is_missing.then(|| {
         let what = format!(
             "the backup ends at revision {revision}, but revision {acknowledged} was \
              acknowledged before it was requested"

@@ -49,7 +49,7 @@ impl Evidence {
         if let Some(cost) = self.expiry.failover {
             found.extend(lease::late_under_new_leaders(ops, &replay, self.expiry.slow, cost));
         }
-        found.extend(lease::all_gone(&replay));
+        found.extend(lease::all_removed(&replay));
         found.extend(retries::check(ops, &replay));
         found.extend(clock::check(&replay, self.clock_rate_max));
         found.extend(

@@ -16,14 +16,14 @@ pub(crate) fn at(millis: u64) -> Timestamp {
 
 /// Builds a log entry for the request at the given history index.
 pub(crate) fn line(
-    asked: Option<usize>,
+    requested: Option<usize>,
     number: SequenceNumber,
     millis: u64,
     command: &Command,
 ) -> AppliedEntry {
     let envelope = Envelope {
         keyspace: KeyspaceId(1),
-        wall_ms: asked.map_or(0, tag),
+        wall_ms: requested.map_or(0, tag),
         sequence: number,
         ..Envelope::default()
     };
@@ -45,9 +45,9 @@ pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
 }
 
 /// Builds a request that was sent at `from` and completed at `to`.
-pub(crate) fn op(what: Operation, from: u64, to: u64, answer: Response) -> Op {
+pub(crate) fn op(what: Operation, from: u64, to: u64, response: Response) -> Op {
     let complete = Some(at(to));
-    let outcome = Outcome::Ok(answer);
+    let outcome = Outcome::Ok(response);
     let invoke = at(from);
     let applied_then = usize::MAX;
     Op { client: 0, node: 0, process: None, what, invoke, complete, applied_then, outcome }

@@ -24,7 +24,7 @@ struct LeaseTerm {
     /// its TTL.
     numbered: bool,
     /// The time when the grant was requested.
-    asked: Timestamp,
+    requested: Timestamp,
     granted: Timestamp,
     /// The time when the lease ended, and whether it expired rather than being revoked.
     end: Option<(Timestamp, bool)>,
@@ -40,12 +40,12 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
         // A response that arrives after the same ID was granted again may refer to the new lease.
         let anew = terms.iter().filter(|it| it.id == term.id && it.granted >= end);
         let anew = anew.map(|it| it.granted).min();
-        let ours = |(asked, answered): &&(Timestamp, Timestamp)| {
-            (term.granted..end).contains(asked) && anew.is_none_or(|anew| *answered < anew)
+        let ours = |(requested, responded): &&(Timestamp, Timestamp)| {
+            (term.granted..end).contains(requested) && anew.is_none_or(|anew| *responded < anew)
         };
         let renewals = renewed.get(&term.id).into_iter().flatten();
-        let own = renewals.filter(ours).map(|(asked, _)| *asked);
-        let last = own.max().unwrap_or(term.asked).max(term.asked);
+        let own = renewals.filter(ours).map(|(requested, _)| *requested);
+        let last = own.max().unwrap_or(term.requested).max(term.requested);
         let promised = last.time + least(term.ttl_s, fast);
         let what = || format!("{term} expired at {}, but had to last until {promised}", end.time);
         (end.time < promised).then(|| Violation::new("lease", what()))
@@ -83,8 +83,8 @@ pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> 
         let (end, _) = term.end?;
         let renewals = renewed.get(&term.id).into_iter().flatten();
         let last = renewals
-            .map(|(_, answered)| answered.time)
-            .filter(|answered| *answered <= end.time)
+            .map(|(_, responded)| responded.time)
+            .filter(|responded| *responded <= end.time)
             .max();
         let late_arrivals = late.late_arrivals.iter().copied();
         let again = term.numbered || wanted.contains(&term.id);
@@ -107,16 +107,16 @@ pub fn late_under_new_leaders(
     slow: u64,
     cost: Duration,
 ) -> Vec<Violation> {
-    let asked = |term: &LeaseTerm| {
+    let requested = |term: &LeaseTerm| {
         let about = ops.iter().filter(|op| match &op.what {
-            Operation::Lease(ask) => ask.renew && ask.id == term.id,
+            Operation::Lease(request) => request.renew && request.id == term.id,
             _ => false,
         });
         about.map(|op| op.complete.unwrap_or(op.invoke).time).max().unwrap_or_default()
     };
     let too_long = |term: &LeaseTerm| {
         let (end, _) = term.end.filter(|_| !term.numbered)?;
-        let last = term.granted.time.max(asked(term));
+        let last = term.granted.time.max(requested(term));
         let since = replay.steps.iter().filter(|step| step.opens && step.at.time > last);
         let leaders = since.filter(|step| step.at < end).count();
         let ttl = least(term.ttl_s, slow);
@@ -129,7 +129,7 @@ pub fn late_under_new_leaders(
 
 /// Checks that no lease remains at the end of the run, long after all renewals have stopped.
 #[must_use]
-pub fn all_gone(replay: &Replay) -> Option<Violation> {
+pub fn all_removed(replay: &Replay) -> Option<Violation> {
     let left: Vec<i64> = replay.end().leases.keys().copied().collect();
     (!left.is_empty()).then(|| {
         Violation::new(
@@ -150,13 +150,13 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
     let mut renewals: BTreeMap<i64, Vec<(Timestamp, Timestamp)>> = BTreeMap::new();
     for op in ops {
         if let (
-            Operation::Lease(ask),
-            Some((answered, etcd_result!(Ok(OpResult::Lease { status, .. })))),
-        ) = (&op.what, op.answered())
-            && ask.renew
+            Operation::Lease(request),
+            Some((responded, etcd_result!(Ok(OpResult::Lease { status, .. })))),
+        ) = (&op.what, op.responded())
+            && request.renew
             && status.ttl_s > 0
         {
-            renewals.entry(ask.id).or_default().push((op.invoke, answered));
+            renewals.entry(request.id).or_default().push((op.invoke, responded));
         }
     }
     renewals
@@ -165,7 +165,7 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
 /// Returns the leases with at least one renewal attempt, regardless of its outcome.
 fn wanted(ops: &[Op]) -> BTreeSet<i64> {
     let renews = |op: &Op| match &op.what {
-        Operation::Lease(ask) if ask.renew => Some(ask.id),
+        Operation::Lease(request) if request.renew => Some(request.id),
         _ => None,
     };
     ops.iter().filter_map(renews).collect()
@@ -176,7 +176,7 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
     for (before, after) in replay.steps.iter().zip(replay.steps.iter().skip(1)) {
         let old = &before.unversioned.leases;
         let new = &after.unversioned.leases;
-        let Some(AppliedCommand { asked, command, .. }) =
+        let Some(AppliedCommand { requested, command, .. }) =
             after.done.as_ref().filter(|_| old != new)
         else {
             continue;
@@ -184,15 +184,15 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
         let expired = matches!(command, Command::LeaseExpire { .. });
         let over = |term: &&mut LeaseTerm| term.end.is_none() && !new.contains_key(&term.id);
         terms.iter_mut().filter(over).for_each(|term| term.end = Some((after.at, expired)));
-        let op = asked.and_then(|place| ops.get(place));
+        let op = requested.and_then(|place| ops.get(place));
         let numbered = op.is_some_and(|op| matches!(op.what, Operation::Write(_, Some(_))));
-        let asked = op.map_or(after.at, |op| op.invoke);
+        let requested = op.map_or(after.at, |op| op.invoke);
         let begun = new.iter().filter(|(id, _)| !old.contains_key(id));
         terms.extend(begun.map(|(id, ttl_s)| LeaseTerm {
             id: *id,
             ttl_s: *ttl_s,
             numbered,
-            asked,
+            requested,
             granted: after.at,
             end: None,
         }));
@@ -232,9 +232,9 @@ mod tests {
 
     fn renewal(from: u64, ttl_s: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let ask = LeaseQuery { id: 7, renew: true };
+        let request = LeaseQuery { id: 7, renew: true };
         op(
-            Operation::Lease(ask),
+            Operation::Lease(request),
             from,
             from + 5,
             without_revision(OpResult::Lease { status, keys: Vec::new() }),
@@ -283,7 +283,7 @@ mod tests {
             unknown(Operation::Write(revoke, None), 25),
         ];
         assert_eq!(check(&ops, &replay(&lines), 1_000), []);
-        assert_eq!(all_gone(&replay(&lines)), None);
+        assert_eq!(all_removed(&replay(&lines)), None);
     }
 
     #[test]
@@ -334,6 +334,6 @@ mod tests {
 
     #[test]
     fn lease_that_never_expires_is_detected() {
-        assert!(all_gone(&replay(&lines(20)[..1])).unwrap().what.contains("never expired: 7"));
+        assert!(all_removed(&replay(&lines(20)[..1])).unwrap().what.contains("never expired: 7"));
     }
 }

@@ -36,7 +36,7 @@ pub struct ReplayStep {
 pub struct AppliedCommand {
     /// The history index of the request, or `None` if a node proposed the command without a client
     /// request.
-    pub asked: Option<usize>,
+    pub requested: Option<usize>,
     /// The client ID and sequence number, if the write is idempotent.
     pub number: SequenceNumber,
     /// The decoded command.
@@ -53,7 +53,7 @@ pub struct Replay {
     /// The initial state, followed by the state after each entry.
     pub steps: Vec<ReplayStep>,
     /// The sequence numbers consumed by writes that were rejected for lack of space.
-    pub refused: BTreeSet<(u64, u64)>,
+    pub rejected: BTreeSet<(u64, u64)>,
 }
 
 impl Replay {
@@ -71,7 +71,7 @@ impl Replay {
         let mut steps = vec![first];
         // Commands that were authorized against an auth revision below the fence are rejected.
         let mut fence = 0;
-        let mut refused = BTreeSet::new();
+        let mut rejected = BTreeSet::new();
         for AppliedEntry { entry, at } in lines {
             let done = match entry.kind {
                 EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
@@ -88,20 +88,20 @@ impl Replay {
                     }
                     Ok((envelope, _)) if envelope.auth_revision < fence => None,
                     Ok((_, Payload::ClearAlarm | Payload::Rebuild(_))) => None,
-                    Ok((envelope, Payload::Refusal(refusal))) => {
-                        let latched = (refusal.effect == model::quota::AlarmEffect::Latch)
-                            .then(|| refusal.shortage.alarm());
-                        let reply = model.refuse(envelope.sequence, entry.log_time, latched);
-                        let is_refused =
+                    Ok((envelope, Payload::Rejection(rejection))) => {
+                        let latched = (rejection.effect == model::quota::AlarmEffect::Latch)
+                            .then(|| rejection.shortage.alarm());
+                        let reply = model.reject(envelope.sequence, entry.log_time, latched);
+                        let is_rejected =
                             reply.is_ok_and(|it| it.result == Err(etcd::KvError::NoSpace));
-                        refused.extend(envelope.sequence.filter(|_| is_refused));
+                        rejected.extend(envelope.sequence.filter(|_| is_rejected));
                         None
                     }
                     Ok((envelope, Payload::Command(command))) => {
-                        let asked = asked(envelope.wall_ms);
+                        let requested = requested(envelope.wall_ms);
                         let number = envelope.sequence;
                         let reply = model.apply(number, entry.log_time, &command).ok();
-                        reply.map(|reply| AppliedCommand { asked, number, command, reply })
+                        reply.map(|reply| AppliedCommand { requested, number, command, reply })
                     }
                 },
             };
@@ -117,7 +117,7 @@ impl Replay {
                 unversioned,
             });
         }
-        Ok(Self { model, steps, refused })
+        Ok(Self { model, steps, rejected })
     }
 
     /// Returns every compaction as the number of entries applied at that point and the compaction
@@ -148,7 +148,7 @@ pub const fn tag(place: usize) -> u64 {
     place as u64 + 1
 }
 
-fn asked(tag: u64) -> Option<usize> {
+fn requested(tag: u64) -> Option<usize> {
     usize::try_from(tag).ok()?.checked_sub(1)
 }
 

@@ -24,12 +24,12 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     }
     for op in ops {
         let Operation::Write(_, Some(number)) = &op.what else { continue };
-        if op.answered().is_none() {
+        if op.responded().is_none() {
             continue;
         }
-        let answered = op.answered().map(|(_, answer)| answer);
+        let responded = op.responded().map(|(_, response)| response);
         if let Some(done) = done.get(number)
-            && answered != Some(&Response::Service(ServiceResponse::Etcd(done.reply.clone())))
+            && responded != Some(&Response::Service(ServiceResponse::Etcd(done.reply.clone())))
         {
             found.push(Violation::new(
                 "retries",
@@ -73,7 +73,7 @@ mod tests {
 
     const ONE: (u64, u64) = (9, 1);
 
-    fn answered(revision: u64, result: Result<OpResult, KvError>) -> Op {
+    fn responded(revision: u64, result: Result<OpResult, KvError>) -> Op {
         let reply = etcd::Response { revision: Revision(revision), result };
         op(
             Operation::Write(put("a"), Some(ONE)),
@@ -84,17 +84,18 @@ mod tests {
     }
 
     fn good(ops: &[Op]) -> bool {
-        let lines = [(0, 2), (1, 3)].map(|(asked, at)| line(Some(asked), Some(ONE), at, &put("a")));
+        let lines =
+            [(0, 2), (1, 3)].map(|(requested, at)| line(Some(requested), Some(ONE), at, &put("a")));
         check(ops, &replay(&lines)).is_empty()
     }
 
     #[test]
     fn a_retry_gets_the_first_response() {
-        let first = answered(2, Ok(OpResult::Put { previous: None }));
+        let first = responded(2, Ok(OpResult::Put { previous: None }));
         let lost = unknown(Operation::Write(put("a"), Some(ONE)), 1);
         assert!(good(&[lost, first.clone()]));
         assert!(good(&[first.clone(), first.clone()]));
-        assert!(!good(&[first, answered(3, Ok(OpResult::Put { previous: None }))]));
+        assert!(!good(&[first, responded(3, Ok(OpResult::Put { previous: None }))]));
     }
 
     #[test]
@@ -107,6 +108,6 @@ mod tests {
 
     #[test]
     fn an_executed_write_is_never_reported_as_failed() {
-        assert!(!good(&[answered(2, Err(KvError::NoSpace))]));
+        assert!(!good(&[responded(2, Err(KvError::NoSpace))]));
     }
 }

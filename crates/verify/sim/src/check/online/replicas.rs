@@ -50,8 +50,8 @@ impl ReplicaCountChecker {
         // ones with the oldest incarnation.
         let oldest =
             holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
-        let founders = holders.iter().filter(|node| members.incarnation(**node) == oldest);
-        let first = || ShardReplicas { least: founders.count(), holders: holders.clone() };
+        let initial_members = holders.iter().filter(|node| members.incarnation(**node) == oldest);
+        let first = || ShardReplicas { least: initial_members.count(), holders: holders.clone() };
         let shard = self.shards.entry(group).or_insert_with(first);
         let before = core::mem::replace(&mut shard.holders, holders.clone());
         let mut lost = before.iter().filter(|node| !holders.contains(node));

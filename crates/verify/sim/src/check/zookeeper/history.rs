@@ -33,7 +33,7 @@ pub struct ConnectionHistory {
 
 /// A ZooKeeper request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Asked {
+pub enum Requested {
     /// Resumes the session with this ID, or creates a new session if the ID is 0.
     Connect(i64),
     /// Closes the session.
@@ -54,7 +54,7 @@ pub enum Asked {
 #[derive(Clone, Debug)]
 pub struct Call {
     /// The request.
-    pub asked: Asked,
+    pub requested: Requested,
     /// The time when the request was sent.
     pub sent: Time,
     /// The highest zxid that any client had received when the request was sent.
@@ -62,7 +62,7 @@ pub struct Call {
     /// The watch events received between the previous response and this one.
     pub events: Vec<Change>,
     /// The time when the response arrived, or `None` if it never did.
-    pub answered: Option<Time>,
+    pub responded: Option<Time>,
     /// The response, or `None` if the node rejected the request or never responded. It includes the
     /// zxid at which the request was served, even if the wire format omits it.
     pub reply: Option<Reply>,
@@ -91,26 +91,28 @@ pub struct Watch {
 impl Call {
     /// Returns each read with its outcome. Returns nothing if the session was rejected.
     pub fn reads(&self) -> impl Iterator<Item = (&Read, &Outcome)> {
-        let reads = match &self.asked {
-            Asked::Read(reads) | Asked::SetWatches(reads) => &reads[..],
+        let reads = match &self.requested {
+            Requested::Read(reads) | Requested::SetWatches(reads) => &reads[..],
             _ => &[],
         };
-        let served = self.reply.iter().filter(|it| refusal(it).is_none());
+        let served = self.reply.iter().filter(|it| rejection(it).is_none());
         reads.iter().zip(served.flat_map(|it| &it.outcomes))
     }
 
     /// Returns the error code if the session was rejected.
     #[must_use]
-    pub fn refusal(&self) -> Option<Code> {
-        refusal(self.reply.as_ref()?)
+    pub fn rejection(&self) -> Option<Code> {
+        rejection(self.reply.as_ref()?)
     }
 
     /// Returns true if a client may receive this reply before all its watches have been
     /// re-registered.
     #[must_use]
     pub fn precedes_watches(&self, reply: &Reply) -> bool {
-        matches!(self.asked, Asked::Connect(_) | Asked::LogIn | Asked::SetWatches(_))
-            || refusal(reply).is_some()
+        matches!(
+            self.requested,
+            Requested::Connect(_) | Requested::LogIn | Requested::SetWatches(_)
+        ) || rejection(reply).is_some()
     }
 
     /// Updates `watches` with the watches that this call registered and removed.
@@ -145,7 +147,7 @@ impl Call {
 }
 
 /// Returns the error code if the reply rejects the request's session.
-pub(super) fn refusal(reply: &Reply) -> Option<Code> {
+pub(super) fn rejection(reply: &Reply) -> Option<Code> {
     match reply.outcomes[..] {
         [Outcome::Failed { code: code @ (Code::SessionExpired | Code::SessionMoved) }] => {
             Some(code)

@@ -9,7 +9,7 @@ mod watch;
 mod znodes;
 
 use crate::record::Violation;
-pub use history::{Asked, Call, ConnectionHistory, History, LockHold, Watch};
+pub use history::{Call, ConnectionHistory, History, LockHold, Requested, Watch};
 pub use log::{Log, SessionEnd, Transaction};
 
 /// A checker, which returns a description of the first violation that it finds.

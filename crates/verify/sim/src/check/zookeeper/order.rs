@@ -1,7 +1,7 @@
 //! Checks the order of requests: within a connection, across the connections of a client, and
 //! between clients.
 
-use super::history::{Asked, Call, History, refusal};
+use super::history::{Call, History, Requested, rejection};
 use super::log::{Log, Transaction};
 use base::Revision;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +19,7 @@ pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
         let logged = logged.entry(session.owner).or_default();
         let mut seen = Revision::ZERO;
         for call in &connection.calls {
-            if let Asked::Write(ops) = &call.asked {
+            if let Requested::Write(ops) = &call.requested {
                 let taken = take_write(logged, call, ops, history.disk_was_full)?;
                 let changes = ops.iter().any(|op| !matches!(op, Op::Check { .. }));
                 if taken.is_some_and(|it| changes && it.is_ok() && it.reply.zxid <= seen) {
@@ -47,16 +47,16 @@ fn take_write<'a>(
     logged: &mut VecDeque<&'a Transaction>,
     call: &Call,
     ops: &[Op],
-    may_be_refused: bool,
+    may_be_rejected: bool,
 ) -> Result<Option<&'a Transaction>, String> {
     let next = logged.front().copied();
     let is_next = |it: &Transaction| {
         it.ops == ops && call.reply.as_ref().is_none_or(|reply| *reply == it.reply)
     };
-    match (&call.reply, call.answered) {
+    match (&call.reply, call.responded) {
         (None, Some(_)) => Ok(None),
         _ if next.is_some_and(is_next) => Ok(logged.pop_front()),
-        (None, None) if next.is_none() || may_be_refused => Ok(None),
+        (None, None) if next.is_none() || may_be_rejected => Ok(None),
         _ => Err(format!(
             "a write is missing from the log, out of order, or has a different result\n    \
              request: {call:?}\n    next in the log: {next:?}"
@@ -78,10 +78,10 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
             let Some(reply) = &call.reply else { continue };
             // Pipelined writes share a log entry, so the events of all of them arrive before the
             // first response.
-            let least = match call.asked {
-                Asked::Read(_) | Asked::LogIn | Asked::SetWatches(_) => notified,
-                Asked::Sync => notified.max(call.newest),
-                Asked::Connect(_) | Asked::Close | Asked::Write(_) => call.newest,
+            let least = match call.requested {
+                Requested::Read(_) | Requested::LogIn | Requested::SetWatches(_) => notified,
+                Requested::Sync => notified.max(call.newest),
+                Requested::Connect(_) | Requested::Close | Requested::Write(_) => call.newest,
             };
             let least = least.max(*seen);
             if !(least..=last).contains(&reply.zxid) {
@@ -113,7 +113,7 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
     };
     for it in &log.transactions {
         let expected = expected(it.session.id, Some(it.session.owner), it.reply.zxid);
-        if refusal(&it.reply) != expected {
+        if rejection(&it.reply) != expected {
             return Err(format!(
                 "session {} was wrongly accepted or rejected\n    expected error: \
                  {expected:?}\n    transaction: {it:?}",
@@ -123,16 +123,19 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
     }
     for connection in &history.connections {
         for call in &connection.calls {
-            let expected = match (&call.asked, connection.session, &call.reply) {
-                (Asked::Connect(id), _, Some(reply)) => expected(*id, None, reply.zxid),
+            let expected = match (&call.requested, connection.session, &call.reply) {
+                (Requested::Connect(id), _, Some(reply)) => expected(*id, None, reply.zxid),
                 (
-                    Asked::Read(_) | Asked::Sync | Asked::LogIn | Asked::SetWatches(_),
+                    Requested::Read(_)
+                    | Requested::Sync
+                    | Requested::LogIn
+                    | Requested::SetWatches(_),
                     Some(session),
                     Some(reply),
                 ) => expected(session.id, Some(session.owner), reply.zxid),
                 _ => continue,
             };
-            if call.refusal() != expected {
+            if call.rejection() != expected {
                 return Err(format!(
                     "session {} was wrongly accepted or rejected\n    expected error: \
                      {expected:?}\n    request: {call:?}",

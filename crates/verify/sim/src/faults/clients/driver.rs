@@ -15,7 +15,7 @@ use api::etcd::kv::{self, KvRequest, RequestLimits};
 use client_core::{
     Attempt, Call, CallAction, CallEvent, CallFailure, CallPlan, DEFAULT_KEYSPACE, Discovery,
     DiscoveryAction, DiscoveryEvent, Failure, Interest, Login, LoginAction, MemberKey,
-    MemberListing, MemberProbe, Members, Placement, ProbeAnswer, Profile, Relogin, Renewal,
+    MemberListing, MemberProbe, Members, Placement, ProbeResponse, Profile, Relogin, Renewal,
     RenewalAction, RenewalEvent, Repeat, ResumingWatch, ShardLayout, WatchAction, WatchInput,
     WriteAction, WriteEvent, Writers, no_op_write,
 };
@@ -126,7 +126,7 @@ impl<'w> CoreDriver<'w> {
                     let work = Box::pin(send(node));
                     in_flight.push(Box::pin(async move {
                         let result = runtime.before(attempt.until, work).await;
-                        (attempt, result.unwrap_or(Err(Failure::Silent)))
+                        (attempt, result.unwrap_or(Err(Failure::Unresponsive)))
                     }));
                 }
                 None => {}
@@ -173,7 +173,7 @@ impl<'w> CoreDriver<'w> {
         }
         let is_hung = self.transport.is_hung(node);
         let mut world = self.runtime.world();
-        if is_hung && matches!(failure, Some(Failure::Silent)) {
+        if is_hung && matches!(failure, Some(Failure::Unresponsive)) {
             self.hung.borrow_mut().on_timeout(node, world.hosts.at(node).paused);
             world.counts.hung_attempts += 1;
         }
@@ -309,8 +309,10 @@ impl<'w> CoreDriver<'w> {
             }
             event = DiscoveryEvent::Tick;
             if let Some(request) = request {
-                event =
-                    runtime.before(discovery.deadline(), self.ask(request)).await.unwrap_or(event);
+                event = runtime
+                    .before(discovery.deadline(), self.query(request))
+                    .await
+                    .unwrap_or(event);
             } else if let Some(at) = discovery.deadline() {
                 runtime.sleep_until(at).await;
             } else {
@@ -320,7 +322,7 @@ impl<'w> CoreDriver<'w> {
     }
 
     /// Sends a request on behalf of a [`Discovery`].
-    async fn ask(&self, request: Request) -> DiscoveryEvent {
+    async fn query(&self, request: Request) -> DiscoveryEvent {
         let mut plan = self.keyless_plan();
         if self.is_proxy {
             plan.placement = Placement::Spread;
@@ -346,18 +348,18 @@ impl<'w> CoreDriver<'w> {
 
     async fn probe(self: Rc<Self>, probe: MemberProbe<String>) {
         let node = self.node_at(&probe.link);
-        let ask = async {
+        let request = async {
             self.transport.dial(node).await.then_some(())?;
             self.transport.exchange(node, list_members()).await.ok()?;
             let id = self.runtime.world().hosts.at(node).id.0;
             if self.authorize(node).await.is_ok() {
-                return Some(ProbeAnswer::Member(id));
+                return Some(ProbeResponse::Member(id));
             }
             self.runtime.world().counts.refused_probes += 1;
-            Some(ProbeAnswer::Refusal(id))
+            Some(ProbeResponse::Rejection(id))
         };
-        let answer = self.runtime.before(Some(self.runtime.now() + CALL_TIMEOUT), ask).await;
-        self.members.borrow_mut().on_probed(probe, answer.flatten());
+        let response = self.runtime.before(Some(self.runtime.now() + CALL_TIMEOUT), request).await;
+        self.members.borrow_mut().on_probed(probe, response.flatten());
     }
 
     /// Performs a linearizable read.
@@ -485,8 +487,8 @@ impl<'w> CoreDriver<'w> {
                 }
                 WatchAction::Skip => {}
                 WatchAction::Reopen => {
-                    let is_refused = message == Err(Cause::InvalidToken);
-                    self.runtime.world().counts.watch_logins += u64::from(is_refused);
+                    let is_rejected = message == Err(Cause::InvalidToken);
+                    self.runtime.world().counts.watch_logins += u64::from(is_rejected);
                     return ControlFlow::Continue(());
                 }
                 WatchAction::Leave => {

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WriteOutcome {
     Acknowledged(Revision),
-    Refused,
+    Rejected,
     Unknown,
 }
 
@@ -57,7 +57,7 @@ impl ClientHistory {
             let found = stored.iter().find(|it| it.key == key);
             let is_as_told = match outcome {
                 WriteOutcome::Acknowledged(at) => found.is_some_and(|it| it.modified == *at),
-                WriteOutcome::Refused => found.is_none(),
+                WriteOutcome::Rejected => found.is_none(),
                 WriteOutcome::Unknown => true,
             };
             if !is_as_told || found.is_some_and(|it| it.version != 1) {
@@ -93,7 +93,7 @@ impl fmt::Display for WriteOutcome {
             Self::Acknowledged(revision) => {
                 write!(f, "was acknowledged at revision {}", revision.0)
             }
-            Self::Refused => f.write_str("was rejected"),
+            Self::Rejected => f.write_str("was rejected"),
             Self::Unknown => f.write_str("had an unknown outcome"),
         }
     }
@@ -101,7 +101,7 @@ impl fmt::Display for WriteOutcome {
 
 #[cfg(test)]
 mod tests {
-    use super::WriteOutcome::{Acknowledged, Refused, Unknown};
+    use super::WriteOutcome::{Acknowledged, Rejected, Unknown};
     use super::*;
 
     fn pair(revision: u64) -> KeyValue {
@@ -126,7 +126,7 @@ mod tests {
         assert!(passes(Unknown, &[]));
         assert!(!passes(Acknowledged(Revision(2)), &[]));
         assert!(!passes(Acknowledged(Revision(3)), &[pair(2)]));
-        assert!(!passes(Refused, &[pair(2)]));
+        assert!(!passes(Rejected, &[pair(2)]));
         assert!(!passes(Unknown, &[KeyValue { version: 2, ..pair(2) }]));
     }
 

@@ -22,7 +22,7 @@ use std::rc::Rc;
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time allowed for the first election and for the initial members to publish their URLs.
-const FOUNDING_TIME: Duration = Duration::from_secs(3);
+const BOOTSTRAP_TIME: Duration = Duration::from_secs(3);
 
 /// The maximum duration of a fault. It is longer than every lease TTL and the connection's ping
 /// timeout.
@@ -47,7 +47,7 @@ pub(super) async fn script(runtime: Rc<Runtime<'_>>, params: ClientsParams) {
     for node in 0..params.members {
         runtime.world().start(node, None);
     }
-    runtime.sleep(FOUNDING_TIME).await;
+    runtime.sleep(BOOTSTRAP_TIME).await;
     let programs = Programs::start(&operator.transport);
     // A client without a lease or watch may be short-lived, so it does not list the members until
     // it has run for this long.
@@ -115,7 +115,7 @@ impl RollingOperator<'_> {
                 runtime.world().counts.isolations += 1;
                 let cut = runtime.world().faults().cut(Cut::Isolate(node));
                 runtime.sleep(span).await;
-                runtime.world().faults().mend(cut);
+                runtime.world().faults().heal_one(cut);
             }
             _ => {
                 log("hangs");

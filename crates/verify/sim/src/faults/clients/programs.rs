@@ -86,7 +86,7 @@ impl Programs {
                 let result = client.write(put(key.clone(), 0)).await;
                 let outcome = match &result {
                     Ok(response) => WriteOutcome::Acknowledged(revision_of(response)),
-                    Err(cause) if cause.effect() == CallEffect::None => WriteOutcome::Refused,
+                    Err(cause) if cause.effect() == CallEffect::None => WriteOutcome::Rejected,
                     Err(_) => WriteOutcome::Unknown,
                 };
                 self.history.borrow_mut().writes.insert(key, outcome);

@@ -67,7 +67,7 @@ impl<'w> Transport<'w> {
     pub(super) async fn dial(&self, node: usize) -> bool {
         self.runtime.sleep_up_to(LATENCY_MAX).await;
         let is_up = self.runtime.world().hosts.at(node).lane.is_some();
-        if !is_up && self.params.are_dead_addresses_silent {
+        if !is_up && self.params.are_dead_addresses_unresponsive {
             self.runtime.sleep(DIAL_TIMEOUT).await;
         }
         is_up
@@ -132,7 +132,7 @@ impl<'w> Transport<'w> {
         let mut used_at = token.used_at.borrow_mut();
         let last = used_at.entry((node, world.hosts.at(node).process)).or_insert(token.issued_at);
         if *last + ttl <= world.now() {
-            world.counts.tokens_refused += 1;
+            world.counts.tokens_rejected += 1;
             return Err(Cause::InvalidToken);
         }
         *last = world.now();

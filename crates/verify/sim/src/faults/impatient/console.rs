@@ -1,7 +1,7 @@
 //! The operator's console, which sends requests, stops and starts machines, and advances time while
 //! the writers run.
 
-use super::inventory::{Inventory, Standing};
+use super::inventory::{Inventory, MemberState};
 use super::signals::Probe;
 use super::stores::Store;
 use super::writers::Writer;
@@ -37,7 +37,7 @@ struct Alarm;
 struct Polling {
     probe: Probe,
     /// The request in flight, which was sent to `node`.
-    asked: Option<RequestId>,
+    requested: Option<RequestId>,
     node: usize,
     last: Option<Response>,
 }
@@ -61,8 +61,8 @@ pub(super) struct Console<'a> {
     polls: Vec<Polling>,
     /// The index of the poll that has received its expected response.
     accepted: Option<usize>,
-    /// The requests sent by [`Self::ask_all`], each with its response once it has arrived.
-    asked: BTreeMap<RequestId, Option<Response>>,
+    /// The requests sent by [`Self::query_all`], each with its response once it has arrived.
+    requested: BTreeMap<RequestId, Option<Response>>,
 }
 
 impl<'a> Console<'a> {
@@ -80,7 +80,7 @@ impl<'a> Console<'a> {
             ready: BTreeSet::new(),
             polls: Vec::new(),
             accepted: None,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
         }
     }
 
@@ -91,7 +91,7 @@ impl<'a> Console<'a> {
 
     /// Returns the running voters that are not being removed.
     pub(super) fn voters(&self) -> Vec<usize> {
-        let mut voters = self.inventory.with(&[Standing::Voter]);
+        let mut voters = self.inventory.with(&[MemberState::Voter]);
         voters.retain(|node| self.world.hosts.at(*node).lane.is_some());
         voters
     }
@@ -122,11 +122,11 @@ impl<'a> Console<'a> {
         &mut self,
         span: Duration,
         probes: Vec<Probe>,
-    ) -> Outcome<Option<Answer>> {
+    ) -> Outcome<Option<Reply>> {
         self.observe()?;
         self.polls = probes
             .into_iter()
-            .map(|probe| Polling { probe, asked: None, node: 0, last: None })
+            .map(|probe| Polling { probe, requested: None, node: 0, last: None })
             .collect();
         self.send_probes();
         self.run_until(span, |it| it.accepted.is_some())?;
@@ -145,18 +145,18 @@ impl<'a> Console<'a> {
             return Ok(None);
         };
         let Polling { probe, last, .. } = polls.swap_remove(position);
-        Ok(last.map(|response| Answer { meaning: probe.meaning, response }))
+        Ok(last.map(|response| Reply { meaning: probe.meaning, response }))
     }
 
     /// Retries the probes until one gets its expected response. A timeout is a violation.
-    pub(super) fn poll(&mut self, probes: Vec<Probe>) -> Outcome<Answer> {
+    pub(super) fn poll(&mut self, probes: Vec<Probe>) -> Outcome<Reply> {
         self.poll_for(self.change_time_max(), probes)?.ok_or_else(unfinished)
     }
 
     /// Like [`Self::poll`], but also logs the meaning of the response for this machine.
     pub(super) fn await_signal(&mut self, node: usize, probes: Vec<Probe>) -> Outcome {
-        let answer = self.poll(probes)?;
-        self.log(node, answer.meaning);
+        let response = self.poll(probes)?;
+        self.log(node, response.meaning);
         Ok(())
     }
 
@@ -196,14 +196,16 @@ impl<'a> Console<'a> {
 
     /// Sends each request to its node once, and waits up to one heartbeat interval for the
     /// responses.
-    pub(super) fn ask_all(
+    pub(super) fn query_all(
         &mut self,
         requests: Vec<(usize, Request)>,
     ) -> Outcome<Vec<Option<Response>>> {
         let ids: Vec<_> = requests.into_iter().map(|it| self.world.request(it.0, it.1)).collect();
-        self.asked = ids.iter().flatten().map(|id| (*id, None)).collect();
-        self.run_until(self.world.params.heartbeat, |it| it.asked.values().all(Option::is_some))?;
-        Ok(ids.into_iter().map(|id| self.asked.remove(&id?)?).collect())
+        self.requested = ids.iter().flatten().map(|id| (*id, None)).collect();
+        self.run_until(self.world.params.heartbeat, |it| {
+            it.requested.values().all(Option::is_some)
+        })?;
+        Ok(ids.into_iter().map(|id| self.requested.remove(&id?)?).collect())
     }
 
     /// Advances time by `span`.
@@ -243,7 +245,7 @@ impl<'a> Console<'a> {
                 Observed::Ready { node } => _ = self.ready.insert(node),
                 Observed::Down { node } => self.on_down(node),
                 Observed::Removed { node }
-                    if self.inventory.members.get(&node) == Some(&Standing::Voter) =>
+                    if self.inventory.members.get(&node) == Some(&MemberState::Voter) =>
                 {
                     let what = format!(
                         "{} stopped as if it had been removed, but its removal was not requested",
@@ -260,7 +262,7 @@ impl<'a> Console<'a> {
     fn on_down(&mut self, node: usize) {
         self.ready.remove(&node);
         for poll in self.polls.iter_mut().filter(|it| it.node == node) {
-            poll.asked = None;
+            poll.requested = None;
         }
         // Each stopped node may cause an election, so restart the writers' deadlines.
         for writer in &mut self.writers {
@@ -269,7 +271,7 @@ impl<'a> Console<'a> {
     }
 
     fn on_response(&mut self, id: RequestId, response: Response) {
-        if let Some(slot) = self.asked.get_mut(&id) {
+        if let Some(slot) = self.requested.get_mut(&id) {
             *slot = Some(response);
             return;
         }
@@ -277,12 +279,12 @@ impl<'a> Console<'a> {
             writer.on_response(id, &response, self.world);
         }
         if let Some((position, poll)) =
-            self.polls.iter_mut().enumerate().find(|it| it.1.asked == Some(id))
+            self.polls.iter_mut().enumerate().find(|it| it.1.requested == Some(id))
         {
             if (poll.probe.accepts)(&response) {
                 self.accepted = Some(position);
             }
-            poll.asked = None;
+            poll.requested = None;
             poll.last = Some(response);
         }
     }
@@ -323,16 +325,16 @@ impl<'a> Console<'a> {
 
     fn send_probes(&mut self) {
         let voter = self.any_voter();
-        for poll in self.polls.iter_mut().filter(|it| it.asked.is_none()) {
+        for poll in self.polls.iter_mut().filter(|it| it.requested.is_none()) {
             poll.node =
                 poll.probe.node.filter(|it| !self.world.hosts.at(*it).wiped).unwrap_or(voter);
-            poll.asked = self.world.request(poll.node, poll.probe.request.clone());
+            poll.requested = self.world.request(poll.node, poll.probe.request.clone());
         }
     }
 }
 
 /// The response that satisfied a probe.
-pub(super) struct Answer {
+pub(super) struct Reply {
     pub(super) meaning: &'static str,
     pub(super) response: Response,
 }

@@ -40,7 +40,7 @@ pub(crate) fn run(world: &mut World, params: ImpatientParams, prng: Prng) {
 }
 
 fn script(console: &mut Console<'_>) -> Outcome {
-    setup::found(console)?;
+    setup::bootstrap(console)?;
     for _ in 0..console.params.procedures {
         if console.world.params.theme == Theme::Health {
             outages::episode(console)?;

@@ -7,7 +7,7 @@
 //! with full fault tolerance again, so it cannot pass by always reporting a tolerance of 0.
 
 use super::console::{Console, Outcome};
-use super::inventory::Standing;
+use super::inventory::MemberState;
 use super::signals::{self, Probe};
 use super::stores::Store;
 use super::{procedures, status};
@@ -86,7 +86,7 @@ pub(super) fn episode(console: &mut Console<'_>) -> Outcome {
             // Wait for health instead of a vote. The member stays a standby if its vote would let
             // one zone dominate.
             console.await_signal(node, vec![signals::healthy(node, Store::Default)])?;
-            console.inventory.members.insert(node, Standing::Voter);
+            console.inventory.members.insert(node, MemberState::Voter);
         }
         Some(Change::Removal(node)) => {
             let id = console.world.hosts.at(node).id;
@@ -142,7 +142,7 @@ fn impair(console: &mut Console<'_>) -> Outcome<Impairment> {
 
 fn repair(console: &mut Console<'_>, impairment: &Impairment) {
     if let Some(cut) = impairment.cut {
-        console.world.faults().mend(cut);
+        console.world.faults().heal_one(cut);
     }
     for node in console.inventory.members.keys().copied().collect::<Vec<_>>() {
         let host = console.world.hosts.at(node);
@@ -207,7 +207,7 @@ fn begin_change(console: &mut Console<'_>, impairment: &Impairment) -> Outcome<O
                 set_replicas(console, (voters - 1).min(3))?;
             }
             console.log(node, "requesting removal");
-            console.inventory.members.insert(node, Standing::Leaving);
+            console.inventory.members.insert(node, MemberState::Leaving);
             console.world.invariants.voters.on_removal_requested();
             let via = console.any_voter();
             console.world.request(via, signals::reply(MemberChange::Remove(id)).request);
@@ -290,7 +290,7 @@ fn choose_victims(
     // Losing an established, healthy member is the hardest case.
     nodes.sort_by_key(|node| {
         impairment.nodes.contains(node)
-            || console.inventory.members.get(node) != Some(&Standing::Voter)
+            || console.inventory.members.get(node) != Some(&MemberState::Voter)
     });
     nodes.truncate(health.spare);
     nodes
@@ -346,7 +346,7 @@ fn smallest_group(console: &Console<'_>) -> usize {
     let mut smallest = usize::MAX;
     for node in console.world.up() {
         let Some(lane) = &console.world.hosts.at(node).lane else { continue };
-        let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here());
+        let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards());
         for members in groups.filter(|it| lane.leads(*it)).filter_map(|it| lane.members(it)) {
             smallest = smallest.min(members.voters().len());
         }

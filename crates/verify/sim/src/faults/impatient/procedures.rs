@@ -2,13 +2,13 @@
 //! signal that allows its next step.
 
 use super::console::{Console, Outcome};
-use super::inventory::Standing;
+use super::inventory::MemberState;
 use super::signals::{self, Probe};
 use super::stores::Store;
 use crate::hardware::host::peer_url;
 use crate::workload::generate;
 use base::NodeId;
-use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
+use base::limits::{REPLICAS_DEFAULT, VOTERS_MAX};
 use core::time::Duration;
 use model::servers::{Leaving, Reconfiguration, Server};
 use node::event::{Body, MemberChange, Response, StateQuery};
@@ -28,7 +28,7 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
     // A drain is rejected if it would leave a keyspace with fewer than the default number of
     // replicas.
     let has_replicas = console.params.has_consul || console.params.has_shards;
-    if voters > if has_replicas { REPLICAS_USUAL } else { 1 } {
+    if voters > if has_replicas { REPLICAS_DEFAULT } else { 1 } {
         possible.extend([drain as Procedure; 2]);
     }
     if voters >= 3 {
@@ -104,8 +104,8 @@ fn grow(console: &mut Console<'_>) -> Outcome {
         let span = console.prng.span(Duration::ZERO, console.params.copy_time * 9 / 10);
         let mut probes = vec![signals::listed_as_voter(node, None)];
         probes.extend(promotion.clone().map(signals::reply));
-        if let Some(answer) = console.poll_for(span, probes)? {
-            console.log(node, answer.meaning);
+        if let Some(response) = console.poll_for(span, probes)? {
+            console.log(node, response.meaning);
             let what =
                 "a learner was promoted before it could have finished copying the data".to_owned();
             return Err(crate::record::Violation::new("impatient/change", what));
@@ -143,7 +143,7 @@ fn shrink_after_loss(console: &mut Console<'_>) -> Outcome {
     let leaving = console.any_voter();
     let change = removal(console, leaving)?;
     let leaving_id = console.world.hosts.at(leaving).id;
-    console.inventory.members.insert(leaving, Standing::Leaving);
+    console.inventory.members.insert(leaving, MemberState::Leaving);
     let lost = console.any_voter();
     console.stop(lost);
     console.log(leaving, &format!("requesting {}", describe_change(&change)));
@@ -160,7 +160,7 @@ fn drain(console: &mut Console<'_>) -> Outcome {
     let id = console.world.hosts.at(node).id;
     console.log(node, "draining");
     console.await_signal(node, vec![signals::reply(MemberChange::Drain(id))])?;
-    console.inventory.members.insert(node, Standing::Drained);
+    console.inventory.members.insert(node, MemberState::Drained);
     if console.voters().len() >= 2 {
         console.stop(node);
     }
@@ -176,7 +176,7 @@ fn demote(console: &mut Console<'_>) -> Outcome {
     console.log(node, "demoting to observer");
     console.world.invariants.voters.on_removal_requested();
     console.await_signal(node, vec![signals::reply(put_server(node, number, true))])?;
-    console.inventory.members.insert(node, Standing::NonVoter);
+    console.inventory.members.insert(node, MemberState::NonVoter);
     console.stop(node);
     stop_minority(console)?;
     console.start(node);
@@ -192,14 +192,14 @@ fn empty(console: &mut Console<'_>) -> Outcome {
     for _ in 0..console.prng.between(1, 2) {
         let node = console.any_voter();
         let former = console.world.hosts.at(node).id;
-        let has_founders = console.world.counts.losses + console.world.counts.removals == 0;
+        let has_initial_members = console.world.counts.losses + console.world.counts.removals == 0;
         console.log(node, "wiping its disk");
         console.world.empty(node);
-        console.inventory.members.insert(node, Standing::Emptied);
+        console.inventory.members.insert(node, MemberState::Wiped);
         // Once the IDs derived from its flags are outdated, a real node fetches the member list
         // from a peer. The only initial member of a cluster needs `--join`, or it would bootstrap a
         // new cluster.
-        if has_founders && console.params.founders > 1 {
+        if has_initial_members && console.params.initial_members > 1 {
             console.start(node);
         } else {
             start_as_listed(console, node, Vec::new())?;
@@ -218,7 +218,7 @@ fn replace(console: &mut Console<'_>) -> Outcome {
     let addition = MemberChange::Join { peer_urls };
     add(console, new, addition)?;
     await_vote(console, new, None)?;
-    console.inventory.members.insert(old, Standing::NonVoter);
+    console.inventory.members.insert(old, MemberState::NonVoter);
     stop_minority(console)?;
     remove(console, old)
 }
@@ -231,7 +231,7 @@ pub(super) fn free_machine(console: &Console<'_>) -> usize {
 pub(super) fn add(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
     console.log(node, &format!("requesting {}", describe_change(&change)));
     start_as_listed(console, node, vec![signals::reply(change)])?;
-    console.inventory.members.insert(node, Standing::Joining);
+    console.inventory.members.insert(node, MemberState::Joining);
     Ok(())
 }
 
@@ -257,7 +257,7 @@ fn promote(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outc
         probes.push(signals::listed_as_voter(node, None));
     }
     console.await_signal(node, probes)?;
-    console.inventory.members.insert(node, Standing::Voter);
+    console.inventory.members.insert(node, MemberState::Voter);
     Ok(())
 }
 
@@ -268,7 +268,7 @@ fn await_vote(console: &mut Console<'_>, node: usize, former: Option<NodeId>) ->
     } else {
         await_green(console, node)?;
     }
-    console.inventory.members.insert(node, Standing::Voter);
+    console.inventory.members.insert(node, MemberState::Voter);
     Ok(())
 }
 
@@ -311,8 +311,8 @@ pub(super) fn remove_by(console: &mut Console<'_>, node: usize, change: MemberCh
     let is_retiring = matches!(change, MemberChange::Retire { .. });
     console.log(node, &format!("requesting {}", describe_change(&change)));
     console.world.invariants.voters.on_removal_requested();
-    if let Some(standing @ Standing::Voter) = console.inventory.members.get_mut(&node) {
-        *standing = Standing::Leaving;
+    if let Some(standing @ MemberState::Voter) = console.inventory.members.get_mut(&node) {
+        *standing = MemberState::Leaving;
     }
     let mut reply = signals::reply(change);
     if console.world.up().contains(&node) && console.prng.chance(1, 3) {

@@ -2,7 +2,7 @@
 //! back.
 
 use super::console::{Console, Outcome};
-use super::inventory::Standing;
+use super::inventory::MemberState;
 use super::signals::Probe;
 use super::stores::{Store, is_acknowledgement, keys_in};
 use super::writers::Writer;
@@ -19,15 +19,15 @@ use node::event::{Body, Response};
 const VALUE_BYTES: usize = 16_000;
 
 /// Starts the initial members, and creates the keyspaces and their writers.
-pub(super) fn found(console: &mut Console<'_>) -> Outcome {
+pub(super) fn bootstrap(console: &mut Console<'_>) -> Outcome {
     let params = console.params;
     let keys = params.filled_bytes().div_ceil(VALUE_BYTES as u64);
-    for node in 0..console.world.params.founders() {
+    for node in 0..console.world.params.initial_members() {
         if params.is_restored {
             console.world.restore(node, restored_state(keys));
         }
         console.world.start(node, None);
-        console.inventory.members.insert(node, Standing::Voter);
+        console.inventory.members.insert(node, MemberState::Voter);
     }
     for node in console.voters() {
         console.await_ready(node)?;

@@ -23,9 +23,9 @@ pub(super) fn query(
         requests.push((*node, generate::of_cluster(Body::Status)));
         requests.push((*node, generate::of_cluster(Body::Shards { scans_sessions: false })));
     }
-    let responses = console.ask_all(requests)?;
+    let responses = console.query_all(requests)?;
     let mut members: Vec<Member> = Vec::new();
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for (node, responses) in reachable.iter().zip(responses.chunks(2)) {
         let host = console.world.hosts.at(*node);
         let Some(lane) = &host.lane else { continue };
@@ -41,7 +41,7 @@ pub(super) fn query(
         let response = KeyspacesResponse {
             keyspaces: metadata.keyspaces().all().cloned().map(to_wire).collect(),
             drained: metadata.members().drained().map(|it| it.0).collect(),
-            joining: status.non_voting || status.lacks_vote,
+            joining: status.non_voting || status.is_missing_vote,
             metadata: replicas.next_if(|it| it.group == METADATA),
             held: replicas.collect(),
             ..KeyspacesResponse::default()
@@ -53,13 +53,13 @@ pub(super) fn query(
             ..StatusResponse::default()
         };
         let is_current = lane.is_current(console.world.now());
-        answers.push((host.id.0, status, ShardReport { is_current, response }));
+        replies.push((host.id.0, status, ShardReport { is_current, response }));
     }
     let mut statuses = Vec::new();
     let mut reports = Vec::new();
     for member in &members {
-        let position = answers.iter().position(|it| it.0 == member.id);
-        let (status, report) = position.map(|it| answers.remove(it)).map(|it| (it.1, it.2)).unzip();
+        let position = replies.iter().position(|it| it.0 == member.id);
+        let (status, report) = position.map(|it| replies.remove(it)).map(|it| (it.1, it.2)).unzip();
         statuses.push(status);
         reports.push(report);
     }

@@ -81,6 +81,6 @@ fn leave_a_replica_behind(client: &mut Client, world: &mut World) -> Outcome {
     }
     client.wait(world, 1)?;
     client.stop(world, leader);
-    world.faults().mend(cut);
+    world.faults().heal_one(cut);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The episodes that fill disks in different ways, apply the suggested fixes, and check the
 //! cluster's behaviour in between.
 
-use super::operator::{Operator, Outcome, PATIENCE, STORES, require};
+use super::operator::{Operator, Outcome, STORES, TIMEOUT, require};
 use crate::faults::impatient::stores::Store;
 use crate::record::name;
 use crate::workload::generate;
@@ -26,7 +26,7 @@ pub(super) fn sharded(operator: &Operator<'_>, shards: usize) -> NewKeyspace {
 }
 
 /// Sets the disk sizes, starts the nodes, and fills both keyspaces.
-pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
+pub(super) fn bootstrap(operator: &mut Operator<'_>) -> Outcome {
     let size = operator.size_of(2 * operator.params.keys + HISTORY_KEYS);
     let copies = if operator.world.size() < 3 { 2 } else { 1 };
     let bytes = size.disk_bytes(copies, operator.world.params.segment_bytes);
@@ -71,23 +71,23 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
 /// Writes a value, enlarging disks until it fits. That must only be necessary on disks smaller than
 /// the recommended size.
 fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcome {
-    let mut silent_rounds = 0;
+    let mut unresponsive_rounds = 0;
     while !operator.put(store, key)? {
         require(
             !operator.has_guide_size,
             "sizing",
             "a write was rejected for lack of space on disks of the recommended size",
         )?;
-        silent_rounds += 1;
+        unresponsive_rounds += 1;
         for node in operator.world.up() {
             let status = operator.status(node)?;
             if status.disk_full || status.disk_missing > 0 {
                 enlarge_somewhat(operator, node)?;
-                silent_rounds = 0;
+                unresponsive_rounds = 0;
             }
         }
         let what = "writes are rejected for lack of space, but no node reports that it needs more";
-        require(silent_rounds < PATIENCE / 3, "reporting", what)?;
+        require(unresponsive_rounds < TIMEOUT / 3, "reporting", what)?;
         operator.wait(3)?;
     }
     Ok(())
@@ -104,7 +104,7 @@ fn enlarge_somewhat(operator: &mut Operator<'_>, node: usize) -> Outcome {
 /// applied.
 pub(super) fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
     let Some(lane) = &operator.world.hosts.at(node).lane else { return false };
-    let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here());
+    let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.local_shards());
     let mut held = groups.filter(|it| lane.holds(*it));
     held.all(|it| lane.applied(it) >= Some(operator.world.invariants.logs.last(it)))
 }
@@ -113,7 +113,7 @@ pub(super) fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
 /// enlarged. Staying behind without reporting a reason is a violation.
 fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
     let is_well = |it: &mut Operator<'_>| Ok(is_caught_up(it, node) && !it.status(node)?.disk_full);
-    let mut silent_rounds = 0;
+    let mut unresponsive_rounds = 0;
     while !operator.within(20, is_well)? {
         let status = operator.status(node)?;
         if status.disk_full || status.disk_missing > 0 {
@@ -129,9 +129,9 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
             operator.enlarge(node, status.disk_missing);
             enlarge_somewhat(operator, node)?;
         } else {
-            silent_rounds += 1;
+            unresponsive_rounds += 1;
             require(
-                silent_rounds < PATIENCE / 20,
+                unresponsive_rounds < TIMEOUT / 20,
                 "reporting",
                 &format!("{} is not catching up, and reports no reason", name(node)),
             )?;
@@ -163,7 +163,7 @@ pub(super) fn delete_all(operator: &mut Operator<'_>, store: Store) -> Outcome {
 
 /// Waits until the store accepts a write again.
 fn await_space(operator: &mut Operator<'_>, store: Store) -> Outcome {
-    let serves = operator.within(PATIENCE, |it| it.put(store, 0))?;
+    let serves = operator.within(TIMEOUT, |it| it.put(store, 0))?;
     require(
         serves,
         "suggested fix",
@@ -222,7 +222,7 @@ pub(super) fn other_files_fill_the_disks(operator: &mut Operator<'_>) -> Outcome
     // First enlarge any small disk that the last checkpoint has filled, because removing the other
     // files would not help it.
     for &node in &nodes {
-        if operator.says_full(node) {
+        if operator.reports_full(node) {
             catch_up(operator, node)?;
         }
     }
@@ -274,7 +274,7 @@ pub(super) fn other_files_fill_one_disk(operator: &mut Operator<'_>) -> Outcome 
             Ok(!has_role(it, node, Role::Voter) || !it.status(node)?.disk_full)
         };
         require(
-            operator.within(PATIENCE, has_handed_over)?,
+            operator.within(TIMEOUT, has_handed_over)?,
             "vote",
             "a member with a full disk kept its vote although a standby was available",
         )?;

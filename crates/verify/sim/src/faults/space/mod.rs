@@ -33,15 +33,15 @@ pub(crate) fn run(world: &mut World, params: SpaceParams, prng: Prng) {
 }
 
 fn script(operator: &mut Operator<'_>) -> Outcome {
-    episodes::found(operator)?;
+    episodes::bootstrap(operator)?;
     match operator.params.script {
-        SpaceScript::Remedies => remedies(operator)?,
+        SpaceScript::Hints => hints(operator)?,
         SpaceScript::Reclamation => reclamation::run(operator)?,
     }
     operator.read_back()
 }
 
-fn remedies(operator: &mut Operator<'_>) -> Outcome {
+fn hints(operator: &mut Operator<'_>) -> Outcome {
     for _ in 0..operator.params.episodes {
         match operator.prng.below(5) {
             0 => episodes::clients_fill_the_disks(operator)?,

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 pub(super) const STORES: [Store; 2] = [Store::Default, Store::Sharded];
 
 /// The number of election timeouts within which every step must complete.
-pub(super) const PATIENCE: u32 = 120;
+pub(super) const TIMEOUT: u32 = 120;
 
 /// The name of the file with which another program fills a disk.
 const OTHER_FILE: &str = "other";
@@ -76,13 +76,13 @@ impl<'a> Operator<'a> {
         for node in 0..self.world.size() {
             let DiskUsage { size, free, reserve } = self.usage(node);
             self.transcript += &format!(" {}+{}/{}", free / 1000, reserve / 1000, size / 1000);
-            if self.says_full(node) {
+            if self.reports_full(node) {
                 self.transcript += " full";
             }
         }
     }
 
-    pub(super) fn says_full(&self, node: usize) -> bool {
+    pub(super) fn reports_full(&self, node: usize) -> bool {
         self.world.hosts.at(node).lane.as_ref().is_some_and(|it| it.is_disk_full())
     }
 
@@ -172,9 +172,10 @@ impl<'a> Operator<'a> {
         let end = self.after(elections);
         let mut until = self.world.now();
         while until < end {
-            let is_healing =
-                |at: &usize| self.world.hosts.at(*at).lane.as_ref().is_some_and(Lane::is_healing);
-            if let Some(node) = self.world.up().into_iter().find(is_healing) {
+            let is_under_repair = |at: &usize| {
+                self.world.hosts.at(*at).lane.as_ref().is_some_and(Lane::is_under_repair)
+            };
+            if let Some(node) = self.world.up().into_iter().find(is_under_repair) {
                 let pause = self.prng.span(Default::default(), self.world.params.heartbeat * 3);
                 self.run_until(self.world.now() + pause, None)?;
                 self.stop(node);
@@ -205,11 +206,11 @@ impl<'a> Operator<'a> {
             if !self.world.violations.is_empty() {
                 return Err(self.world.violations.remove(0));
             }
-            let mut answer = None;
+            let mut reply = None;
             for observed in core::mem::take(&mut self.world.observed) {
                 match observed {
                     Observed::Response { id, response, .. } if Some(id) == awaited => {
-                        answer = Some(response);
+                        reply = Some(response);
                     }
                     Observed::Discarded { node, group } => {
                         self.log(&format!("{} discards its replica of {group}", name(node)));
@@ -220,8 +221,8 @@ impl<'a> Operator<'a> {
                 }
             }
             self.check_discarded_replicas()?;
-            if answer.is_some() {
-                return Ok(answer);
+            if reply.is_some() {
+                return Ok(reply);
             }
         }
         Ok(None)
@@ -266,17 +267,18 @@ impl<'a> Operator<'a> {
         request: &Request,
         is_final: impl Fn(&Response) -> bool,
     ) -> Outcome<Response> {
-        let end = self.after(PATIENCE);
+        let end = self.after(TIMEOUT);
         loop {
             let node = self.any_node();
             match self.call(node, request.clone())? {
                 Some(response) if is_final(&response) => return Ok(response),
                 last if self.world.now() > end => {
                     let last = describe::optional(last.as_ref().map(describe::response));
-                    let asked: String = format!("{:?}", request.body).chars().take(100).collect();
+                    let requested: String =
+                        format!("{:?}", request.body).chars().take(100).collect();
                     let what = format!(
                         "a request did not succeed in time; last response from {}: {last}\n    \
-                         request: {asked}",
+                         request: {requested}",
                         name(node)
                     );
                     return Err(Violation::new("space/serves", what));
@@ -287,7 +289,7 @@ impl<'a> Operator<'a> {
     }
 
     pub(super) fn status(&mut self, node: usize) -> Outcome<Box<Status>> {
-        let end = self.after(PATIENCE);
+        let end = self.after(TIMEOUT);
         while self.world.now() < end {
             if let Some(Response::Status(status)) =
                 self.call(node, generate::of_cluster(Body::Status))?
@@ -306,7 +308,7 @@ impl<'a> Operator<'a> {
     pub(super) fn require_read_at(&mut self, node: usize) -> Outcome {
         let query = Query::Range(RangeQuery::of(KeyRange::One(Bytes::from_static(b"none"))));
         let read = generate::request(Store::Default.keyspace(), Body::Read(query.into()));
-        let is_served = self.within(PATIENCE, |it| {
+        let is_served = self.within(TIMEOUT, |it| {
             let mut serving = Vec::new();
             for at in it.world.up() {
                 if it.call(at, read.clone())?.as_ref().is_some_and(is_acknowledgement) {
@@ -459,7 +461,7 @@ fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcom
             .clone()
             .find(|at| hosts.at(*at).id == voter)
             .and_then(|at| hosts.at(at).lane.as_ref());
-        require(lane.is_some_and(|it| !it.is_healing()), "discard", &what)?;
+        require(lane.is_some_and(|it| !it.is_under_repair()), "discard", &what)?;
     }
     Ok(())
 }

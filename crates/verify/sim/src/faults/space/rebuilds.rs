@@ -2,7 +2,7 @@
 //! must never use up the space that clients need.
 
 use super::episodes::sharded;
-use super::operator::{Operator, Outcome, PATIENCE, require};
+use super::operator::{Operator, Outcome, TIMEOUT, require};
 use crate::faults::impatient::stores::Store;
 use crate::record::describe;
 use crate::record::name;
@@ -35,12 +35,12 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
     // no real client could.
     operator.wait(2)?;
     operator.log(&format!("start a rebuild into {shards} shards"));
-    for _ in 0..PATIENCE {
+    for _ in 0..TIMEOUT {
         let response = operator.repeat(&request, |it| !matches!(it, Response::Error(_)))?;
         if last_rebuild(operator).map(|it| it.0) != before.map(|it| it.0) {
             return Ok(());
         }
-        if let Response::KeyspaceUnchanged(KeyspaceError::NoRoom(shortfall)) = response {
+        if let Response::KeyspaceUnchanged(KeyspaceError::NoSpace(shortfall)) = response {
             let hosts = &operator.world.hosts;
             let are_members = plan
                 .removed
@@ -62,13 +62,13 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
 
 /// Waits for the rebuild to finish. No disk may fill up in the meantime.
 fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
-    let mut roomy = Vec::new();
+    let mut spacious = Vec::new();
     for node in operator.world.up() {
         if operator.status(node)?.spare.is_some_and(|it| it.disk > 0) {
-            roomy.push(node);
+            spacious.push(node);
         }
     }
-    let end = operator.after(PATIENCE);
+    let end = operator.after(TIMEOUT);
     while operator
         .world
         .hosts
@@ -77,7 +77,7 @@ fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
         .is_some_and(|it| it.is_running())
     {
         require(operator.world.now() < end, "rebuild", "the rebuild did not finish in time")?;
-        for &node in &roomy {
+        for &node in &spacious {
             let is_full = operator.status(node)?.disk_full;
             require(
                 !is_full,

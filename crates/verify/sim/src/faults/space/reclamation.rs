@@ -6,7 +6,7 @@
 //! that has no space left for deletions.
 
 use super::episodes::{any_store, delete_all, is_caught_up, settle};
-use super::operator::{Operator, Outcome, PATIENCE, STORES, require};
+use super::operator::{Operator, Outcome, STORES, TIMEOUT, require};
 use crate::faults::impatient::stores::{Store, is_acknowledgement};
 use crate::record::name;
 use crate::workload::generate;
@@ -23,7 +23,7 @@ const EXTRA_KEYS_MAX: u64 = 100_000;
 
 /// The number of election timeouts within which every node must recover. It is generous because a
 /// node discards its replicas one at a time.
-const RECOVERY_TIMEOUTS: u32 = 2 * PATIENCE;
+const RECOVERY_TIMEOUTS: u32 = 2 * TIMEOUT;
 
 /// Runs a single episode. A second episode would start with disks that the first one has enlarged.
 pub(super) fn run(operator: &mut Operator<'_>) -> Outcome {
@@ -72,7 +72,8 @@ fn fill(operator: &mut Operator<'_>, store: Store) -> Outcome {
     let puts_per_segment = operator.world.params.segment_bytes / operator.params.value_bytes as u64;
     let segments = if operator.prng.chance(1, 2) { operator.prng.between(1, 6) } else { 1_000 };
     let mut extra_keys = FIRST_EXTRA_KEY..;
-    let is_any_full = |it: &Operator<'_>| it.world.up().into_iter().any(|node| it.says_full(node));
+    let is_any_full =
+        |it: &Operator<'_>| it.world.up().into_iter().any(|node| it.reports_full(node));
     for key in &mut extra_keys {
         if is_any_full(operator) || !operator.put(store, key)? {
             break;
@@ -142,7 +143,7 @@ fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     operator.wait(2)?;
     // Checkpoints of the baseline data may have failed in the meantime. The reserve is too small
     // for both those checkpoints and the deletions.
-    while operator.world.up().into_iter().any(|node| operator.says_full(node)) {
+    while operator.world.up().into_iter().any(|node| operator.reports_full(node)) {
         settle(operator)?;
         operator.was_overfilled = true;
         operator.wait(2)?;
@@ -199,7 +200,10 @@ fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
         let has_recovered = operator.within(RECOVERY_TIMEOUTS, |it| {
             let status = it.status(node)?;
             let has_space = !status.disk_full && status.disk_missing == 0;
-            Ok(has_space && !status.lacks_vote && is_caught_up(it, node) && is_ready(it, node)?)
+            Ok(has_space
+                && !status.is_missing_vote
+                && is_caught_up(it, node)
+                && is_ready(it, node)?)
         })?;
         let what =
             format!("{} did not recover, although the data fits on its disk again", name(node));
@@ -209,7 +213,7 @@ fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
     for node in operator.world.up() {
         for store in STORES {
             let put = store.write(NodeId::ZERO, FIRST_EXTRA_KEY, Bytes::new());
-            let serves = operator.within(PATIENCE, |it| {
+            let serves = operator.within(TIMEOUT, |it| {
                 Ok(it.call(node, put.clone())?.as_ref().is_some_and(is_acknowledgement))
             })?;
             require(serves, "reclamation", &format!("{} does not accept writes", name(node)))?;

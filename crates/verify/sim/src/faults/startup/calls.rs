@@ -10,7 +10,9 @@ use crate::workload::generate::of_cluster;
 use base::{NodeId, RequestId, Time};
 use core::time::Duration;
 use node::event::{Body, Member, MemberChange, Response, StateQuery};
-use startup::{ASK_TIMEOUT, AclProof, AskOutcome, ClusterListing, Lookup, Question, SeedOutcome};
+use startup::{
+    AclProof, ClusterListing, Lookup, QUERY_TIMEOUT, QueryOutcome, Question, SeedOutcome,
+};
 
 /// How long a joining node waits for an unresponsive seed node.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -19,7 +21,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
     let node = from.node;
     match call {
-        Call::Ask { url, asked, question } => return ask(fleet, from, url, asked, &question),
+        Call::Query { url, requested, question } => {
+            return query(fleet, from, url, requested, &question);
+        }
         _ if !fleet.runs(from) => return,
         Call::Seed { url, adds } => return call_seed(fleet, from, url, adds),
         Call::Resolve => {
@@ -28,15 +32,15 @@ pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
             let lookup = Lookup { seeds, unresolved: None, is_signalled: true };
             input(fleet, node, |it, now| it.on_lookup(now, lookup));
         }
-        Call::Answer { url, asked, outcome, source } => {
-            if matches!(&outcome, AskOutcome::Answered { answer, .. } if answer.has_begun && answer.id != 0)
+        Call::QueryResponse { url, requested, outcome, source } => {
+            if matches!(&outcome, QueryOutcome::Responded { response, .. } if response.has_begun && response.id != 0)
             {
-                checks::on_news(fleet, node, source, None);
+                checks::on_cluster_discovered(fleet, node, source, None);
             }
-            input(fleet, node, |it, now| it.on_outcome(now, &url, asked, &outcome, &|_| true));
+            input(fleet, node, |it, now| it.on_outcome(now, &url, requested, &outcome, &|_| true));
         }
         Call::SeedReply { url, adds, outcome, source } => {
-            checks::on_news(fleet, node, source, None);
+            checks::on_cluster_discovered(fleet, node, source, None);
             input(fleet, node, |it, now| {
                 if adds { it.on_added(now, url, outcome) } else { it.on_seed(now, url, outcome) }
             });
@@ -45,23 +49,23 @@ pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
     poll(fleet, node);
 }
 
-fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &Question) {
+fn query(fleet: &mut Fleet<'_>, from: Phase, url: String, requested: Time, question: &Question) {
     let to = match fleet.routes.reach(from.node, &url) {
         Reach::Process(to) => to,
         Reach::Refused => {
             return send(
                 fleet,
                 from,
-                Call::Answer { url, asked, outcome: AskOutcome::Vacant, source: None },
+                Call::QueryResponse { url, requested, outcome: QueryOutcome::Vacant, source: None },
             );
         }
-        Reach::Silent => {
-            let outcome = AskOutcome::Silent("no answer".into());
+        Reach::Unresponsive => {
+            let outcome = QueryOutcome::Unresponsive("no answer".into());
             return send_after(
                 fleet,
-                ASK_TIMEOUT,
+                QUERY_TIMEOUT,
                 from,
-                Call::Answer { url, asked, outcome, source: None },
+                Call::QueryResponse { url, requested, outcome, source: None },
             );
         }
     };
@@ -69,18 +73,18 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
     // bootstrapping, so a query does not prove to it that an earlier cluster exists.
     if fleet.runs(from) && fleet.lane(to).is_none() {
         let cluster = fleet.world.hosts.at(from.node).cluster;
-        checks::on_news(fleet, to, fleet.identity(from.node), Some(cluster));
+        checks::on_cluster_discovered(fleet, to, fleet.identity(from.node), Some(cluster));
     }
     let now = fleet.clock(to);
     let process = fleet.process(to).expect("a reachable process is running");
-    let (answer, change) = process.startup.answer(now, question, &|_| true, AclProof::Missing);
+    let (response, change) = process.startup.respond(now, question, &|_| true, AclProof::Missing);
     let outcome =
-        AskOutcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
+        QueryOutcome::Responded { hello: process.hello(NodeId::ZERO), response: response.into() };
     // The caller learns the result from its next query.
     if let Some(change) = change {
         request_as_node(fleet, to, change);
     }
-    send(fleet, from, Call::Answer { url, asked, outcome, source: fleet.identity(to) });
+    send(fleet, from, Call::QueryResponse { url, requested, outcome, source: fleet.identity(to) });
     poll(fleet, to);
 }
 
@@ -108,8 +112,9 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
             .filter(|_| known.members.iter().any(|it| !it.client_urls.is_empty()));
         // Fall back to the initial members, as the lane does until it has applied its first entry.
         if known.members.is_empty() {
-            let founders = fleet.origin(to).into_iter().flat_map(|it| it.members);
-            known.members = founders.map(|it| Member::new(it.id, it.name, it.urls)).collect();
+            let initial_members = fleet.origin(to).into_iter().flat_map(|it| it.members);
+            known.members =
+                initial_members.map(|it| Member::new(it.id, it.name, it.urls)).collect();
         }
         let peer_urls = vec![fleet.at(from.node).url.clone()];
         let body = if adds {
@@ -122,7 +127,7 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
         fleet.pending.insert(id, Pending { from, seed, url, adds, known, source });
         return;
     }
-    let time = if reach == Reach::Silent { PROBE_TIMEOUT } else { fleet.latency() };
+    let time = if reach == Reach::Unresponsive { PROBE_TIMEOUT } else { fleet.latency() };
     let outcome = SeedOutcome::Unreachable("no connection".into());
     send_after(fleet, time, from, Call::SeedReply { url, adds, outcome, source: None });
 }

@@ -12,7 +12,7 @@ use startup::End;
 
 /// Records that a node has learned that the cluster `source` exists. An incoming call only reveals
 /// a cluster ID, so it counts only for that `cluster`.
-pub(super) fn on_news(
+pub(super) fn on_cluster_discovered(
     fleet: &mut Fleet<'_>,
     node: usize,
     source: Option<ClusterIdentity>,
@@ -20,7 +20,7 @@ pub(super) fn on_news(
 ) {
     if source.is_some() && source == fleet.histories.identity {
         let now = fleet.world.now();
-        fleet.at_mut(node).truth.news.entry(cluster).or_insert(now);
+        fleet.at_mut(node).truth.discovered_at.entry(cluster).or_insert(now);
     }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn on_news(
 /// already in progress.
 pub(super) fn on_stopped(fleet: &mut Fleet<'_>, node: usize) {
     let now = fleet.world.now();
-    fleet.at_mut(node).truth.news.retain(|_, at| now.since(*at) > STORE_TIME_MAX * 2);
+    fleet.at_mut(node).truth.discovered_at.retain(|_, at| now.since(*at) > STORE_TIME_MAX * 2);
 }
 
 pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
@@ -37,8 +37,8 @@ pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
     match end {
         // A supervisor will restart the node.
         End::NoCluster(_) => {}
-        End::Refused(_) if truth.provenance != Provenance::Original => {
-            fleet.world.counts.refused_copies += 1
+        End::Rejected(_) if truth.provenance != Provenance::Original => {
+            fleet.world.counts.rejected_copies += 1
         }
         End::Disputed(_) if is_second => fleet.world.counts.disputes += 1,
         _ => fleet.fail(
@@ -86,7 +86,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
     let Some(origin) = machine.process.as_ref().and_then(|it| it.origin.as_ref()) else { return };
     let disk = origin.incarnation;
     if !origin.has_joined
-        && !machine.truth.has_founded
+        && !machine.truth.has_bootstrapped
         && fleet.lane(node).is_some_and(|it| it.may_vote())
     {
         // If there are several initial members, each decides to bootstrap one disk write before it
@@ -95,7 +95,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
             |at: &Time| origin.members.len() == 1 || fleet.world.now().since(*at) > STORE_TIME_MAX;
         let heard = [None, Some(origin.cluster)]
             .iter()
-            .find_map(|it| machine.truth.news.get(it).copied().filter(is_in_time));
+            .find_map(|it| machine.truth.discovered_at.get(it).copied().filter(is_in_time));
         if let Some(at) = heard {
             fleet.fail(
                 "startup/founded",
@@ -106,7 +106,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
                 ),
             );
         }
-        fleet.at_mut(node).truth.has_founded = true;
+        fleet.at_mut(node).truth.has_bootstrapped = true;
         fleet.log(node, "votes as an initial member");
     }
     let Some(identity) = fleet.identity(node) else { return };
@@ -195,7 +195,7 @@ pub(super) fn describe_end(end: &End) -> String {
     match end {
         End::NoCluster(why) => format!("it cannot join or bootstrap a cluster: {why}"),
         End::Disputed(address) => format!("a member of its earlier cluster called from {address}"),
-        End::Refused(why) => format!("its data directory is a copy: {why}"),
+        End::Rejected(why) => format!("its data directory is a copy: {why}"),
         End::Removed { .. } => "it was removed from the cluster".to_owned(),
     }
 }

@@ -2,7 +2,7 @@
 //! docs/decisions/0091-addresses.md lists as undetectable.
 
 use super::episodes::{disturb, pause};
-use super::fleet::{EpisodeResult, Fleet, Provenance, Truth};
+use super::fleet::{EpisodeResult, Fleet, GroundTruth, Provenance};
 use super::operator::{
     any, await_service, cut, heal, isolate, readdress, shuffled, stop, until, wait, wipe,
 };
@@ -27,21 +27,21 @@ fn take_copy(fleet: &mut Fleet<'_>, original: usize) -> usize {
     fleet.at_mut(copy).record = fleet.at(original).record.clone();
     fleet.at_mut(copy).file = fleet.at(original).file.clone();
     fleet.at_mut(copy).url = fleet.routes.allocate(copy);
-    fleet.at_mut(copy).truth = Truth::default();
+    fleet.at_mut(copy).truth = GroundTruth::default();
     fleet.at_mut(copy).truth.provenance = Provenance::Copy;
-    fleet.at_mut(copy).truth.has_founded = fleet.at(original).truth.has_founded;
+    fleet.at_mut(copy).truth.has_bootstrapped = fleet.at(original).truth.has_bootstrapped;
     copy
 }
 
-fn is_refused(fleet: &Fleet<'_>, node: usize) -> bool {
-    matches!(fleet.at(node).end, Some(End::Refused(_)))
+fn is_rejected(fleet: &Fleet<'_>, node: usize) -> bool {
+    matches!(fleet.at(node).end, Some(End::Rejected(_)))
 }
 
 /// Keeps starting a copy until it exits as rejected, and then wipes it.
-fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> EpisodeResult {
+fn await_rejection(fleet: &mut Fleet<'_>, copy: usize) -> EpisodeResult {
     until(fleet, &format!("{} is rejected as a copy", name(copy)), |fleet| {
         start(fleet, copy);
-        is_refused(fleet, copy)
+        is_rejected(fleet, copy)
     })?;
     wipe(fleet, copy);
     Ok(())
@@ -78,7 +78,7 @@ pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> EpisodeResult {
     }
     heal(fleet);
     others.iter().for_each(|it| start(fleet, *it));
-    await_refusal(fleet, copy)
+    await_rejection(fleet, copy)
 }
 
 /// Starts a copy where only lagging voters can see it. For example, A and B commit entries, B
@@ -110,7 +110,7 @@ pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> EpisodeResult {
         pause(fleet)?;
     }
     heal(fleet);
-    await_refusal(fleet, copy)
+    await_rejection(fleet, copy)
 }
 
 /// Starts a fresh copy of one disk, or of all disks, while the originals are still running.
@@ -135,7 +135,7 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
         pause(fleet)?;
     }
     copies.iter().for_each(|it| start(fleet, *it));
-    copies.iter().try_for_each(|it| await_refusal(fleet, *it))?;
+    copies.iter().try_for_each(|it| await_rejection(fleet, *it))?;
     let processes = homes.iter().flat_map(|it| &fleet.at(*it).process);
     let problems = Vec::from_iter(processes.flat_map(|it| it.startup.problems()));
     for copy in copies {
@@ -172,18 +172,18 @@ pub(super) fn race(fleet: &mut Fleet<'_>) -> EpisodeResult {
         start(fleet, node);
     }
     let began = fleet.world.now();
-    let asks_for_help = |fleet: &Fleet<'_>, node| {
+    let requests_help = |fleet: &Fleet<'_>, node| {
         let problems = fleet.at(node).process.iter().flat_map(|it| it.startup.problems());
-        problems.into_iter().any(|it| it.remedy.contains("stop one of the two"))
+        problems.into_iter().any(|it| it.hint.contains("stop one of the two"))
     };
     until(fleet, "one of the two copies is rejected, or both wait for the operator", |fleet| {
-        rivals.iter().any(|it| is_refused(fleet, *it))
-            || rivals.iter().all(|it| asks_for_help(fleet, *it))
+        rivals.iter().any(|it| is_rejected(fleet, *it))
+            || rivals.iter().all(|it| requests_help(fleet, *it))
     })?;
     if rivals.iter().all(|it| fleet.at(*it).truth.written_at >= began) {
         fleet.fail("startup/copy", first, "and another copy of the same member both served writes");
     }
-    let [winner, loser] = if is_refused(fleet, first) { [second, first] } else { rivals };
+    let [winner, loser] = if is_rejected(fleet, first) { [second, first] } else { rivals };
     let position = original % fleet.params.members;
     fleet.homes.splice(position..=position, [winner]);
     fleet.at_mut(winner).truth.provenance = Provenance::Original;

@@ -5,7 +5,7 @@ use crate::params::{Dialect, ProtocolKind, StartupParams};
 use crate::record::name;
 use metadata::bootstrap::MemberSpec;
 use model::servers::Server;
-use startup::{MayFound, Return, Seed, StartConfig, server_name};
+use startup::{BootstrapMode, Return, Seed, StartConfig, server_name};
 
 /// The cluster token of the initial members.
 pub(super) const TOKEN: &str = "sim";
@@ -27,8 +27,8 @@ pub(super) fn settings(
     position: usize,
     is_first: bool,
 ) -> Settings {
-    let StartupParams { dialect, founders, .. } = params;
-    let is_founder = position < founders;
+    let StartupParams { dialect, initial_members, .. } = params;
+    let is_initial_member = position < initial_members;
     let is_consul = matches!(dialect, Dialect::Expected | Dialect::Invited | Dialect::TwoSeeds);
     let mut members = Vec::new();
     let mut seeds = Vec::new();
@@ -38,7 +38,7 @@ pub(super) fn settings(
         let name = if dialect == Dialect::Numbered { server_name(number) } else { name(at) };
         members.push(MemberSpec { name, peer_urls: vec![url.clone()] });
         let is_seed = match dialect {
-            Dialect::Listed => !is_founder && at != position,
+            Dialect::Listed => !is_initial_member && at != position,
             Dialect::Signalled | Dialect::Expected => true,
             Dialect::Numbered => false,
             Dialect::TwoSeeds => at < 2,
@@ -66,31 +66,33 @@ pub(super) fn settings(
         servers: servers.clone(),
         ..StartConfig::default()
     };
-    if is_founder && is_first {
+    if is_initial_member && is_first {
         // The server lines for the other members are added after the initial members have started.
-        servers.truncate(founders);
+        servers.truncate(initial_members);
     }
     let policy = &mut config.policy;
     policy.has_seeds = !seeds.is_empty();
     policy.listens_first = true;
     policy.is_advertised = true;
     policy.permission = match dialect {
-        Dialect::Listed | Dialect::Signalled if !is_founder => MayFound::Never,
-        Dialect::Listed | Dialect::Numbered => MayFound::Listed,
-        Dialect::Signalled => MayFound::OnSignal,
-        Dialect::Invited if position > 0 => MayFound::Invited,
-        Dialect::Invited if founders == 1 => MayFound::Alone,
-        Dialect::Invited | Dialect::Expected | Dialect::TwoSeeds => MayFound::Expected(founders),
+        Dialect::Listed | Dialect::Signalled if !is_initial_member => BootstrapMode::Never,
+        Dialect::Listed | Dialect::Numbered => BootstrapMode::Listed,
+        Dialect::Signalled => BootstrapMode::OnSignal,
+        Dialect::Invited if position > 0 => BootstrapMode::Invited,
+        Dialect::Invited if initial_members == 1 => BootstrapMode::Alone,
+        Dialect::Invited | Dialect::Expected | Dialect::TwoSeeds => {
+            BootstrapMode::Expected(initial_members)
+        }
     };
     if is_consul {
         policy.after_removal = Return::AtStart;
-    } else if policy.permission == MayFound::Never {
-        config.founders = vec![own];
+    } else if policy.permission == BootstrapMode::Never {
+        config.initial_members = vec![own];
         config.token = startup::DEFAULT_TOKEN.into();
     } else {
-        members.truncate(founders.max(servers.len()));
+        members.truncate(initial_members.max(servers.len()));
         policy.listed.clone_from(&members);
-        config.founders = members;
+        config.initial_members = members;
     }
     if dialect == Dialect::Numbered {
         policy.after_removal = Return::WhenAdded;

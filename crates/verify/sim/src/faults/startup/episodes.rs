@@ -12,14 +12,17 @@ use crate::params::Dialect;
 use std::collections::BTreeSet;
 
 /// Starts the empty machines in random order, with faults in between.
-pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
+pub(super) fn bootstrap(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = shuffled(fleet);
-    let founders = fleet.params.founders;
-    if fleet.params.dialect == Dialect::Listed && founders >= 3 && fleet.prng.chance(1, 2) {
+    let initial_members = fleet.params.initial_members;
+    if fleet.params.dialect == Dialect::Listed && initial_members >= 3 && fleet.prng.chance(1, 2) {
         // With a different token, the member cannot derive the initial voters and needs a new ID.
         let token = if fleet.prng.chance(1, 2) { TOKEN } else { "other" };
-        fleet.late_member = Some((founders - 1, token));
-        fleet.log(founders - 1, &format!("configure cluster state `existing` and token {token}"));
+        fleet.late_member = Some((initial_members - 1, token));
+        fleet.log(
+            initial_members - 1,
+            &format!("configure cluster state `existing` and token {token}"),
+        );
     }
     for &node in &homes {
         start(fleet, node);
@@ -32,7 +35,7 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
         // The others may still bootstrap based on a response from the lost disk, and then need a
         // majority without it.
         let is_spare =
-            founders != 2 && fleet.world.counts.losses == 0 && fleet.late_member.is_none();
+            initial_members != 2 && fleet.world.counts.losses == 0 && fleet.late_member.is_none();
         if fleet.prng.chance(1, 4) && !has_votes && is_spare {
             let node = any(fleet, &homes);
             wipe(fleet, node);
@@ -79,13 +82,13 @@ fn start_badly(fleet: &mut Fleet<'_>, node: usize) {
 
 /// Wipes a minority of the members, and restarts them with their usual flags.
 pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
-    let mut emptied = if fleet.prng.chance(1, 2) { fleet.homes.clone() } else { shuffled(fleet) };
-    let kept = emptied.split_off(fleet.prng.between(1, (emptied.len() as u64 - 1) / 2) as usize);
-    for &node in &emptied {
+    let mut wiped = if fleet.prng.chance(1, 2) { fleet.homes.clone() } else { shuffled(fleet) };
+    let kept = wiped.split_off(fleet.prng.between(1, (wiped.len() as u64 - 1) / 2) as usize);
+    for &node in &wiped {
         wipe(fleet, node);
     }
     pause(fleet)?;
-    if let [first, second] = emptied[..]
+    if let [first, second] = wiped[..]
         && fleet.prng.chance(1, 2)
     {
         // The first node may bootstrap a new cluster, and the second can then reach both clusters.
@@ -95,16 +98,16 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
         start(fleet, second);
         wait(fleet, 1_500, 5_000)?;
     }
-    emptied.iter().for_each(|it| start_badly(fleet, *it));
+    wiped.iter().for_each(|it| start_badly(fleet, *it));
     if fleet.prng.chance(2, 3) {
         // The partition may start before, between or after the first call and the first response.
         wait(fleet, 0, 600)?;
-        isolate(fleet, &emptied);
+        isolate(fleet, &wiped);
         pause(fleet)?;
         if fleet.prng.chance(1, 2) {
-            emptied.iter().for_each(|it| stop(fleet, *it));
+            wiped.iter().for_each(|it| stop(fleet, *it));
         }
-        emptied.iter().for_each(|it| start(fleet, *it));
+        wiped.iter().for_each(|it| start(fleet, *it));
         wait(fleet, 1_500, 5_000)?;
     }
     for _ in 0..fleet.prng.below(5) {
@@ -119,22 +122,22 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
         // member has joined it. In all other cases, the operator wipes it.
         let is_given_up = |node: &usize| {
             let machine = fleet.at(*node);
-            machine.truth.has_founded
+            machine.truth.has_bootstrapped
                 && (machine.end.is_some()
-                    || emptied.len() > fleet.params.founders
+                    || wiped.len() > fleet.params.initial_members
                     || fleet.world.hosts.at(*node).cluster != cluster)
         };
-        if emptied.iter().any(is_given_up) {
-            emptied.iter().for_each(|it| wipe(fleet, *it));
+        if wiped.iter().any(is_given_up) {
+            wiped.iter().for_each(|it| wipe(fleet, *it));
         }
         let has_lost_seeds = fleet.params.dialect == Dialect::TwoSeeds
-            && fleet.homes.iter().take(2).all(|it| emptied.contains(it));
+            && fleet.homes.iter().take(2).all(|it| wiped.contains(it));
         if has_lost_seeds && fleet.transcript.contains("add that member to --join") {
             fleet.params.dialect = Dialect::Expected;
-            emptied.iter().for_each(|it| stop(fleet, *it));
+            wiped.iter().for_each(|it| stop(fleet, *it));
         }
-        emptied.iter().for_each(|it| start(fleet, *it));
-        emptied.iter().all(|it| fleet.identity(*it) == fleet.histories.identity)
+        wiped.iter().for_each(|it| start(fleet, *it));
+        wiped.iter().all(|it| fleet.identity(*it) == fleet.histories.identity)
     })
 }
 

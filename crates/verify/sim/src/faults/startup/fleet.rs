@@ -16,7 +16,7 @@ use node::event::{Class, Peer};
 use node::lane::Lane;
 use node::lane::boot::{IDENTITY_FILE, Origin, origin_in};
 use node::peer::hello::Hello;
-use startup::{AskOutcome, ClusterListing, End, Question, SeedOutcome, StartRecord, Startup};
+use startup::{ClusterListing, End, QueryOutcome, Question, SeedOutcome, StartRecord, Startup};
 use std::collections::BTreeMap;
 
 /// The result of a script step. The first violation ends the script.
@@ -30,7 +30,7 @@ pub(super) struct Machine {
     pub(super) file: Vec<String>,
     /// The contents of the startup record file.
     pub(super) record: Vec<u8>,
-    pub(super) truth: Truth,
+    pub(super) truth: GroundTruth,
     pub(super) process: Option<Process>,
     /// The reason why its last process exited on its own, if it did.
     pub(super) end: Option<End>,
@@ -200,10 +200,27 @@ impl Process {
 /// A call or its result in flight. `source` is the cluster of the node that responded.
 pub(super) enum Call {
     Resolve,
-    Ask { url: String, asked: Time, question: Question },
-    Answer { url: String, asked: Time, outcome: AskOutcome, source: Option<ClusterIdentity> },
-    Seed { url: String, adds: bool },
-    SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
+    Query {
+        url: String,
+        requested: Time,
+        question: Question,
+    },
+    QueryResponse {
+        url: String,
+        requested: Time,
+        outcome: QueryOutcome,
+        source: Option<ClusterIdentity>,
+    },
+    Seed {
+        url: String,
+        adds: bool,
+    },
+    SeedReply {
+        url: String,
+        adds: bool,
+        outcome: SeedOutcome,
+        source: Option<ClusterIdentity>,
+    },
 }
 
 /// A call that is waiting for a response from a seed node's lane.
@@ -225,7 +242,7 @@ pub(super) struct Remote {
     pub(super) registered: Option<Incarnation>,
     pub(super) outgoing: Option<u64>,
     /// The disk incarnation at the other end of `outgoing`.
-    pub(super) answered: Option<Incarnation>,
+    pub(super) responded: Option<Incarnation>,
     /// The incoming connections, in ascending order. A frame on one connection closes all older
     /// ones.
     pub(super) incoming: Vec<u64>,
@@ -270,13 +287,13 @@ pub(super) enum Provenance {
 
 /// The ground truth about a data directory, which only the script knows.
 #[derive(Debug, Default)]
-pub(super) struct Truth {
+pub(super) struct GroundTruth {
     pub(super) provenance: Provenance,
     /// Whether the node has become a voter in a cluster that it bootstrapped.
-    pub(super) has_founded: bool,
+    pub(super) has_bootstrapped: bool,
     /// The time when the node first learned of its earlier cluster, keyed by the cluster ID in the
     /// incoming call. The key is `None` if a seed node or peer listed the cluster's members.
-    pub(super) news: BTreeMap<Option<ClusterId>, Time>,
+    pub(super) discovered_at: BTreeMap<Option<ClusterId>, Time>,
     /// The start time of the last write that the node served. `read_at` is the same for reads.
     pub(super) written_at: Time,
     pub(super) read_at: Time,
@@ -303,7 +320,7 @@ pub(super) struct Attempt {
 
 /// The applied entries and acknowledged keys of one cluster.
 #[derive(Debug, Default)]
-pub(super) struct Lineage {
+pub(super) struct ClusterHistory {
     pub(super) applied: BTreeMap<GroupId, BTreeMap<Index, Entry>>,
     pub(super) acknowledged: Vec<u64>,
 }
@@ -314,7 +331,7 @@ pub(super) struct Lineage {
 pub(super) struct Histories {
     /// The identity of the first cluster, once it has fully formed.
     pub(super) identity: Option<ClusterIdentity>,
-    pub(super) clusters: BTreeMap<ClusterIdentity, Lineage>,
+    pub(super) clusters: BTreeMap<ClusterIdentity, ClusterHistory>,
     pub(super) disks: BTreeMap<Incarnation, ClusterIdentity>,
     pub(super) attempts: BTreeMap<RequestId, Attempt>,
 }

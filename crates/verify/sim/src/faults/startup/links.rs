@@ -56,21 +56,22 @@ fn maintain(fleet: &mut Fleet<'_>, number: u64, connection: &mut Connection) -> 
         .is_some_and(|it| it.outgoing == Some(number));
     let receives = remote(fleet, callee.phase, caller.hello.node).is_some_and(|it| {
         it.incoming.contains(&number)
-            && it.answered.is_none_or(|disk| disk == caller.hello.incarnation)
+            && it.responded.is_none_or(|disk| disk == caller.hello.incarnation)
     });
     if sends && receives && !fleet.routes.is_cut(caller.phase.node, callee.phase.node) {
         connection.alive_at = now;
         flush(fleet, number, connection);
         return true;
     }
-    let is_silent = sends && fleet.routes.reach(caller.phase.node, &callee.url) == Reach::Silent
-        || receives && fleet.routes.reach(callee.phase.node, &caller.url) == Reach::Silent;
-    if is_silent && now.since(connection.alive_at) < SILENCE_MAX {
+    let is_unresponsive = sends
+        && fleet.routes.reach(caller.phase.node, &callee.url) == Reach::Unresponsive
+        || receives && fleet.routes.reach(callee.phase.node, &caller.url) == Reach::Unresponsive;
+    if is_unresponsive && now.since(connection.alive_at) < SILENCE_MAX {
         return true;
     }
     if let Some(remote) = remote(fleet, caller.phase, callee.hello.node).filter(|_| sends) {
         remote.outgoing = None;
-        remote.answered = None;
+        remote.responded = None;
         remote.pause = Duration::ZERO;
         report(fleet, caller.phase, callee.hello.node, false);
     }
@@ -91,10 +92,10 @@ pub(super) fn on_dial(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId) {
     let remote = remote(fleet, from, peer).filter(|it| it.outgoing.is_none());
     let Some(url) = remote.and_then(|it| it.url.clone()) else { return };
     match fleet.routes.reach(from.node, &url) {
-        Reach::Silent => {}
+        Reach::Unresponsive => {}
         Reach::Refused => report(fleet, from, peer, false),
         Reach::Process(to) => {
-            let is_open = shake_hands(fleet, from, peer, to).is_some();
+            let is_open = perform_handshake(fleet, from, peer, to).is_some();
             fleet.world.trace(Traced::Startup, &[from.node as u64, to as u64], || {
                 format!("dial  {} to {} as {peer}: open {is_open}", name(from.node), name(to))
             });
@@ -106,18 +107,18 @@ pub(super) fn on_dial(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId) {
 }
 
 /// Performs the peer handshake. Returns `None` if either side rejects the connection.
-fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> Option<()> {
+fn perform_handshake(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> Option<()> {
     let registered = remote(fleet, from, peer)?.registered.map(Into::into);
     let hello = Hello { registered, ..fleet.process(from.node)?.hello(peer) };
     let caller = Socket { phase: from, url: fleet.at(from.node).url.clone(), hello };
     let response = fleet.process(to)?.hello(hello.node);
     let callee = Socket { phase: fleet.phase(to)?, url: fleet.at(to).url.clone(), hello: response };
     if registered.is_some() {
-        checks::on_news(fleet, to, fleet.identity(from.node), Some(hello.cluster));
+        checks::on_cluster_discovered(fleet, to, fleet.identity(from.node), Some(hello.cluster));
     }
     input(fleet, to, |it, now| it.on_hello(now, &hello, &caller.url))?.ok()?;
-    let answered = remote(fleet, callee.phase, hello.node).and_then(|it| it.answered);
-    if answered.is_some_and(|it| it != hello.incarnation) || hello.check(&response).is_err() {
+    let responded = remote(fleet, callee.phase, hello.node).and_then(|it| it.responded);
+    if responded.is_some_and(|it| it != hello.incarnation) || hello.check(&response).is_err() {
         return None;
     }
     let of_caller = fleet.process(from.node)?.startup.introduction();
@@ -130,13 +131,13 @@ fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> O
     let number = fleet.world.number();
     let outbound = remote(fleet, from, peer)?;
     outbound.outgoing = Some(number);
-    outbound.answered = Some(response.incarnation);
+    outbound.responded = Some(response.incarnation);
     let inbound = fleet.process(to)?.remotes.entry(hello.node).or_default();
     inbound.incoming.push(number);
     inbound.next_dial = Time::ZERO;
     report(fleet, callee.phase, hello.node, true);
     for class in Class::ALL {
-        fleet.world.deliver(from.node, Event::Lost { peer, class });
+        fleet.world.deliver(from.node, Event::FramesLost { peer, class });
     }
     let latency = fleet.latency();
     let alive_at = fleet.world.now();

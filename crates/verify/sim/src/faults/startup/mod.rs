@@ -39,7 +39,7 @@ pub(crate) fn run(world: &mut World, params: StartupParams, prng: Prng) {
 }
 
 fn script(fleet: &mut Fleet<'_>) -> EpisodeResult {
-    episodes::found(fleet)?;
+    episodes::bootstrap(fleet)?;
     operator::settle(fleet)?;
     for _ in 0..fleet.params.episodes {
         fleet.is_idle = fleet.prng.chance(1, 3);

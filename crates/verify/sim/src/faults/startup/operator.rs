@@ -1,7 +1,7 @@
 //! Helpers for the episodes: advance time, stop and isolate machines, and wait for members to
 //! become available.
 
-use super::fleet::{EpisodeResult, Fleet, Timer, Truth};
+use super::fleet::{EpisodeResult, Fleet, GroundTruth, Timer};
 use super::process::Stop;
 use super::routes::Reach;
 use super::{calls, checks, links, process};
@@ -16,9 +16,9 @@ use node::event::MemberChange;
 /// The maximum interval between two checks of the socket and startup timers.
 const TICK_MAX: Duration = Duration::from_millis(60);
 /// The interval at which the operator polls a condition, in milliseconds. It gives up after
-/// `LOOKS_MAX` attempts.
-const LOOK_MS: u64 = 400;
-const LOOKS_MAX: u64 = 150;
+/// `POLLS_MAX` attempts.
+const POLL_INTERVAL_MS: u64 = 400;
+const POLLS_MAX: u64 = 150;
 
 /// Advances time by a random duration between `min_ms` and `max_ms`.
 pub(super) fn wait(fleet: &mut Fleet<'_>, min_ms: u64, max_ms: u64) -> EpisodeResult {
@@ -93,7 +93,7 @@ pub(super) fn wipe(fleet: &mut Fleet<'_>, node: usize) {
     fleet.world.empty(node);
     let machine = fleet.at_mut(node);
     machine.record.clear();
-    machine.truth = Truth::default();
+    machine.truth = GroundTruth::default();
     machine.end = None;
     update_file(fleet, node);
 }
@@ -111,7 +111,7 @@ pub(super) fn update_file(fleet: &mut Fleet<'_>, node: usize) {
 /// out.
 pub(super) fn readdress(fleet: &mut Fleet<'_>, node: usize, url: String) {
     let old = core::mem::replace(&mut fleet.at_mut(node).url, url);
-    let reach = if fleet.prng.chance(1, 2) { Reach::Refused } else { Reach::Silent };
+    let reach = if fleet.prng.chance(1, 2) { Reach::Refused } else { Reach::Unresponsive };
     fleet.routes.set(&old, node, reach);
     fleet.world.counts.new_addresses += 1;
 }
@@ -154,12 +154,12 @@ pub(super) fn until(
     what: &str,
     mut look: impl FnMut(&mut Fleet<'_>) -> bool,
 ) -> EpisodeResult {
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..POLLS_MAX {
         if look(fleet) {
             fleet.transcript += &format!("\n  {} {what}", fleet.world.now());
             return Ok(());
         }
-        wait(fleet, LOOK_MS, LOOK_MS)?;
+        wait(fleet, POLL_INTERVAL_MS, POLL_INTERVAL_MS)?;
     }
     Err(Violation::new("startup/live", format!("timed out waiting until {what}")))
 }
@@ -175,7 +175,7 @@ pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeRe
             if nodes.len() < fleet.params.members {
                 maybe_confirm(fleet, node);
             }
-            let Truth { written_at, read_at, .. } = fleet.at(node).truth;
+            let GroundTruth { written_at, read_at, .. } = fleet.at(node).truth;
             if written_at < began || read_at < began {
                 checks::request(fleet, node, written_at < began);
                 is_done = false;
@@ -190,7 +190,7 @@ pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let url = fleet.at(node).url.clone();
     let Some(process) = fleet.process(node) else { return };
-    if process.startup.problems().iter().any(|it| advises_update(&it.remedy, id.0, &url))
+    if process.startup.problems().iter().any(|it| advises_update(&it.hint, id.0, &url))
         && process.startup.confirm_move(id, &[url])
     {
         fleet.log(node, "confirm its new address");
@@ -201,8 +201,8 @@ pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
 
 /// Returns true if a hint suggests `member update` for this member and URL. Like the command, it
 /// parses the ID as a number.
-fn advises_update(remedy: &str, id: u64, url: &str) -> bool {
-    let Some((_, arguments)) = remedy.split_once("member update ") else { return false };
+fn advises_update(hint: &str, id: u64, url: &str) -> bool {
+    let Some((_, arguments)) = hint.split_once("member update ") else { return false };
     let Some((member, urls)) = arguments.split_once(" --peer-urls ") else { return false };
     u64::from_str_radix(member, 16) == Ok(id) && urls.starts_with(url)
 }
@@ -244,7 +244,7 @@ fn take_own_line(fleet: &mut Fleet<'_>, node: usize) {
 }
 
 fn knows_all(fleet: &Fleet<'_>, node: usize) -> bool {
-    let Some(lane) = fleet.lane(node).filter(|it| it.may_vote() && !it.is_healing()) else {
+    let Some(lane) = fleet.lane(node).filter(|it| it.may_vote() && !it.is_under_repair()) else {
         return false;
     };
     let Some(metadata) = lane.metadata() else { return false };

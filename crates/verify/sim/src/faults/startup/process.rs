@@ -43,7 +43,7 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     let mut settings =
         dialects::settings(fleet.params, fleet.world.params.protocol, &file, position, is_first);
     if let Some((_, token)) = fleet.late_member.filter(|it| is_first && it.0 == node) {
-        settings.config.policy.permission = startup::MayFound::Never;
+        settings.config.policy.permission = startup::BootstrapMode::Never;
         settings.config.token = token.into();
     }
     let host = fleet.world.hosts.at_mut(node);
@@ -51,7 +51,7 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     host.disk.reopen();
     host.options.name.clone_from(&settings.config.name);
     host.options.token.clone_from(&settings.config.token);
-    host.options.members.clone_from(&settings.config.founders);
+    host.options.members.clone_from(&settings.config.initial_members);
     host.options.servers.clone_from(&settings.servers);
     host.options.listed_as = None;
     host.options.joining = None;
@@ -94,7 +94,11 @@ pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize, how: Stop) {
     let crash = if how == Stop::Power { Crash::Power } else { Crash::Kill };
     fleet.world.faults().crash(node, crash, Moment::Now);
     let url = fleet.at(node).url.clone();
-    fleet.routes.set(&url, node, if how == Stop::Power { Reach::Silent } else { Reach::Refused });
+    fleet.routes.set(
+        &url,
+        node,
+        if how == Stop::Power { Reach::Unresponsive } else { Reach::Refused },
+    );
     checks::on_stopped(fleet, node);
 }
 
@@ -124,9 +128,9 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
     let node = phase.node;
     match action {
         StartAction::Resolve => send(fleet, phase, Call::Resolve),
-        StartAction::Ask { url, question } => {
-            let asked = fleet.clock(node);
-            send(fleet, phase, Call::Ask { url, asked, question });
+        StartAction::Query { url, question } => {
+            let requested = fleet.clock(node);
+            send(fleet, phase, Call::Query { url, requested, question });
         }
         StartAction::List(url) => send(fleet, phase, Call::Seed { url, adds: false }),
         StartAction::Add(url) => send(fleet, phase, Call::Seed { url, adds: true }),
@@ -189,7 +193,7 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
     match plan {
         BootPlan::AsConfigured => {}
         BootPlan::At(_) => unreachable!("simulated configurations have no wildcard addresses"),
-        BootPlan::Found { members, listed_as } => {
+        BootPlan::Bootstrap { members, listed_as } => {
             options.members = members;
             options.listed_as = Some(listed_as);
         }

@@ -8,7 +8,7 @@ pub(super) enum Reach {
     /// The connection reaches the process on this machine.
     Process(usize),
     Refused,
-    Silent,
+    Unresponsive,
 }
 
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Routes {
         match self.ports.get(url) {
             Some(port) if !self.is_cut(from, port.node) => port.reach,
             Some(_) if self.cuts_refuse => Reach::Refused,
-            _ => Reach::Silent,
+            _ => Reach::Unresponsive,
         }
     }
 

@@ -47,7 +47,7 @@ pub(super) fn relocate(fleet: &mut Fleet<'_>, node: usize) {
         let url = urls.into_iter().next();
         let stays = |it: &Remote| {
             let has_other_disk =
-                registered.zip(it.answered).is_some_and(|(one, other)| one != other);
+                registered.zip(it.responded).is_some_and(|(one, other)| one != other);
             it.url == url && (it.registered == registered || !has_other_disk)
         };
         let kept = if before.get(&id).is_some_and(stays) { before.remove(&id) } else { None };

@@ -61,7 +61,7 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let file = piece.file.clone();
     let was = memory.content(&file)?.to_vec();
     memory.put(&file, &content);
-    if sound || !is_vouched(&pieces, &memory.pieces(0), &file, begin..end) {
+    if sound || !is_proven_durable(&pieces, &memory.pieces(0), &file, begin..end) {
         memory.put(&file, &was);
         return None;
     }
@@ -108,7 +108,12 @@ fn range(piece: &LogExtent, how: Pattern, prng: &mut Prng) -> (usize, usize) {
 
 /// Returns true if an untouched record proves that a now unreadable record was durable. A record
 /// that was hit may still be valid, because records end with padding.
-fn is_vouched(before: &[LogExtent], after: &[LogExtent], file: &str, bytes: Range<usize>) -> bool {
+fn is_proven_durable(
+    before: &[LogExtent],
+    after: &[LogExtent],
+    file: &str,
+    bytes: Range<usize>,
+) -> bool {
     let hit = |it: &&LogExtent| it.file == file && it.begin < bytes.end && bytes.start < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
@@ -142,9 +147,9 @@ mod tests {
     fn corruption_that_changes_nothing_need_not_be_reported() {
         let before = [piece(4, 3, 0), piece(5, 4, 100), piece(6, 4, 200)];
 
-        assert!(!is_vouched(&before, &before[..1], "log", 90..150));
+        assert!(!is_proven_durable(&before, &before[..1], "log", 90..150));
         assert!(
-            is_vouched(&before, &[], "log", 90..150),
+            is_proven_durable(&before, &[], "log", 90..150),
             "record 6 proves that record 4 was durable"
         );
     }

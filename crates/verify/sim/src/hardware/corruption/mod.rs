@@ -342,10 +342,10 @@ mod tests {
     fn corruption_must_be_reported_once_and_only_if_it_exists() {
         let reported = &passed_over(&["state-0-b.manifest"]);
         let other = &passed_over(&["state-0-a-12.chunk"]);
-        let silent = "3 records; g0 from a checkpoint at i9";
-        assert!(known(Damaged::Nothing).on_start(silent).is_none());
+        let unresponsive = "3 records; g0 from a checkpoint at i9";
+        assert!(known(Damaged::Nothing).on_start(unresponsive).is_none());
         assert!(known(Damaged::Nothing).on_start(reported).is_some());
-        assert!(known(Damaged::Observed).on_start(silent).is_some());
+        assert!(known(Damaged::Observed).on_start(unresponsive).is_some());
         for damaged in [Damaged::Nothing, Damaged::Observed, Damaged::Perhaps] {
             assert!(known(damaged).on_start(other).is_some(), "that slot is not damaged");
             assert!(
@@ -354,7 +354,7 @@ mod tests {
             );
         }
         let mut damaged = known(Damaged::Observed);
-        assert!(damaged.on_start(reported).is_none() && damaged.on_start(silent).is_none());
+        assert!(damaged.on_start(reported).is_none() && damaged.on_start(unresponsive).is_none());
         assert_eq!(damaged.groups.get(&G0).map(|group| group.index), Some(Index(9)));
     }
 

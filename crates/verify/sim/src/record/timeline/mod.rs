@@ -338,7 +338,7 @@ fn described(frame_summary: &MessageSummary) -> (EventKind, u64, String) {
         What::Heartbeat => {
             (EventKind::Heartbeat, 0, "heartbeat: reachable peers and known leaders".into())
         }
-        What::Healing => {
+        What::Repairing => {
             (EventKind::Other, 0, "log position query or response, for a repair".into())
         }
         What::Eligibility => (EventKind::Other, 0, "incarnation query or response".into()),

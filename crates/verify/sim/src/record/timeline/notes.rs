@@ -2,7 +2,7 @@
 
 use crate::record::{describe, name};
 use base::{GroupId, KeyspaceId, NodeId};
-use node::event::{Note, RepairStep};
+use node::event::{AutomaticStep, Note};
 use std::collections::BTreeMap;
 
 /// Maps node IDs to node indexes.
@@ -52,15 +52,20 @@ pub(super) fn text(note: &Note, me: NodeId, word: &str, nodes: &Nodes) -> String
         Note::RemovedMemberActive { node, .. } => {
             format!("ignores messages from removed member {}", who(node))
         }
-        Note::GivenUp { node } => format!("removes dead member {} without draining it", who(node)),
+        Note::RemovedWithoutDrain { node } => {
+            format!("removes dead member {} without draining it", who(node))
+        }
         Note::VersionRaised(version) => format!("sees the cluster version rise to {version}"),
         Note::Link { peer, up: true } => format!("is connected to {}", who(peer)),
         Note::Link { peer, up: false } => format!("is disconnected from {}", who(peer)),
-        Note::Suspected { peer, silent_for } => {
-            format!("suspects {}, which has been unresponsive for {silent_for:.1?}", who(peer))
+        Note::Suspected { peer, unresponsive_for } => {
+            format!(
+                "suspects {}, which has been unresponsive for {unresponsive_for:.1?}",
+                who(peer)
+            )
         }
-        Note::FalseAlarm { peer, silent_for } => {
-            format!("stops suspecting {}, which responded after {silent_for:.1?}", who(peer))
+        Note::FalseAlarm { peer, unresponsive_for } => {
+            format!("stops suspecting {}, which responded after {unresponsive_for:.1?}", who(peer))
         }
         Note::Lagging { peer } => format!("reports that follower {} is lagging", who(peer)),
         Note::Dropped { from, why } => format!("drops a message from {}: {why}", who(from)),
@@ -75,7 +80,7 @@ pub(super) fn text(note: &Note, me: NodeId, word: &str, nodes: &Nodes) -> String
             format!("disagrees with {} about entry {} of {}", who(peer), index.0, of(group))
         }
         Note::Diverged { why } => format!("has diverged from the quorum: {why}"),
-        Note::Healed => "has repaired its log, and votes again".to_owned(),
+        Note::RepairFinished => "has repaired its log, and votes again".to_owned(),
         Note::Checkpoint { index, bytes, .. } => {
             format!("wrote a checkpoint at index {} ({bytes} bytes)", index.0)
         }
@@ -102,13 +107,13 @@ pub(super) fn text(note: &Note, me: NodeId, word: &str, nodes: &Nodes) -> String
         Note::Encryption(_) => "updated its encryption keys".to_owned(),
         Note::DiskFull { .. } => "rejects writes, because its disk is full".to_owned(),
         Note::DiskHasSpace => "detects free space on its disk".to_owned(),
-        Note::DiskStalled { silent_for } => {
-            format!("reports that its disk has been stalled for {silent_for:.1?}")
+        Note::DiskStalled { unresponsive_for } => {
+            format!("reports that its disk has been stalled for {unresponsive_for:.1?}")
         }
-        Note::DiskAnswers { lasted } => {
+        Note::DiskStallEnded { lasted } => {
             format!("reports that its disk has recovered after {lasted:.1?}")
         }
-        Note::CopyRefused { group, .. } => {
+        Note::CopyRejected { group, .. } => {
             format!("has too little space for a copy of {}", of(group))
         }
         Note::ReplicaDiscarded { group } => {
@@ -119,24 +124,24 @@ pub(super) fn text(note: &Note, me: NodeId, word: &str, nodes: &Nodes) -> String
     }
 }
 
-fn repair_step(step: &RepairStep, nodes: &Nodes) -> String {
+fn repair_step(step: &AutomaticStep, nodes: &Nodes) -> String {
     let who = |id: &NodeId| node_name(*id, nodes);
     match step {
-        RepairStep::Dead { node, .. } => format!("declares {} dead", who(node)),
-        RepairStep::Returned(node) => format!("declares {} alive again", who(node)),
-        RepairStep::Replaced { old, new } => format!("replaces member {old} with {new}"),
-        RepairStep::Vote { from: Some(from), to: Some(to), .. } => {
+        AutomaticStep::Dead { node, .. } => format!("declares {} dead", who(node)),
+        AutomaticStep::Returned(node) => format!("declares {} alive again", who(node)),
+        AutomaticStep::Replaced { old, new } => format!("replaces member {old} with {new}"),
+        AutomaticStep::Vote { from: Some(from), to: Some(to), .. } => {
             format!("moves a vote from {} to {}", who(from), who(to))
         }
-        RepairStep::Vote { from: Some(from), to: None, .. } => format!("demotes {}", who(from)),
-        RepairStep::Vote { from: None, to, .. } => {
+        AutomaticStep::Vote { from: Some(from), to: None, .. } => format!("demotes {}", who(from)),
+        AutomaticStep::Vote { from: None, to, .. } => {
             format!("promotes {}", describe::optional(to.map(|id| node_name(id, nodes))))
         }
-        RepairStep::Removed { node, .. } => format!("removes dead member {}", who(node)),
-        RepairStep::Paused { silent, members } => {
-            format!("pauses repairs, because {silent} of {members} members are unresponsive")
+        AutomaticStep::Removed { node, .. } => format!("removes dead member {}", who(node)),
+        AutomaticStep::Paused { unresponsive, members } => {
+            format!("pauses repairs, because {unresponsive} of {members} members are unresponsive")
         }
-        RepairStep::Resumed => "resumes repairs".to_owned(),
+        AutomaticStep::Resumed => "resumes repairs".to_owned(),
     }
 }
 

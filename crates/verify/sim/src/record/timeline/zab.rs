@@ -65,7 +65,9 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         Content::ReadResponse { index, .. } => {
             (EventKind::Read, format!("read reply: index {}", index.0))
         }
-        Content::HandOver => (EventKind::Vote, "HandOver: start an election now".into()),
+        Content::TransferLeadership => {
+            (EventKind::Vote, "TransferLeadership: start an election now".into())
+        }
         Content::EpochOver => {
             (EventKind::Other, format!("EpochOver: already promised epoch {}", ballot.round))
         }

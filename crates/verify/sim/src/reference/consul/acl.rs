@@ -3,7 +3,7 @@
 use super::state::{CONFLICT, ConsulModel, require};
 use super::table::Rows;
 use consul::{
-    ANONYMOUS, AclPolicy, AclRole, DefaultPolicy, Grant, MANAGEMENT, Refusal, Resource, Rule,
+    ANONYMOUS, AclPolicy, AclRole, DefaultPolicy, Grant, MANAGEMENT, Rejection, Resource, Rule,
     Secret, Token, Uuid, Value,
 };
 
@@ -45,12 +45,12 @@ impl Caller {
         self.grant(resource, name) == Grant::Write
     }
 
-    pub(super) fn must_read(&self, resource: Resource, name: &str) -> Result<(), Refusal> {
-        require(self.reads(resource, name), Refusal::Denied)
+    pub(super) fn must_read(&self, resource: Resource, name: &str) -> Result<(), Rejection> {
+        require(self.reads(resource, name), Rejection::Denied)
     }
 
-    pub(super) fn must_write(&self, resource: Resource, name: &str) -> Result<(), Refusal> {
-        require(self.writes(resource, name), Refusal::Denied)
+    pub(super) fn must_write(&self, resource: Resource, name: &str) -> Result<(), Rejection> {
+        require(self.writes(resource, name), Rejection::Denied)
     }
 
     /// Returns true if the caller may write every key with this prefix. It tests each name that
@@ -85,7 +85,7 @@ fn rules_of_identities(of_services: &[String], of_nodes: &[String]) -> Vec<Rule>
 }
 
 /// Resolves IDs or names to the IDs of policies or roles in `all`, without duplicates.
-fn resolve(given: &[String], all: &Rows) -> Result<Vec<String>, Refusal> {
+fn resolve(given: &[String], all: &Rows) -> Result<Vec<String>, Rejection> {
     let all = || all.iter().filter_map(|row| row.id_and_name());
     let mut ids = Vec::new();
     for text in given {
@@ -104,12 +104,12 @@ impl ConsulModel {
         self.policies.get(&MANAGEMENT).is_some()
     }
 
-    pub(super) fn identify(&self, secret: Option<Secret>) -> Result<Caller, Refusal> {
+    pub(super) fn identify(&self, secret: Option<Secret>) -> Result<Caller, Rejection> {
         let Some(secret) = secret.filter(|_| self.has_acl()) else {
             return Ok(Caller::Unrestricted);
         };
         let token =
-            self.tokens.values().find(|it| it.secret == secret).ok_or(Refusal::UnknownToken)?;
+            self.tokens.values().find(|it| it.secret == secret).ok_or(Rejection::UnknownToken)?;
         let mut rules = Vec::new();
         for row in self.permit_rows(token.accessor) {
             rules.extend(match &row.value {
@@ -156,8 +156,8 @@ impl ConsulModel {
 
     /// Authorizes an ACL change. Every accepted change creates a new revision, even if it has no
     /// effect.
-    fn administer(&mut self, caller: &Caller) -> Result<(), Refusal> {
-        require(self.has_acl(), Refusal::AclDisabled)?;
+    fn administer(&mut self, caller: &Caller) -> Result<(), Rejection> {
+        require(self.has_acl(), Rejection::AclDisabled)?;
         self.clock.tick();
         caller.must_write(Resource::Acl, "")
     }
@@ -166,9 +166,9 @@ impl ConsulModel {
         &mut self,
         token: &Token,
         default_policy: DefaultPolicy,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         use Resource::{Acl, Agent, Event, Key, Node, Operator, Service, Session};
-        require(!self.has_acl(), Refusal::Exists)?;
+        require(!self.has_acl(), Rejection::Exists)?;
         let resources = [Key, Service, Node, Session, Event, Agent, Acl, Operator];
         let management = AclPolicy {
             id: MANAGEMENT,
@@ -196,7 +196,7 @@ impl ConsulModel {
         caller: &Caller,
         token: &Token,
         is_update: bool,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.administer(caller)?;
         let mut new = token.clone();
         new.policies = resolve(&token.policies, &self.policies.rows(|_| true))?;
@@ -205,7 +205,7 @@ impl ConsulModel {
         if !is_update {
             return self.create_token(new);
         }
-        let old = self.tokens.get(&token.accessor).ok_or(Refusal::Missing)?;
+        let old = self.tokens.get(&token.accessor).ok_or(Rejection::Missing)?;
         let &Token { secret, created_ms, ttl_ms, timer, .. } = old;
         let same_second = (new.created_ms + new.ttl_ms) / 1000 == (created_ms + ttl_ms) / 1000;
         require(new.ttl_ms == 0 || ttl_ms > 0 && same_second, CONFLICT)?;
@@ -219,12 +219,12 @@ impl ConsulModel {
         caller: &Caller,
         original: Uuid,
         token: &Token,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.administer(caller)?;
-        let mut new = self.tokens.get(&original).ok_or(Refusal::Missing)?.clone();
+        let mut new = self.tokens.get(&original).ok_or(Rejection::Missing)?.clone();
         if new.ttl_ms > 0 {
             new.ttl_ms = (new.created_ms + new.ttl_ms).saturating_sub(token.created_ms);
-            require(new.ttl_ms > 0, Refusal::Missing)?;
+            require(new.ttl_ms > 0, Rejection::Missing)?;
         }
         if !token.description.is_empty() {
             new.description.clone_from(&token.description);
@@ -234,7 +234,7 @@ impl ConsulModel {
         self.create_token(Token { accessor, secret, created_ms, ..new })
     }
 
-    fn create_token(&mut self, new: Token) -> Result<Rows, Refusal> {
+    fn create_token(&mut self, new: Token) -> Result<Rows, Rejection> {
         let differs = |it: &Token| it.accessor != new.accessor && it.secret != new.secret;
         require(self.tokens.values().all(differs), CONFLICT)?;
         let timer = self.start_timer(new.ttl_ms);
@@ -252,11 +252,11 @@ impl ConsulModel {
         caller: &Caller,
         role: &AclRole,
         is_update: bool,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.administer(caller)?;
         match self.roles.get(&role.id) {
-            None => require(!is_update, Refusal::Missing)?,
-            Some(_) => require(is_update, Refusal::Exists)?,
+            None => require(!is_update, Rejection::Missing)?,
+            Some(_) => require(is_update, Rejection::Exists)?,
         }
         let has_name = |it: &AclRole| it.id != role.id && it.name.eq_ignore_ascii_case(&role.name);
         require(!self.roles.values().any(has_name), CONFLICT)?;
@@ -267,7 +267,7 @@ impl ConsulModel {
         Ok([rows, self.roles.row(&role.id)].concat())
     }
 
-    pub(super) fn delete_role(&mut self, caller: &Caller, id: Uuid) -> Result<(), Refusal> {
+    pub(super) fn delete_role(&mut self, caller: &Caller, id: Uuid) -> Result<(), Rejection> {
         self.administer(caller)?;
         self.roles.remove(&id, &mut self.clock);
         Ok(())
@@ -277,7 +277,7 @@ impl ConsulModel {
         &mut self,
         caller: &Caller,
         default_policy: DefaultPolicy,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         self.administer(caller)?;
         self.default_policy.set((), default_policy, &mut self.clock);
         Ok(())
@@ -287,7 +287,11 @@ impl ConsulModel {
         self.policies.values().find(|it| it.name.eq_ignore_ascii_case(name))
     }
 
-    pub(super) fn delete_token(&mut self, caller: &Caller, accessor: Uuid) -> Result<(), Refusal> {
+    pub(super) fn delete_token(
+        &mut self,
+        caller: &Caller,
+        accessor: Uuid,
+    ) -> Result<(), Rejection> {
         self.administer(caller)?;
         let is_own = matches!(caller, Caller::Token { accessor: own, .. } if *own == accessor);
         require(accessor != ANONYMOUS && !is_own, CONFLICT)?;
@@ -300,11 +304,11 @@ impl ConsulModel {
         caller: &Caller,
         policy: &AclPolicy,
         is_update: bool,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.administer(caller)?;
         match self.policies.get(&policy.id) {
-            None => require(!is_update, Refusal::Missing)?,
-            Some(_) => require(is_update, Refusal::Exists)?,
+            None => require(!is_update, Rejection::Missing)?,
+            Some(_) => require(is_update, Rejection::Exists)?,
         }
         let has_own_name = self.policy_named(&policy.name).is_none_or(|it| it.id == policy.id);
         require(policy.id != MANAGEMENT && has_own_name, CONFLICT)?;
@@ -317,7 +321,7 @@ impl ConsulModel {
         Ok(self.policies.row(&policy.id))
     }
 
-    pub(super) fn delete_policy(&mut self, caller: &Caller, id: Uuid) -> Result<(), Refusal> {
+    pub(super) fn delete_policy(&mut self, caller: &Caller, id: Uuid) -> Result<(), Rejection> {
         self.administer(caller)?;
         require(id != MANAGEMENT, CONFLICT)?;
         self.policies.remove(&id, &mut self.clock);

@@ -4,10 +4,10 @@ use super::acl::Caller;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::Rows;
 use base::Revision;
-use consul::Liveness::{Alive, Failed, Left, Silent, Suspect};
+use consul::Liveness::{Alive, Failed, Left, Suspect, Unresponsive};
 use consul::{
     AgentRun, Check, Enrollment, Failure, Health, HeartbeatContext, Liveness, Node, Op, Presence,
-    Refusal, Resource, Service, Target, Update, Uuid, Verb,
+    Rejection, Resource, Service, Target, Update, Uuid, Verb,
 };
 
 const THREE_DAYS_MS: u64 = 259_200_000;
@@ -23,7 +23,7 @@ fn is_free(old: &Presence, heartbeat: &Enrollment) -> bool {
         Left => !is_same_run,
         Failed => true,
         Suspect if old.extensions > 0 => old.id == node.id && old.agent.node == node.name,
-        Suspect | Silent => is_same_host,
+        Suspect | Unresponsive => is_same_host,
         Alive => is_same_host && old.agent.started_ms <= *started_ms,
     }
 }
@@ -42,7 +42,7 @@ impl ConsulModel {
     }
 
     /// Requires write permission for the node name, both as given in the request and as stored.
-    pub(super) fn must_write_node(&self, caller: &Caller, name: &str) -> Result<(), Refusal> {
+    pub(super) fn must_write_node(&self, caller: &Caller, name: &str) -> Result<(), Rejection> {
         caller.must_write(Resource::Node, name)?;
         caller.must_write(Resource::Node, self.node(name).map_or(name, |it| &it.name))
     }
@@ -52,7 +52,7 @@ impl ConsulModel {
             Alive => 22,
             Suspect if agent.extensions == 0 => 15,
             Suspect => 50,
-            Silent => 163,
+            Unresponsive => 163,
             Failed | Left => 0,
         };
         let ms = if tenths == 0 {
@@ -69,7 +69,7 @@ impl ConsulModel {
         &mut self,
         caller: &Caller,
         heartbeat: &Enrollment,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.must_write_node(caller, &heartbeat.node.name)?;
         let old = self.agent(&heartbeat.node.name);
         require(old.is_none_or(|old| is_free(&old, heartbeat)), CONFLICT)?;
@@ -81,7 +81,7 @@ impl ConsulModel {
         caller: &Caller,
         heartbeat: &Enrollment,
         context: &HeartbeatContext,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         let node = &heartbeat.node;
         let key = node.name.to_ascii_lowercase();
         self.must_write_node(caller, &node.name)?;
@@ -104,7 +104,7 @@ impl ConsulModel {
                 None => self.deleted_nodes.get(&key).copied().unwrap_or(Revision(1)),
             },
         };
-        require(last_change <= context.seen_revision, Refusal::Stale)?;
+        require(last_change <= context.seen_revision, Rejection::Stale)?;
         self.fail_if_replaced(node);
         if recorded.is_some() && context.boot_id.is_some() && recorded != context.boot_id {
             self.end_sessions_of(&on_node(&key, "serfHealth"));
@@ -143,7 +143,7 @@ impl ConsulModel {
         &mut self,
         caller: &Caller,
         heartbeat: &Enrollment,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         self.must_write_node(caller, &heartbeat.node.name)?;
         self.fail_if_replaced(&heartbeat.node);
         self.enroll(caller, heartbeat)
@@ -176,8 +176,8 @@ impl ConsulModel {
             Suspect if is_spared => {
                 self.enter(Presence { extensions: old.extensions + 1, ..old }, Suspect)
             }
-            Suspect | Silent => {
-                let next = if old.liveness == Suspect { Silent } else { Failed };
+            Suspect | Unresponsive => {
+                let next = if old.liveness == Suspect { Unresponsive } else { Failed };
                 self.enter(old, next);
                 self.set_node_check(&node, Health::Critical);
             }
@@ -188,7 +188,7 @@ impl ConsulModel {
 
     pub(super) fn restart_agent_timers(&mut self) {
         for agent in
-            self.agents.values().filter(|it| matches!(it.liveness, Alive | Suspect | Silent))
+            self.agents.values().filter(|it| matches!(it.liveness, Alive | Suspect | Unresponsive))
         {
             self.timers.renew(agent.timer, self.log_time);
         }
@@ -205,7 +205,7 @@ impl ConsulModel {
         if !matches!(update, Update::Define { .. }) {
             caller.must_write(Resource::Node, node)?;
         }
-        require(self.current(agent).is_some_and(|it| it.sequence < sequence), Refusal::Stale)?;
+        require(self.current(agent).is_some_and(|it| it.sequence < sequence), Rejection::Stale)?;
         match update {
             Update::Define { service, checks } => {
                 let service = service.iter().map(|it| {
@@ -245,7 +245,7 @@ impl ConsulModel {
         Ok(())
     }
 
-    pub(super) fn leave(&mut self, caller: &Caller, agent: &AgentRun) -> Result<(), Refusal> {
+    pub(super) fn leave(&mut self, caller: &Caller, agent: &AgentRun) -> Result<(), Rejection> {
         caller.must_write(Resource::Node, &agent.node)?;
         if let Some(old) = self.current(agent) {
             self.delete_node(&agent.node);
@@ -259,9 +259,9 @@ impl ConsulModel {
         caller: &Caller,
         node: &str,
         prunes: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         caller.must_write(Resource::Operator, "")?;
-        let mut old = self.agent(node).ok_or(Refusal::Missing)?;
+        let mut old = self.agent(node).ok_or(Rejection::Missing)?;
         match old.liveness {
             Left if prunes => _ = self.agents.remove(&node.to_ascii_lowercase(), &mut self.clock),
             Alive | Left => {}

@@ -4,7 +4,7 @@ use super::acl::Caller;
 use super::pairs::depends_on;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::{OnNode, Rows};
-use consul::{Check, Health, Liveness, Node, Op, Refusal, Resource, Service, Verb};
+use consul::{Check, Health, Liveness, Node, Op, Rejection, Resource, Service, Verb};
 
 /// Returns the ACL resource that controls access to a check.
 pub(super) fn subject_of(check: &Check) -> (Resource, &str) {
@@ -22,7 +22,7 @@ fn admit(
     op: &Op,
     existing: Option<(Resource, &str)>,
     index: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     match existing {
         Some((resource, name)) if op.verb == Verb::Get => caller.must_read(resource, name)?,
         Some((resource, name)) => caller.must_write(resource, name)?,
@@ -30,9 +30,9 @@ fn admit(
     }
     match op.verb {
         Verb::Set | Verb::Register | Verb::Delete => Ok(()),
-        Verb::Cas => require(index == op.index, Refusal::Stale),
-        Verb::DeleteCas => require(index == op.index && existing.is_some(), Refusal::Stale),
-        _ => require(existing.is_some(), Refusal::Missing),
+        Verb::Cas => require(index == op.index, Rejection::Stale),
+        Verb::DeleteCas => require(index == op.index && existing.is_some(), Rejection::Stale),
+        _ => require(existing.is_some(), Rejection::Missing),
     }
 }
 
@@ -46,7 +46,7 @@ impl ConsulModel {
         caller: &Caller,
         op: &Op,
         node: &Node,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         let key = node.name.to_ascii_lowercase();
         let old = self.nodes.get(&key);
         // A service registration repeats its node unchanged, which needs no permission for the
@@ -78,7 +78,7 @@ impl ConsulModel {
         caller: &Caller,
         op: &Op,
         service: &Service,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         let key = on_node(&service.node, &service.id);
         let old = self.services.get(&key);
         admit(
@@ -106,7 +106,7 @@ impl ConsulModel {
         caller: &Caller,
         op: &Op,
         check: &Check,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         let key = on_node(&check.node, &check.id);
         let old = self.checks.get(&key).cloned();
         admit(caller, op, old.as_ref().map(subject_of), self.checks.index(&key))?;
@@ -134,7 +134,7 @@ impl ConsulModel {
     }
 
     /// Fills in the fields of a client's check that the state machine controls.
-    fn complete(&self, check: &Check) -> Result<Check, Refusal> {
+    fn complete(&self, check: &Check) -> Result<Check, Rejection> {
         let node = self.node(&check.node).ok_or(CONFLICT)?.name.clone();
         let service = match check.service_id.as_str() {
             "" => Service::default(),
@@ -145,9 +145,10 @@ impl ConsulModel {
 
     pub(super) fn set_check(&mut self, new: Check) {
         let key = on_node(&new.node, &new.id);
-        let is_silent = self.agents.get(&key.0).is_some_and(|it| it.liveness == Liveness::Silent);
+        let is_unresponsive =
+            self.agents.get(&key.0).is_some_and(|it| it.liveness == Liveness::Unresponsive);
         let ends_sessions =
-            new.status == Health::Critical && !(is_silent && new.id == "serfHealth");
+            new.status == Health::Critical && !(is_unresponsive && new.id == "serfHealth");
         self.checks.set(key.clone(), new, &mut self.clock);
         if ends_sessions {
             self.end_sessions_of(&key);

@@ -5,7 +5,7 @@ use super::state::ConsulModel;
 use super::table::Rows;
 use base::Revision;
 use consul::{
-    Action, Command, Event, Failure, Op, Pair, Refusal, Resource, Response, Row, Target, Value,
+    Action, Command, Event, Failure, Op, Pair, Rejection, Resource, Response, Row, Target, Value,
     Verb,
 };
 use std::sync::Arc;
@@ -133,7 +133,7 @@ impl ConsulModel {
         if failures.is_empty() { Ok(all) } else { Err(failures) }
     }
 
-    fn fire(&mut self, caller: &Caller, event: &Event) -> Result<Rows, Refusal> {
+    fn fire(&mut self, caller: &Caller, event: &Event) -> Result<Rows, Rejection> {
         caller.must_write(Resource::Event, &event.name)?;
         let revision = self.clock.tick();
         self.events.set(revision, event.clone(), &mut self.clock);

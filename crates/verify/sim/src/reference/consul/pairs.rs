@@ -4,7 +4,7 @@ use super::acl::Caller;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::{Rows, Shown};
 use base::Revision;
-use consul::{Health, Op, Pair, Refusal, Resource, Row, Session, Uuid, Verb};
+use consul::{Health, Op, Pair, Rejection, Resource, Row, Session, Uuid, Verb};
 
 /// Returns true if the session ends when this check on its node fails.
 pub(super) fn depends_on(session: &Session, check: &str) -> bool {
@@ -37,8 +37,8 @@ impl ConsulModel {
         op: &Op,
         key: &String,
         sent: Pair,
-    ) -> Result<Rows, Refusal> {
-        require(may(caller, op.verb, key), Refusal::Denied)?;
+    ) -> Result<Rows, Rejection> {
+        require(may(caller, op.verb, key), Rejection::Denied)?;
         if op.verb == Verb::GetTree {
             let keys =
                 self.keys_below(key).into_iter().filter(|it| caller.reads(Resource::Key, it));
@@ -61,28 +61,28 @@ impl ConsulModel {
                 return Ok(vec![row.into()]);
             }
             Verb::Get | Verb::CheckIndex | Verb::CheckSession if !exists => {
-                return Err(Refusal::Missing);
+                return Err(Rejection::Missing);
             }
-            Verb::Cas | Verb::CheckIndex => require(has_index, Refusal::Stale)?,
-            Verb::CheckSession => require(old.session == sent.session, Refusal::NotHolder)?,
-            Verb::CheckNotExists => require(!exists, Refusal::Exists)?,
+            Verb::Cas | Verb::CheckIndex => require(has_index, Rejection::Stale)?,
+            Verb::CheckSession => require(old.session == sent.session, Rejection::NotHolder)?,
+            Verb::CheckNotExists => require(!exists, Rejection::Exists)?,
             Verb::Lock if !is_holder => {
                 let is_delayed =
                     self.delays.get(key).is_some_and(|it| !self.timers.is_over(*it, self.log_time));
-                require(!is_delayed, Refusal::LockDelay)?;
+                require(!is_delayed, Rejection::LockDelay)?;
                 sent.session
                     .and_then(|id| self.sessions.get(&id))
-                    .ok_or(Refusal::UnknownSession)?;
-                require(old.session.is_none(), Refusal::Locked)?;
+                    .ok_or(Rejection::UnknownSession)?;
+                require(old.session.is_none(), Rejection::Locked)?;
                 new.session = sent.session;
                 new.lock_index += 1;
             }
             Verb::Unlock => {
-                require(is_holder, Refusal::NotHolder)?;
+                require(is_holder, Rejection::NotHolder)?;
                 new.session = None;
             }
             Verb::Delete | Verb::DeleteCas => {
-                require(op.verb == Verb::Delete || has_index || !exists, Refusal::Stale)?;
+                require(op.verb == Verb::Delete || has_index || !exists, Rejection::Stale)?;
                 self.pairs.remove(key, &mut self.clock);
             }
             Verb::DeleteTree => {
@@ -106,9 +106,9 @@ impl ConsulModel {
         &mut self,
         caller: &Caller,
         session: &Session,
-    ) -> Result<Rows, Refusal> {
+    ) -> Result<Rows, Rejection> {
         caller.must_write(Resource::Session, &session.node)?;
-        require(self.sessions.get(&session.id).is_none(), Refusal::Exists)?;
+        require(self.sessions.get(&session.id).is_none(), Rejection::Exists)?;
         self.node(&session.node).ok_or(CONFLICT)?;
         for id in session.node_checks.iter().chain(&session.service_checks) {
             let check = self.checks.get(&on_node(&session.node, id));
@@ -119,7 +119,7 @@ impl ConsulModel {
         Ok(self.sessions.row(&session.id))
     }
 
-    pub(super) fn destroy_session(&mut self, caller: &Caller, id: Uuid) -> Result<(), Refusal> {
+    pub(super) fn destroy_session(&mut self, caller: &Caller, id: Uuid) -> Result<(), Rejection> {
         if let Some(session) = self.sessions.get(&id) {
             caller.must_write(Resource::Session, &session.node)?;
         }

@@ -5,7 +5,7 @@ use super::acl::Caller;
 use super::catalog::subject_of;
 use super::state::{ConsulModel, on_node, require};
 use super::table::Rows;
-use consul::{Failure, Query, Read, Refusal, Resource, Response, Row, Value};
+use consul::{Failure, Query, Read, Rejection, Resource, Response, Row, Value};
 
 impl ConsulModel {
     /// Evaluates a query. The index in the response is always the current revision.
@@ -21,7 +21,7 @@ impl ConsulModel {
         visible.unwrap_or_else(|failures| self.respond(Err(failures)))
     }
 
-    fn presence(&self, caller: &Caller, node: &str) -> Result<Rows, Refusal> {
+    fn presence(&self, caller: &Caller, node: &str) -> Result<Rows, Rejection> {
         self.must_write_node(caller, node)?;
         let key = node.to_ascii_lowercase();
         let check = self.checks.row(&on_node(node, "serfHealth"));
@@ -104,8 +104,8 @@ impl ConsulModel {
         [node, services, checks].concat()
     }
 
-    fn read_acl(&self, caller: &Caller, read: &Read) -> Result<Rows, Refusal> {
-        require(self.has_acl(), Refusal::AclDisabled)?;
+    fn read_acl(&self, caller: &Caller, read: &Read) -> Result<Rows, Rejection> {
+        require(self.has_acl(), Rejection::AclDisabled)?;
         if *read == Read::OwnToken {
             let Caller::Token { accessor, .. } = caller else { return Ok(Vec::new()) };
             return Ok(self.permit_rows(*accessor));

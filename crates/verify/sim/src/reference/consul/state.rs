@@ -4,12 +4,12 @@ use super::table::{Clock, OnNode, Table};
 use crate::reference::timers::Timers;
 use base::Revision;
 use consul::{
-    AclPolicy, AclRole, Check, DefaultPolicy, Event, Node, Pair, Presence, Refusal, Service,
+    AclPolicy, AclRole, Check, DefaultPolicy, Event, Node, Pair, Presence, Rejection, Service,
     Session, Token, Uuid,
 };
 use std::collections::BTreeMap;
 
-pub(super) const CONFLICT: Refusal = Refusal::Conflict(String::new());
+pub(super) const CONFLICT: Rejection = Rejection::Conflict(String::new());
 
 /// The state of a Consul keyspace.
 #[derive(Clone, Default, Debug)]
@@ -43,6 +43,6 @@ pub(super) fn on_node(node: &str, id: &str) -> OnNode {
     (node.to_ascii_lowercase(), id.into())
 }
 
-pub(super) fn require(holds: bool, otherwise: Refusal) -> Result<(), Refusal> {
+pub(super) fn require(holds: bool, otherwise: Rejection) -> Result<(), Rejection> {
     if holds { Ok(()) } else { Err(otherwise) }
 }

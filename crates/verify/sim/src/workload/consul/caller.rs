@@ -6,7 +6,7 @@
 //! between heartbeats, because a later heartbeat revives the check but not the session. The same
 //! applies to the heartbeats of its host's agent.
 
-use super::requests::{Asked, Terms, check_of};
+use super::requests::{Requested, SessionSpec, check_of};
 use crate::check::consul::{History, LockHold, Renewal};
 use crate::params::Params;
 use crate::world::World;
@@ -50,11 +50,11 @@ pub(super) struct Caller {
     retired: Vec<u64>,
     session: Option<Session>,
     next_renewal: Time,
-    silent_until: Time,
+    unresponsive_until: Time,
     /// The earliest time at which its host's agent can be declared failed.
     host_lives_until: Time,
     /// The requests that are waiting to be sent.
-    pub(super) outbox: Vec<Asked>,
+    pub(super) outbox: Vec<Requested>,
 }
 
 #[derive(Debug)]
@@ -68,7 +68,7 @@ struct Service {
 
 #[derive(Debug)]
 struct Session {
-    terms: Terms,
+    terms: SessionSpec,
     /// The session ID, or `None` while the session is being created.
     id: Option<String>,
     lives_until: Time,
@@ -104,7 +104,7 @@ impl Caller {
             retired: Vec::new(),
             session: None,
             next_renewal: Time::ZERO,
-            silent_until: Time::ZERO,
+            unresponsive_until: Time::ZERO,
             host_lives_until: Time::ZERO,
             outbox: Vec::new(),
         }
@@ -115,7 +115,7 @@ impl Caller {
         self.maybe_give_up(history, world);
         match self.phase {
             Phase::Done => return,
-            Phase::Random if now < self.silent_until => return,
+            Phase::Random if now < self.unresponsive_until => return,
             Phase::Random => self.act_randomly(history, world),
             Phase::Calm => self.release(now, history),
             Phase::LastLock => {
@@ -137,17 +137,18 @@ impl Caller {
         let now = world.now();
         let key = self.prng.below(KEYS);
         match self.prng.below(200) {
-            0 | 1 => self.silent_until = now + self.prng.span(self.ttl, self.ttl * 3),
+            0 | 1 => self.unresponsive_until = now + self.prng.span(self.ttl, self.ttl * 3),
             2..=5 => self.abandon_session(now, history),
             6..=25 => {
-                self.outbox.extend(self.retired.pop().map(|service| Asked::Deregister { service }));
+                self.outbox
+                    .extend(self.retired.pop().map(|service| Requested::Deregister { service }));
             }
             26..=45 => self.release(now, history),
             46..=119 => self.acquire(),
-            120..=122 => self.outbox.push(Asked::Delete { key: None }),
-            123..=134 => self.outbox.push(Asked::Delete { key: Some(key) }),
+            120..=122 => self.outbox.push(Requested::Delete { key: None }),
+            123..=134 => self.outbox.push(Requested::Delete { key: Some(key) }),
             // Use only a few values, so that some writes change nothing.
-            135..=164 => self.outbox.push(Asked::Put { key, value: self.prng.below(4) }),
+            135..=164 => self.outbox.push(Requested::Put { key, value: self.prng.below(4) }),
             _ => {}
         }
     }
@@ -160,7 +161,7 @@ impl Caller {
         let service = service.map(|it| it.id).filter(|_| self.prng.chance(1, 2));
         let has_ttl = service.is_none() || self.prng.chance(1, 2);
         let has_delay = self.prng.chance(3, 4);
-        let terms = Terms {
+        let terms = SessionSpec {
             name: world.number(),
             ttl: self.ttl * u32::from(has_ttl),
             service,
@@ -168,29 +169,29 @@ impl Caller {
             deletes_keys: self.prng.chance(1, 2),
         };
         self.session = Some(Session { terms, id: None, lives_until: NEVER, lock: Lock::Free });
-        self.outbox.push(Asked::Create(terms));
+        self.outbox.push(Requested::Create(terms));
     }
 
     /// Renews the session and the check, without waiting for earlier renewals.
     fn renew(&mut self, world: &mut World) {
         if let Some(Session { id: Some(id), terms, .. }) = &self.session {
-            self.outbox.push(Asked::Renew { session: id.clone(), ttl: terms.ttl });
+            self.outbox.push(Requested::Renew { session: id.clone(), ttl: terms.ttl });
         }
         let new = || Service { id: world.number(), is_registered: false, passes_until: Time::ZERO };
         let Service { id: service, is_registered, .. } = *self.service.get_or_insert_with(new);
         let ttl = self.ttl * 2;
         let warns = self.prng.chance(1, 8);
         self.outbox.push(if is_registered {
-            Asked::Heartbeat { service, ttl, warns }
+            Requested::Heartbeat { service, ttl, warns }
         } else {
-            Asked::Register { service, ttl }
+            Requested::Register { service, ttl }
         });
     }
 
     fn acquire(&mut self) {
         if let Some(Session { id: Some(id), lock: state @ Lock::Free, .. }) = &mut self.session {
             *state = Lock::Changing;
-            self.outbox.push(Asked::Acquire { session: id.clone(), lock: self.lock });
+            self.outbox.push(Requested::Acquire { session: id.clone(), lock: self.lock });
         }
     }
 
@@ -199,7 +200,7 @@ impl Caller {
         if let Lock::HeldSince(from) = *state {
             *state = Lock::Changing;
             history.holds.push(LockHold { lock: self.lock, from, until, delay: Duration::ZERO });
-            self.outbox.push(Asked::Release { session: id.clone(), lock: self.lock });
+            self.outbox.push(Requested::Release { session: id.clone(), lock: self.lock });
         }
     }
 
@@ -230,14 +231,14 @@ impl Caller {
             self.retired.extend(self.service.take().map(|it| it.id));
         }
         if self.phase != Phase::Done && self.prng.chance(1, 2) {
-            self.outbox.extend(id.map(|session| Asked::Destroy { session }));
+            self.outbox.extend(id.map(|session| Requested::Destroy { session }));
         }
     }
 
     /// Handles the reply to a request that was sent at `sent`.
     pub(super) fn on_reply(
         &mut self,
-        asked: &Asked,
+        requested: &Requested,
         sent: Time,
         reply: &Reply,
         history: &mut History,
@@ -246,8 +247,8 @@ impl Caller {
         self.maybe_give_up(history, world);
         let now = world.now();
         let is_ok = reply.status == 200;
-        match asked {
-            Asked::Create(terms) => {
+        match requested {
+            Requested::Create(terms) => {
                 let id = String::from_utf8_lossy(&reply.body).split('"').nth(3).map(String::from);
                 let id = id.filter(|_| is_ok);
                 match self.session.as_mut().filter(|it| it.terms == *terms) {
@@ -257,22 +258,26 @@ impl Caller {
                 }
                 id.iter().for_each(|id| self.on_renewed(id, sent, terms.ttl, history));
             }
-            Asked::Renew { session, ttl } if is_ok => self.on_renewed(session, sent, *ttl, history),
-            Asked::Renew { session, .. } if reply.status == 404 && self.has(session) => {
+            Requested::Renew { session, ttl } if is_ok => {
+                self.on_renewed(session, sent, *ttl, history)
+            }
+            Requested::Renew { session, .. } if reply.status == 404 && self.has(session) => {
                 world.counts.sessions_expired += 1;
                 self.abandon_session(now, history);
             }
-            Asked::Acquire { session, .. } if self.has(session) => {
+            Requested::Acquire { session, .. } if self.has(session) => {
                 self.on_acquire(is_ok && reply.body == b"true", now, history);
             }
-            Asked::Release { session, .. } if self.has(session) && is_ok => {
+            Requested::Release { session, .. } if self.has(session) && is_ok => {
                 self.set_lock(Lock::Free)
             }
             // The release may still take effect at any time.
-            Asked::Release { session, .. } if self.has(session) => {
+            Requested::Release { session, .. } if self.has(session) => {
                 self.abandon_session(now, history)
             }
-            Asked::Register { service, ttl } | Asked::Heartbeat { service, ttl, .. } if is_ok => {
+            Requested::Register { service, ttl } | Requested::Heartbeat { service, ttl, .. }
+                if is_ok =>
+            {
                 let until = sent + shortest_real_duration(*ttl, self.drift);
                 let own = self.service.as_mut().filter(|it| it.id == *service);
                 if let Some(own) = own.filter(|it| !it.is_registered || now < it.passes_until) {
@@ -299,7 +304,7 @@ impl Caller {
         self.maybe_give_up(history, world);
         // A dead process cannot destroy its session.
         self.outbox.truncate(queued);
-        self.outbox.retain(|it| !matches!(it, Asked::Create(_)));
+        self.outbox.retain(|it| !matches!(it, Requested::Create(_)));
     }
 
     fn has(&self, id: &str) -> bool {

@@ -33,7 +33,7 @@ pub(super) struct DnsClient {
 }
 
 impl DnsClient {
-    pub(super) fn ask(&mut self, prng: &mut Prng, world: &mut World) {
+    pub(super) fn query(&mut self, prng: &mut Prng, world: &mut World) {
         let Some(&node) = prng.pick(&world.up()).filter(|it| !self.pending.has(**it)) else {
             return;
         };

@@ -1,7 +1,7 @@
 //! Simulates the HTTP front ends of all nodes. They pass the steps of each request to its node, and
 //! collect the replies.
 
-use super::requests::{Asked, id_of};
+use super::requests::{Requested, id_of};
 use crate::check::consul::Wait;
 use crate::hardware::host::local;
 use crate::record::Violation;
@@ -13,7 +13,7 @@ use api::consul::{Contact, Exchange, Reply, Served, Step, TokenCheck, TokenStep,
 use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{KeyspaceId, Revision, Time, WatchKey};
-use consul::{Query, Read, Refusal, Secret};
+use consul::{Query, Read, Rejection, Secret};
 use core::time::Duration;
 use model::contract::Change;
 use model::{BadRequest, Consistency, RequestError, UnknownOutcome};
@@ -35,7 +35,7 @@ pub(super) enum Timer {
 /// A request that has not received a reply yet.
 pub(super) struct Open {
     pub(super) caller: usize,
-    pub(super) asked: Asked,
+    pub(super) requested: Requested,
     pub(super) sent: Time,
     /// Whether its timeout has passed.
     pub(super) is_due: bool,
@@ -93,7 +93,7 @@ pub(super) struct Frontend {
 
 impl Open {
     fn wait(&self, after: Revision, woken_by: Option<Revision>) -> Option<Wait> {
-        let Asked::Get { resource, known, .. } = self.asked else { return None };
+        let Requested::Get { resource, known, .. } = self.requested else { return None };
         Some(Wait { resource, known, after, woken_by })
     }
 }
@@ -101,7 +101,9 @@ impl Open {
 impl Frontend {
     /// Returns true if only queries and agent calls are in progress.
     pub(super) fn has_only_queries(&self) -> bool {
-        self.open.values().all(|it| matches!(it.asked, Asked::Get { .. } | Asked::OfAgent { .. }))
+        self.open
+            .values()
+            .all(|it| matches!(it.requested, Requested::Get { .. } | Requested::OfAgent { .. }))
     }
 
     /// Returns the waits that were ended by a change, and those that are still in progress.
@@ -111,19 +113,28 @@ impl Frontend {
     }
 
     /// Sends a request to a random node, which may be down.
-    pub(super) fn send(&mut self, caller: usize, asked: Asked, prng: &mut Prng, world: &mut World) {
+    pub(super) fn send(
+        &mut self,
+        caller: usize,
+        requested: Requested,
+        prng: &mut Prng,
+        world: &mut World,
+    ) {
         let node = prng.pick(&world.up()).copied().unwrap_or(0);
         let number = world.number() as usize;
         let now = local(world.now(), world.hosts.at(node));
         let wall_ms = now.since(Time::ZERO).as_millis() as u64;
-        let call = asked.route(
+        let call = requested.route(
             caller,
             (number as u128) << 64 | u128::from(prng.next()),
             wall_ms,
             &world.params,
         );
         let Ok((exchange, step)) = call.map(Exchange::begin) else {
-            return fail(world, format!("the server rejected valid request {}", asked.target()));
+            return fail(
+                world,
+                format!("the server rejected valid request {}", requested.target()),
+            );
         };
         if let Some(limit) = exchange.time_limit() {
             world.set_timer(limit, Timer::Deadline(number));
@@ -134,14 +145,14 @@ impl Frontend {
                 );
             }
         }
-        let secret = if let Asked::UseToken { token } = asked {
+        let secret = if let Requested::UseToken { token } = requested {
             Some(Secret::of(&id_of(token)))
         } else {
             None
         };
         let open = Open {
             caller,
-            asked,
+            requested,
             sent: world.now(),
             wall_ms,
             is_unchecked: false,
@@ -275,7 +286,7 @@ impl Frontend {
                             other => return fail(world, describe::unexpected(other)),
                         };
                         let lookup = (sent.node, admission.check.secret.0);
-                        self.lacked_acls.extend(lacks_acls(&result).map(|it| (lookup, it)));
+                        self.lacked_acls.extend(is_missing_acls(&result).map(|it| (lookup, it)));
                         let tokens = self.tokens.entry(sent.node).or_default();
                         let step = tokens.on_lookup(&admission.check, level, result);
                         return self.admit(sent.actor, admission, step, world);
@@ -341,9 +352,9 @@ impl Frontend {
 
 /// Returns whether a token lookup was served from a state in which ACLs were not enabled yet, or
 /// `None` if the lookup failed.
-fn lacks_acls(result: &Result<consul::Response, RequestError>) -> Option<bool> {
+fn is_missing_acls(result: &Result<consul::Response, RequestError>) -> Option<bool> {
     match result {
-        Ok(response) => Some(response.refusal() == Some(&Refusal::AclDisabled)),
+        Ok(response) => Some(response.rejection() == Some(&Rejection::AclDisabled)),
         Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Some(true),
         Err(_) => None,
     }

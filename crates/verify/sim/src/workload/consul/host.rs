@@ -1,7 +1,7 @@
 //! Simulates a host that runs the production Consul agent. The host crashes, reboots, changes its
 //! address and gets isolated, and its health probes return random results.
 
-use super::requests::{Asked, HOSTS_OF_CALLERS, context, node_of};
+use super::requests::{HOSTS_OF_CALLERS, Requested, context, node_of};
 use crate::check::consul::LateHeartbeat;
 use crate::world::World;
 use agent::{
@@ -36,7 +36,7 @@ pub(super) struct Host {
     pub(super) boot: u128,
     node: Node,
     /// A copy of a heartbeat that the network may deliver at any later time.
-    delayed: Option<Asked>,
+    delayed: Option<Requested>,
     /// The agent's registry, as stored on disk.
     registry: Vec<u8>,
     statuses: Vec<SavedStatus>,
@@ -47,7 +47,7 @@ pub(super) struct Host {
     /// The deadline of each pending attempt.
     attempts: BTreeMap<AttemptId, Time>,
     /// The requests that are waiting to be sent.
-    pub(super) outbox: Vec<Asked>,
+    pub(super) outbox: Vec<Requested>,
 }
 
 fn millis(time: Time) -> u64 {
@@ -112,7 +112,7 @@ impl Host {
         }
         if is_away && self.prng.chance(1, 6) {
             self.outbox
-                .push(Asked::ForceLeave { host: self.index, prunes: self.prng.chance(1, 2) });
+                .push(Requested::ForceLeave { host: self.index, prunes: self.prng.chance(1, 2) });
         }
         if self.prng.chance(1, 200) {
             let address = format!("10.0.{}.{}", self.prng.below(3), self.index + 1);
@@ -132,15 +132,15 @@ impl Host {
     /// without the agent's knowledge.
     pub(super) fn maybe_churn(&mut self, now: Time) {
         let service = self.prng.below(PROBED_SERVICES);
-        let asked = match self.prng.below(40) {
-            0..=2 => Asked::RegisterProbed {
+        let requested = match self.prng.below(40) {
+            0..=2 => Requested::RegisterProbed {
                 service,
                 checks: self.prng.below(3),
                 port: self.prng.below(2),
             },
-            3 => Asked::Deregister { service },
+            3 => Requested::Deregister { service },
             4 => {
-                return self.outbox.push(Asked::Disturb {
+                return self.outbox.push(Requested::Disturb {
                     host: self.index,
                     service,
                     kind: self.prng.below(4),
@@ -148,7 +148,7 @@ impl Host {
             }
             _ => return,
         };
-        self.serve(&asked, now);
+        self.serve(&requested, now);
     }
 
     /// Starts the agent if it is due, and performs its actions. If `is_calm` is true, every probe
@@ -172,16 +172,16 @@ impl Host {
                     self.calls.insert(id, now + self.interval * CALL_INTERVALS);
                     if self.away_until <= now {
                         let is_heartbeat = matches!(call, Call::Heartbeat { .. });
-                        let asked = Asked::OfAgent {
+                        let requested = Requested::OfAgent {
                             host: self.index,
                             run: self.run,
                             id,
                             call: call.into(),
                         };
                         if is_heartbeat && self.prng.chance(1, 3) {
-                            self.delayed = Some(asked.clone());
+                            self.delayed = Some(requested.clone());
                         }
-                        self.outbox.push(asked);
+                        self.outbox.push(requested);
                     }
                 }
                 Output::Probe { attempt, .. } => {
@@ -190,7 +190,7 @@ impl Host {
                 }
                 Output::Cancel(attempt) => _ = self.attempts.remove(&attempt),
                 Output::Reap => _ = self.change(&Change::Reap, now),
-                Output::StatusChanged | Output::Contact(_) | Output::Refused { .. } => {}
+                Output::StatusChanged | Output::Contact(_) | Output::Rejected { .. } => {}
             }
         }
     }
@@ -247,11 +247,11 @@ impl Host {
     }
 
     /// Serves a request from an application on this host.
-    pub(super) fn serve(&mut self, asked: &Asked, now: Time) -> Reply {
+    pub(super) fn serve(&mut self, requested: &Requested, now: Time) -> Reply {
         let local = route_local(
             "PUT",
-            &asked.target(),
-            asked.body().into(),
+            &requested.target(),
+            requested.body().into(),
             &context(self.index, 0, 0, self.interval),
         );
         let Some(agent) = &mut self.agent else { return Reply::error(500, "the agent is down") };
@@ -293,7 +293,7 @@ impl Host {
 fn accepted_heartbeat(call: &Call, reply: &Reply) -> Option<Response> {
     let Call::Heartbeat { .. } = call else { return None };
     let response: Response = link::decode(reply.status, reply.body.clone().into()).ok()?;
-    response.refusal().is_none().then_some(response)
+    response.rejection().is_none().then_some(response)
 }
 
 fn take_due<K: Ord + Copy>(all: &mut BTreeMap<K, Time>, now: Time) -> Vec<K> {

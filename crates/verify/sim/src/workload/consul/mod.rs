@@ -34,7 +34,7 @@ use host::Host;
 use metadata::keyspace::ServiceKind;
 use node::event::{Body, Response, ServiceResponse};
 use poller::Poller;
-use requests::{Asked, HOSTS, HOSTS_OF_CALLERS, RESOURCES, heartbeat_interval, node_of};
+use requests::{HOSTS, HOSTS_OF_CALLERS, RESOURCES, Requested, heartbeat_interval, node_of};
 use tokens::TokenClient;
 
 const CALLERS: usize = 6;
@@ -197,19 +197,19 @@ impl ConsulWorkload {
         caller.on_timer(&mut self.history, world);
         let mut all = core::mem::take(&mut caller.outbox);
         all.extend(poller.next(&mut self.prng, election));
-        for asked in all {
-            if let (Asked::Create(terms), Some(host)) =
-                (&asked, self.hosts.get(index % HOSTS_OF_CALLERS))
+        for requested in all {
+            if let (Requested::Create(terms), Some(host)) =
+                (&requested, self.hosts.get(index % HOSTS_OF_CALLERS))
             {
                 self.history.session_boots.insert(terms.name.to_string(), host.boot);
             }
-            match self.hosts.get_mut(index % HOSTS_OF_CALLERS).filter(|_| asked.is_local()) {
+            match self.hosts.get_mut(index % HOSTS_OF_CALLERS).filter(|_| requested.is_local()) {
                 Some(host) => {
-                    let reply = host.serve(&asked, world.now());
-                    count(&asked, &reply, world);
-                    caller.on_reply(&asked, world.now(), &reply, &mut self.history, world);
+                    let reply = host.serve(&requested, world.now());
+                    count(&requested, &reply, world);
+                    caller.on_reply(&requested, world.now(), &reply, &mut self.history, world);
                 }
-                None => self.frontend.send(index, asked, &mut self.prng, world),
+                None => self.frontend.send(index, requested, &mut self.prng, world),
             }
         }
         world.set_timer(self.prng.span(Duration::ZERO, election / 5), CallerDue(index));
@@ -235,13 +235,13 @@ impl ConsulWorkload {
     fn step_host(&mut self, index: usize, world: &mut World) {
         let Some(host) = self.hosts.get_mut(index) else { return };
         host.step(self.is_stopped, world.now());
-        for asked in host.outbox.drain(..) {
-            self.frontend.send(0, asked, &mut self.prng, world);
+        for requested in host.outbox.drain(..) {
+            self.frontend.send(0, requested, &mut self.prng, world);
         }
     }
 
     fn on_agent_reply(&mut self, open: &Open, reply: &Reply, world: &mut World) {
-        let Asked::OfAgent { host: index, run, id, call } = &open.asked else { return };
+        let Requested::OfAgent { host: index, run, id, call } = &open.requested else { return };
         let Some(host) = self.hosts.get_mut(*index) else { return };
         self.history.late_heartbeats.extend(host.late_heartbeat(*run, call, reply));
         if host.on_reply(*run, *id, call, reply, world.now()) {
@@ -261,23 +261,23 @@ impl ConsulWorkload {
     }
 
     fn on_clients_timer(&mut self, world: &mut World) {
-        self.dns.ask(&mut self.prng, world);
+        self.dns.query(&mut self.prng, world);
         if !self.is_stopped
-            && let Some(asked) = self.tokens.next(&mut self.prng, &mut self.history, world)
+            && let Some(requested) = self.tokens.next(&mut self.prng, &mut self.history, world)
         {
-            self.frontend.send(0, asked, &mut self.prng, world);
+            self.frontend.send(0, requested, &mut self.prng, world);
         }
         world.set_timer(self.prng.span(Duration::ZERO, world.params.election / 4), ClientsDue);
     }
 
     fn deliver_replies(&mut self, world: &mut World) {
         for (open, reply) in core::mem::take(&mut self.frontend.replies) {
-            count(&open.asked, &reply, world);
+            count(&open.requested, &reply, world);
             self.on_agent_reply(&open, &reply, world);
             let Some((caller, poller)) = self.callers.get_mut(open.caller) else { continue };
             self.tokens.on_reply(&open, &reply, &mut self.history, world);
             self.history.polls.extend(poller.on_reply(&open, &reply, world));
-            caller.on_reply(&open.asked, open.sent, &reply, &mut self.history, world);
+            caller.on_reply(&open.requested, open.sent, &reply, &mut self.history, world);
         }
     }
 
@@ -334,12 +334,9 @@ impl ConsulWorkload {
         self.history.waits = self.frontend.waits();
         let known = Revision::ZERO;
         let wait = Duration::ZERO;
-        let read = |resource| match (Asked::Get { resource, known, is_stale: false, wait }).route(
-            0,
-            0,
-            0,
-            &world.params,
-        ) {
+        let read = |resource| match (Requested::Get { resource, known, is_stale: false, wait })
+            .route(0, 0, 0, &world.params)
+        {
             Ok(Call::Read { query, render, .. }) => Ok((query, render)),
             _ => Err(format!("failed to build a query for resource {resource}")),
         };
@@ -350,20 +347,22 @@ impl ConsulWorkload {
 }
 
 /// Counts a reply, and reports a violation if its status is one that no valid request should get.
-fn count(asked: &Asked, reply: &Reply, world: &mut World) {
+fn count(requested: &Requested, reply: &Reply, world: &mut World) {
     match reply.status {
         200 | 404 => world.counts.ok += 1,
         500 if reply.headers.iter().any(|(_, it)| it == "unknown-outcome") => {
             world.counts.unknown += 1
         }
-        403 if matches!(asked, Asked::Bootstrap | Asked::UseToken { .. }) => world.counts.ok += 1,
+        403 if matches!(requested, Requested::Bootstrap | Requested::UseToken { .. }) => {
+            world.counts.ok += 1
+        }
         // The update was superseded, or a newer agent run has taken over the node.
-        409 | 422 if matches!(asked, Asked::OfAgent { .. }) => world.counts.failed += 1,
+        409 | 422 if matches!(requested, Requested::OfAgent { .. }) => world.counts.failed += 1,
         429 | 500 | 507 => world.counts.failed += 1,
         status => {
             let what = format!(
                 "request {} returned unexpected status {status}: {}",
-                asked.target(),
+                requested.target(),
                 String::from_utf8_lossy(&reply.body)
             );
             world.violations.push(Violation::new("consul/api", what));

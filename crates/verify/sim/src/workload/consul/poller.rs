@@ -2,7 +2,7 @@
 //! previous result.
 
 use super::frontend::Open;
-use super::requests::{Asked, RESOURCES};
+use super::requests::{RESOURCES, Requested};
 use crate::check::consul::{Poll, content_of};
 use crate::world::World;
 use api::consul::Reply;
@@ -26,7 +26,7 @@ pub(super) struct Poller {
 
 impl Poller {
     /// Returns the next query, or `None` if one is still in flight.
-    pub(super) fn next(&mut self, prng: &mut Prng, election: Duration) -> Option<Asked> {
+    pub(super) fn next(&mut self, prng: &mut Prng, election: Duration) -> Option<Requested> {
         if core::mem::replace(&mut self.is_busy, true) {
             return None;
         }
@@ -39,7 +39,7 @@ impl Poller {
             _ => prng.span(election / 100, election / 4),
         };
         let known = self.known.get(&self.resource).copied().unwrap_or(Revision::ZERO);
-        Some(Asked::Get { resource: self.resource, known, is_stale: prng.chance(1, 2), wait })
+        Some(Requested::Get { resource: self.resource, known, is_stale: prng.chance(1, 2), wait })
     }
 
     /// Handles the reply to a query. Returns a record for the history if the reply has a result.
@@ -49,13 +49,15 @@ impl Poller {
         reply: &Reply,
         world: &mut World,
     ) -> Option<Poll> {
-        let Asked::Get { resource, known, is_stale, wait } = open.asked else { return None };
+        let Requested::Get { resource, known, is_stale, wait } = open.requested else {
+            return None;
+        };
         self.is_busy = false;
         let (_, index) = reply.headers.iter().find(|(name, _)| *name == "x-consul-index")?;
         let index = Revision(index.parse().ok()?);
         self.known.insert(resource, index);
         let sent = open.sent;
-        let answered = world.now();
+        let responded = world.now();
         world.counts.queries_timed_out += u64::from(open.is_due);
         world.counts.queries_woken += u64::from(open.compared.is_some() && !open.is_due);
         let has_outputs = String::from_utf8_lossy(&reply.body).contains(r#""Output":"#);
@@ -65,7 +67,7 @@ impl Poller {
             is_stale,
             sent,
             wait,
-            answered,
+            responded,
             index,
             content: content_of(reply),
             could_compare: open.compared.is_some(),

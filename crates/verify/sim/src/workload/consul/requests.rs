@@ -37,7 +37,7 @@ thread_local! {
 
 /// The definition of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Terms {
+pub(super) struct SessionSpec {
     /// The session's name, which is unique within a run.
     pub(super) name: u64,
     /// The session's TTL, or zero if it has none.
@@ -50,8 +50,8 @@ pub(super) struct Terms {
 
 /// A Consul request. Services, locks, keys and tokens are identified by numbers.
 #[derive(Clone, Debug)]
-pub(super) enum Asked {
-    Create(Terms),
+pub(super) enum Requested {
+    Create(SessionSpec),
     Renew {
         session: String,
         ttl: Duration,
@@ -170,7 +170,7 @@ pub(super) fn heartbeat_interval(params: &Params) -> Duration {
     Duration::from_millis((params.election / 3).max(least).as_millis().max(1) as u64)
 }
 
-impl Asked {
+impl Requested {
     /// Returns true if the request is served by the host's agent instead of a server.
     pub(super) const fn is_local(&self) -> bool {
         matches!(self, Self::Register { .. } | Self::Heartbeat { .. } | Self::Deregister { .. })
@@ -256,7 +256,7 @@ impl Asked {
                 };
                 format!(r#"{{"Node":"host-{host}",{rest}}}"#)
             }
-            Self::Create(Terms { name, ttl, service, lock_delay, deletes_keys }) => {
+            Self::Create(SessionSpec { name, ttl, service, lock_delay, deletes_keys }) => {
                 let ttl = ttl.as_nanos();
                 let delay = lock_delay.as_nanos();
                 let checks = service.map(|it| format!(r#"{{"ID":"{}"}}"#, check_of(it)));

@@ -3,7 +3,7 @@
 
 use super::caller::shortest_real_duration;
 use super::frontend::Open;
-use super::requests::Asked;
+use super::requests::Requested;
 use crate::check::consul::{History, TokenLife, TokenUse};
 use crate::world::World;
 use api::consul::Reply;
@@ -25,21 +25,21 @@ impl TokenClient {
         prng: &mut Prng,
         history: &mut History,
         world: &mut World,
-    ) -> Option<Asked> {
+    ) -> Option<Requested> {
         let election = world.params.election;
         let draw = prng.below(20);
         if draw < 2 {
             let ttl = prng.span(election, election * 6);
             let create =
-                Asked::CreateToken { token: world.number(), ttl_ms: ttl.as_millis() as u64 };
-            return Some(if self.has_acls { create } else { Asked::Bootstrap });
+                Requested::CreateToken { token: world.number(), ttl_ms: ttl.as_millis() as u64 };
+            return Some(if self.has_acls { create } else { Requested::Bootstrap });
         }
         let (&token, life) = history.tokens.iter_mut().nth_back(prng.below(TOKENS_USED) as usize)?;
         if draw == 2 {
             life.stored_until = life.stored_until.min(world.now());
-            return Some(Asked::DeleteToken { token });
+            return Some(Requested::DeleteToken { token });
         }
-        Some(Asked::UseToken { token })
+        Some(Requested::UseToken { token })
     }
 
     pub(super) fn on_reply(
@@ -50,27 +50,27 @@ impl TokenClient {
         world: &mut World,
     ) {
         let &Open { sent, wall_ms, is_unchecked, .. } = open;
-        let answered = world.now();
-        match (&open.asked, reply.status) {
+        let responded = world.now();
+        match (&open.requested, reply.status) {
             // If this attempt is rejected, an earlier one with the same secret has succeeded.
-            (Asked::Bootstrap, 200 | 403) => self.has_acls = true,
-            (&Asked::CreateToken { token, ttl_ms }, 200) => {
+            (Requested::Bootstrap, 200 | 403) => self.has_acls = true,
+            (&Requested::CreateToken { token, ttl_ms }, 200) => {
                 let ttl = Duration::from_millis(ttl_ms);
                 let stored_until = sent + shortest_real_duration(ttl, world.params.clocks as u32);
                 let life = TokenLife { expires_ms: wall_ms + ttl_ms, stored_until, deleted: None };
                 history.tokens.insert(token, life);
             }
-            (&Asked::DeleteToken { token }, 200) => {
+            (&Requested::DeleteToken { token }, 200) => {
                 history
                     .tokens
                     .entry(token)
-                    .and_modify(|it| it.deleted = it.deleted.or(Some(answered)));
+                    .and_modify(|it| it.deleted = it.deleted.or(Some(responded)));
             }
-            (&Asked::UseToken { token }, 200 | 403) => {
-                let is_refused = reply.status == 403;
-                world.counts.token_writes += u64::from(!is_refused);
-                world.counts.tokens_refused += u64::from(is_refused);
-                let write = TokenUse { token, sent, answered, wall_ms, is_unchecked, is_refused };
+            (&Requested::UseToken { token }, 200 | 403) => {
+                let is_rejected = reply.status == 403;
+                world.counts.token_writes += u64::from(!is_rejected);
+                world.counts.tokens_rejected += u64::from(is_rejected);
+                let write = TokenUse { token, sent, responded, wall_ms, is_unchecked, is_rejected };
                 history.token_uses.push(write);
             }
             _ => {}

@@ -74,8 +74,8 @@ impl SharedClientState {
         format!("v{}{}", self.values, "-".repeat(length as usize))
     }
 
-    fn learn(&mut self, answer: &Response) {
-        match answer {
+    fn learn(&mut self, response: &Response) {
+        match response {
             etcd_result!(Ok(OpResult::Alarms(alarms))) => self.alarms.clone_from(alarms),
             Response::Service(ServiceResponse::Etcd(reply)) => {
                 self.known = self.known.max(reply.revision);
@@ -247,12 +247,12 @@ impl ClientModel {
                 self.number = self.number.map(|(client, _)| (client + 1_000, 0));
             }
         }
-        let Outcome::Ok(answer) = &op.outcome else { return };
-        common.learn(answer);
+        let Outcome::Ok(response) = &op.outcome else { return };
+        common.learn(response);
         if numbered {
             self.retry = None;
         }
-        match answer {
+        match response {
             etcd_result!(Ok(OpResult::LeaseGrant { id, ttl_s })) => {
                 let renewals = common.prng.below(5);
                 let ttl = Duration::from_secs(*ttl_s);

@@ -203,7 +203,7 @@ impl SimClients {
     pub(crate) fn on_response(
         &mut self,
         id: RequestId,
-        answer: &Response,
+        response: &Response,
         recovered_at: Option<Time>,
         world: &mut World,
         history: &mut History,
@@ -218,7 +218,7 @@ impl SimClients {
         let outcome = wire::translate_response(
             &mut self.codec,
             &op.what,
-            answer.clone(),
+            response.clone(),
             world.hosts.at(op.node).id,
         );
         let client = op.client;
@@ -332,7 +332,7 @@ impl SimClients {
         history: &mut History,
     ) -> Option<RequestId> {
         let index = history.ops.len();
-        let asked = wire::translate_request(&mut self.codec, &what, replay::tag(index));
+        let requested = wire::translate_request(&mut self.codec, &what, replay::tag(index));
         let invoke = world.at();
         let process = Some(world.hosts.at(node).process);
         let outcome = Outcome::Unknown;
@@ -346,11 +346,11 @@ impl SimClients {
             applied_then: 0,
             outcome,
         };
-        let request = match asked {
+        let request = match requested {
             Ok(request) => request,
             Err(why) => {
                 history.ops.push(op(what));
-                self.record_outcome(index, wire::refused(&why), world, history);
+                self.record_outcome(index, wire::rejected(&why), world, history);
                 return None;
             }
         };

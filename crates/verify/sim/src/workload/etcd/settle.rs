@@ -26,7 +26,7 @@ pub(crate) struct StabilityCheck {
     election: Duration,
     elections: u32,
     /// The probes sent since the cut, with their send times.
-    asked: BTreeMap<RequestId, Time>,
+    requested: BTreeMap<RequestId, Time>,
     /// The time when the first probe after the cut was acknowledged.
     first: Option<Time>,
     /// The time when the last acknowledged probe was sent.
@@ -43,8 +43,17 @@ impl StabilityCheck {
     pub(crate) fn new(cut: Time, elections: u32, world: &mut World) -> Self {
         world.set_timer_at(cut, ProbesDue);
         let election = world.params.election;
-        let asked = BTreeMap::new();
-        Self { cut, election, elections, asked, first: None, last: None, led: None, over: false }
+        let requested = BTreeMap::new();
+        Self {
+            cut,
+            election,
+            elections,
+            requested,
+            first: None,
+            last: None,
+            led: None,
+            over: false,
+        }
     }
 
     /// Sends a probe write to every node when the timer fires.
@@ -59,17 +68,18 @@ impl StabilityCheck {
             return;
         }
         for node in 0..world.size() {
-            let asked = clients.send_probe(node, world, history);
-            self.asked.extend(asked.map(|id| (id, world.now())));
+            let requested = clients.send_probe(node, world, history);
+            self.requested.extend(requested.map(|id| (id, world.now())));
         }
         world.set_timer(self.election / PROBES_PER_ELECTION, ProbesDue);
     }
 
     /// Records a completed request, if it is a probe.
     pub(crate) fn on_completed(&mut self, now: Time, id: RequestId, op: &Op) {
-        if let Some(asked) = self.asked.remove(&id).filter(|_| op.succeeded() && !self.over) {
+        if let Some(requested) = self.requested.remove(&id).filter(|_| op.succeeded() && !self.over)
+        {
             self.first.get_or_insert(now);
-            self.last = self.last.max(Some(asked));
+            self.last = self.last.max(Some(requested));
         }
     }
 
@@ -132,7 +142,7 @@ mod tests {
             cut: at(1_000),
             election: Duration::from_millis(100),
             elections: 4,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
             first: first.map(at),
             last: Some(at(last)),
             led: Some(at(led)),

@@ -206,7 +206,7 @@ impl ChurnWorkload {
             return;
         }
         let any = self.prng.pick(&world.up()).copied();
-        let (node, asked, request) = match (self.final_check, any) {
+        let (node, requested, request) = match (self.final_check, any) {
             (Some(ChurnCheck::Done), _) => return,
             (Some(_), _) if tenant > 0 => return,
             (Some(ChurnCheck::Forget), _) => {
@@ -230,11 +230,11 @@ impl ChurnWorkload {
                 (any, ChurnRequest::Create, self.create(tenant, world))
             }
             (None, Some(any)) => {
-                let (asked, request) = self.next(tenant, world);
-                (any, asked, request)
+                let (requested, request) = self.next(tenant, world);
+                (any, requested, request)
             }
         };
-        if !self.pending.send(tenant, node, asked, request, world) {
+        if !self.pending.send(tenant, node, requested, request, world) {
             self.schedule_next(tenant, world);
         }
     }
@@ -303,9 +303,9 @@ impl ChurnWorkload {
         }
     }
 
-    fn on_unknown(&mut self, at: usize, asked: &ChurnRequest) {
+    fn on_unknown(&mut self, at: usize, requested: &ChurnRequest) {
         let Some(tenant) = self.tenants.get_mut(at) else { return };
-        match asked {
+        match requested {
             ChurnRequest::Create => tenant.may_appear = true,
             ChurnRequest::Put(key) => tenant.contents.on_write(*key, false),
             ChurnRequest::Delete => {
@@ -321,19 +321,19 @@ impl ChurnWorkload {
     fn check_response(
         &mut self,
         at: usize,
-        asked: &ChurnRequest,
-        answer: &Response,
+        requested: &ChurnRequest,
+        response: &Response,
         world: &mut World,
     ) -> Option<String> {
         let tenant = self.tenants.get_mut(at)?;
-        match (asked, answer) {
+        match (requested, response) {
             (
                 ChurnRequest::Keys | ChurnRequest::Put(_),
                 Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace)),
             ) => {
                 return Some("an existing keyspace was reported as not found".into());
             }
-            (_, Response::Error(_)) => self.on_unknown(at, asked),
+            (_, Response::Error(_)) => self.on_unknown(at, requested),
             (ChurnRequest::Create, Response::Keyspaces(all)) => {
                 let made = all.iter().find(|it| it.name == tenant.name);
                 let Some(made) = made else { return Some("the new keyspace is not listed".into()) };
@@ -359,14 +359,14 @@ impl ChurnWorkload {
             ) => {
                 tenant.contents.on_write(*key, true);
             }
-            (ChurnRequest::Keys, Response::Service(answer)) => {
-                let found = match answer {
+            (ChurnRequest::Keys, Response::Service(response)) => {
+                let found = match response {
                     ServiceResponse::Etcd(etcd::Response {
                         result: Ok(OpResult::Range(found)),
                         ..
                     }) => tenant.contents.check(&generate::numbers(found)),
                     ServiceResponse::Counter(count) => tenant.contents.check_count(count.sum),
-                    _ => return Some(describe::unexpected(&Response::Service(answer.clone()))),
+                    _ => return Some(describe::unexpected(&Response::Service(response.clone()))),
                 };
                 self.on_served(world);
                 return found.map(|violation| violation.what);

@@ -109,7 +109,7 @@ pub(crate) struct ShardWorkload {
     counted: u64,
     /// The number of writes to the counted key that were rejected for lack of space. Each one
     /// consumed a sequence number.
-    refused: u64,
+    rejected: u64,
     lease: Option<i64>,
     /// The keys that are, or may be, attached to the lease.
     leased: BTreeSet<u64>,
@@ -176,7 +176,7 @@ impl ShardWorkload {
             last_key: 0,
             known: Vec::new(),
             counted: 0,
-            refused: 0,
+            rejected: 0,
             lease: None,
             leased: BTreeSet::new(),
             revokes: 0,
@@ -221,17 +221,17 @@ impl ShardWorkload {
             return;
         }
         let any = self.prng.pick(&world.up()).copied();
-        let (node, asked, request) = match (self.final_check, any) {
+        let (node, requested, request) = match (self.final_check, any) {
             (Some(ShardCheck::Done), _) => return,
             (Some(_), _) if actor > 0 => return,
             (Some(final_check), node) => self.final_check_request(final_check, node.unwrap_or(0)),
             (None, None) => return self.schedule_next(actor, world),
             (None, Some(node)) => match self.next(actor, world) {
-                Some((asked, request)) => (node, asked, request),
+                Some((requested, request)) => (node, requested, request),
                 None => return self.schedule_next(actor, world),
             },
         };
-        if !self.pending.send(actor, node, asked, request, world) {
+        if !self.pending.send(actor, node, requested, request, world) {
             self.schedule_next(actor, world);
         }
     }
@@ -257,7 +257,7 @@ impl ShardWorkload {
         if actor == COUNTER && self.prng.chance(1, 2) {
             return Some((
                 ShardRequest::Count(self.counted + 1),
-                count(self.counted + self.refused + 1),
+                count(self.counted + self.rejected + 1),
             ));
         }
         self.last_key += 1;
@@ -353,11 +353,11 @@ impl ShardWorkload {
     /// Handles a response. Returns a description of the violation, if there is one.
     fn check_response(
         &mut self,
-        asked: &ShardRequest,
-        answer: &Response,
+        requested: &ShardRequest,
+        response: &Response,
         world: &mut World,
     ) -> Option<String> {
-        match (asked, answer) {
+        match (requested, response) {
             (_, Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))) => {
                 Some("an existing keyspace was reported as not found".into())
             }
@@ -365,7 +365,7 @@ impl ShardWorkload {
             (_, Response::Error(_)) => None,
             (_, Response::Keyspaces(all)) => {
                 self.seen = all.iter().find(|it| it.name == NAME).cloned();
-                world.counts.reassigned += u64::from(matches!(asked, ShardRequest::Change));
+                world.counts.reassigned += u64::from(matches!(requested, ShardRequest::Change));
                 let is_stable = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
                 if self.final_check == Some(ShardCheck::Stable)
                     && self.seen.as_ref().is_some_and(is_stable)
@@ -384,10 +384,10 @@ impl ShardWorkload {
             (ShardRequest::Count(_), etcd_result!(Err(KvError::NoSpace)))
                 if world.params.may_exceed_quota() =>
             {
-                self.refused += 1;
+                self.rejected += 1;
                 None
             }
-            (_, etcd_result!(Ok(reply))) => self.check_reply(asked, reply),
+            (_, etcd_result!(Ok(reply))) => self.check_reply(requested, reply),
             (ShardRequest::Revoke, etcd_result!(Err(KvError::LeaseNotFound)))
                 if self.revokes > 1 =>
             {
@@ -405,8 +405,8 @@ impl ShardWorkload {
         }
     }
 
-    fn check_reply(&mut self, asked: &ShardRequest, reply: &OpResult) -> Option<String> {
-        match (asked, reply) {
+    fn check_reply(&mut self, requested: &ShardRequest, reply: &OpResult) -> Option<String> {
+        match (requested, reply) {
             (ShardRequest::Put(key), OpResult::Put { .. }) => self.known.push(*key),
             (ShardRequest::Count(times), OpResult::Put { .. }) => {
                 self.known.extend((*times == 1).then_some(COUNTED));

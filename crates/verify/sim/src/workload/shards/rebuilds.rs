@@ -287,8 +287,8 @@ impl RebuildOperator {
     }
 
     /// Handles a response. Returns a description of the violation, if there is one.
-    fn on_response(&mut self, asked: OperatorRequest, response: &Response) -> Option<String> {
-        match (asked, response) {
+    fn on_response(&mut self, requested: OperatorRequest, response: &Response) -> Option<String> {
+        match (requested, response) {
             (OperatorRequest::Upload(id, number), Response::Done) => self.upload = (id, number + 1),
             (OperatorRequest::Read(earlier), etcd_result!(Ok(_))) => {
                 let Some(number) = whole_backup(response).filter(|it| *it >= earlier) else {

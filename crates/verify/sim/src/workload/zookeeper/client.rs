@@ -6,7 +6,7 @@ use super::lock::LockRecipe;
 use super::requests;
 use super::session::{Received, Session};
 use super::wire::Input;
-use crate::check::zookeeper::{Asked, Call, History};
+use crate::check::zookeeper::{Call, History, Requested};
 use crate::params::Params;
 use crate::record::Violation;
 use crate::world::World;
@@ -35,7 +35,7 @@ pub(super) struct Client {
     /// The index of the lock recipe's pending request among the connection's calls.
     lock_call: Option<usize>,
     /// The time until which the client sends nothing, not even pings.
-    silent_until: Time,
+    unresponsive_until: Time,
     /// The time until which the client sends no random requests.
     idle_until: Time,
     /// The last znode that the client created.
@@ -67,7 +67,7 @@ impl Client {
             session: Session::new(index, Duration::from_millis(timeout_ms)),
             lock: LockRecipe::default(),
             lock_call: None,
-            silent_until: Time::ZERO,
+            unresponsive_until: Time::ZERO,
             idle_until: Time::ZERO,
             created: None,
         }
@@ -96,7 +96,7 @@ impl Client {
     /// the highest zxid that any client has received.
     pub(super) fn on_timer(&mut self, newest: Revision, world: &mut World) -> Duration {
         self.maybe_time_out(world);
-        if self.phase == Phase::Random && world.now() < self.silent_until {
+        if self.phase == Phase::Random && world.now() < self.unresponsive_until {
             // The client's process is paused.
         } else if self.session.is_connected() {
             self.act(newest, world);
@@ -141,7 +141,7 @@ impl Client {
                 self.phase = Phase::LastSync;
             }
             Phase::LastSync if self.session.in_flight() == 0 => {
-                self.session.send(Asked::Sync, newest, world);
+                self.session.send(Requested::Sync, newest, world);
             }
             _ => {}
         }
@@ -158,12 +158,12 @@ impl Client {
                 self.link().into_iter().for_each(Link::cut);
                 self.disconnect(world);
             }
-            7..=10 => self.silent_until = now + self.prng.span(timeout / 2, timeout * 2),
+            7..=10 => self.unresponsive_until = now + self.prng.span(timeout / 2, timeout * 2),
             11 => self.idle_until = now + self.prng.span(timeout / 2, timeout * 2),
             12 => {
                 self.lock.on_session_ended(now);
                 self.lock_call = None;
-                self.session.send(Asked::Close, newest, world);
+                self.session.send(Requested::Close, newest, world);
             }
             13..=60 => self.lock.acquire(),
             61..=200 => self.lock.release(now),
@@ -178,22 +178,22 @@ impl Client {
         let count = if self.prng.chance(1, 4) { 1 } else { self.prng.between(2, 24) as usize };
         let write_share = self.prng.between(1, 3);
         for _ in 0..count.min(IN_FLIGHT_MAX.saturating_sub(self.session.in_flight())) {
-            let asked = if self.prng.chance(write_share, 5) {
+            let requested = if self.prng.chance(write_share, 5) {
                 requests::write(&mut self.prng, &mut self.created)
             } else {
                 requests::read(&mut self.prng)
             };
-            self.session.send(asked, newest, world);
+            self.session.send(requested, newest, world);
         }
     }
 
     fn run_recipe(&mut self, newest: Revision, world: &mut World) {
-        let is_awake = self.phase != Phase::Random || self.silent_until <= world.now();
+        let is_awake = self.phase != Phase::Random || self.unresponsive_until <= world.now();
         if is_awake
             && self.session.is_connected()
-            && let Some(asked) = self.lock.next_request(self.session.id)
+            && let Some(requested) = self.lock.next_request(self.session.id)
         {
-            self.lock_call = self.session.send(asked, newest, world);
+            self.lock_call = self.session.send(requested, newest, world);
         }
     }
 
@@ -259,7 +259,7 @@ impl Client {
             let what = format!(
                 "a request was rejected for lack of space, although no disk or quota was \
                      full\n    request: {:?}",
-                call.asked
+                call.requested
             );
             world.violations.push(crate::record::Violation::new("zookeeper/writes", what));
         }
@@ -269,21 +269,21 @@ impl Client {
         } else {
             self.on_outcomes(call, world);
         }
-        match (&call.asked, call.refusal()) {
-            (Asked::Close, _) | (_, Some(Code::SessionExpired)) => {
+        match (&call.requested, call.rejection()) {
+            (Requested::Close, _) | (_, Some(Code::SessionExpired)) => {
                 self.disconnect(world);
                 self.session.forget();
                 self.lock.on_session_ended(world.now());
             }
             (_, Some(_)) => self.disconnect(world),
-            (Asked::Connect(_), _) => self.resume(newest, world),
+            (Requested::Connect(_), _) => self.resume(newest, world),
             // Sometimes break the connection while the watches are being re-registered.
-            (Asked::LogIn | Asked::SetWatches(_), _)
+            (Requested::LogIn | Requested::SetWatches(_), _)
                 if self.phase == Phase::Random && self.prng.chance(1, 4) =>
             {
                 self.disconnect(world);
             }
-            (Asked::Sync, _) if self.phase == Phase::LastSync => {
+            (Requested::Sync, _) if self.phase == Phase::LastSync => {
                 self.disconnect(world);
                 self.phase = Phase::Done;
             }
@@ -293,10 +293,10 @@ impl Client {
 
     /// Sends the requests that a client library sends first on a new connection.
     fn resume(&mut self, newest: Revision, world: &mut World) {
-        let log_in = self.prng.chance(1, 2).then_some(Asked::LogIn);
+        let log_in = self.prng.chance(1, 2).then_some(Requested::LogIn);
         let watches = self.session.set_watches(self.prng.between(2, 12) as usize);
-        for asked in log_in.into_iter().chain(watches) {
-            self.session.send(asked, newest, world);
+        for requested in log_in.into_iter().chain(watches) {
+            self.session.send(requested, newest, world);
         }
     }
 

@@ -3,7 +3,7 @@
 //! then, it watches the znode just before its own.
 
 use super::requests::create;
-use crate::check::zookeeper::{Asked, LockHold};
+use crate::check::zookeeper::{LockHold, Requested};
 use base::Time;
 use bytes::Bytes;
 use zookeeper::{Code, Mode, Op, Outcome, Path, Read};
@@ -15,7 +15,7 @@ const PARENT: &str = "/lock";
 pub(super) struct LockRecipe {
     stage: Stage,
     /// Whether the request for the current stage is still in flight.
-    is_asking: bool,
+    is_querying: bool,
     /// The periods during which the client believed that it held the lock.
     pub(super) holds: Vec<LockHold>,
 }
@@ -59,24 +59,28 @@ impl LockRecipe {
     }
 
     /// Returns the next request to send, if any.
-    pub(super) fn next_request(&mut self, session: i64) -> Option<Asked> {
-        let write = |op| Asked::Write(vec![op]);
-        let asked = match &self.stage {
-            _ if self.is_asking => return None,
+    pub(super) fn next_request(&mut self, session: i64) -> Option<Requested> {
+        let write = |op| Requested::Write(vec![op]);
+        let requested = match &self.stage {
+            _ if self.is_querying => return None,
             Stage::Idle | Stage::Wait(_) | Stage::Hold { .. } => return None,
             Stage::CreateParent => write(create(PARENT, Mode::Persistent, false)),
             Stage::Create => write(create(format!("{PARENT}/{session}-"), Mode::Ephemeral, true)),
-            Stage::List => Asked::Read(vec![Read::Children { path: PARENT.into(), watch: false }]),
-            Stage::Watch(path) => Asked::Read(vec![Read::Data { path: path.clone(), watch: true }]),
+            Stage::List => {
+                Requested::Read(vec![Read::Children { path: PARENT.into(), watch: false }])
+            }
+            Stage::Watch(path) => {
+                Requested::Read(vec![Read::Data { path: path.clone(), watch: true }])
+            }
             Stage::Release(own) => write(Op::Delete { path: own.clone(), version: -1 }),
         };
-        self.is_asking = true;
-        Some(asked)
+        self.is_querying = true;
+        Some(requested)
     }
 
     /// Handles the outcome of the pending request, which is `None` if the node rejected it.
     pub(super) fn on_outcome(&mut self, outcome: Option<&Outcome>, session: i64, now: Time) {
-        self.is_asking = false;
+        self.is_querying = false;
         self.stage = match (core::mem::take(&mut self.stage), outcome) {
             (Stage::Create | Stage::CreateParent, None) | (Stage::Release(_), Some(_)) => {
                 Stage::Idle
@@ -101,7 +105,7 @@ impl LockRecipe {
     /// for the lock relies on its watch being re-registered.
     pub(super) fn on_disconnected(&mut self, at: Time) {
         self.release(at);
-        self.is_asking = false;
+        self.is_querying = false;
         if !matches!(self.stage, Stage::Idle | Stage::Wait(_)) {
             self.stage = Stage::List;
         }

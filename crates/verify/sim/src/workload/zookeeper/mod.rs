@@ -14,7 +14,7 @@ mod wire;
 use super::generate::OwnKeyspace;
 use super::pending::Pending;
 use super::{Driver, Workload, generate};
-use crate::check::zookeeper::{Asked, History, Log, check};
+use crate::check::zookeeper::{History, Log, Requested, check};
 use crate::record::Violation;
 use crate::record::counts::Counts;
 use crate::world::{Message, Observed, World};
@@ -187,8 +187,8 @@ fn owner(clients: &mut [Client], id: ConnectionId) -> Option<&mut Client> {
 /// Updates the run's counters from the history and the log.
 fn count(history: &mut History, log: &Log, counts: &mut Counts) {
     for call in history.connections.iter().flat_map(|it| it.calls.first()) {
-        let is_return = call.asked != Asked::Connect(0) && call.reply.is_some();
-        let counter = match call.refusal() {
+        let is_return = call.requested != Requested::Connect(0) && call.reply.is_some();
+        let counter = match call.rejection() {
             Some(_) => &mut counts.sessions_expired,
             None => &mut counts.sessions_moved,
         };
@@ -202,9 +202,11 @@ fn count(history: &mut History, log: &Log, counts: &mut Counts) {
     }
     for calls in history.connections.iter().map(|it| &it.calls) {
         for (one, next) in calls.iter().zip(calls.iter().skip(1)) {
-            let are_writes =
-                matches!((&one.asked, &next.asked), (Asked::Write(_), Asked::Write(_)));
-            let in_flight = next.sent..one.answered.unwrap_or(next.sent);
+            let are_writes = matches!(
+                (&one.requested, &next.requested),
+                (Requested::Write(_), Requested::Write(_))
+            );
+            let in_flight = next.sent..one.responded.unwrap_or(next.sent);
             let has_failed_over = log.leader_changes.iter().any(|at| in_flight.contains(at));
             counts.failover_writes +=
                 u64::from(are_writes && next.reply.is_some() && has_failed_over);

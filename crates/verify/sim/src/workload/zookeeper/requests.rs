@@ -1,7 +1,7 @@
 //! Generates random requests. They use only a few znodes, so that they conflict and trigger each
 //! other's watches.
 
-use crate::check::zookeeper::Asked;
+use crate::check::zookeeper::Requested;
 use base::prng::Prng;
 use bytes::Bytes;
 use zookeeper::{Acl, Mode, Op, Path, Read, WatchKind, permission};
@@ -18,9 +18,9 @@ pub(super) fn create(path: impl Into<Path>, mode: Mode, is_sequential: bool) -> 
 }
 
 /// Generates a random write. `created` is a znode that the write may delete.
-pub(super) fn write(prng: &mut Prng, created: &mut Option<Bytes>) -> Asked {
+pub(super) fn write(prng: &mut Prng, created: &mut Option<Bytes>) -> Requested {
     let count = if prng.chance(1, 5) { prng.between(2, 4) } else { 1 };
-    Asked::Write((0..count).map(|_| op(prng, created)).collect())
+    Requested::Write((0..count).map(|_| op(prng, created)).collect())
 }
 
 fn op(prng: &mut Prng, created: &mut Option<Bytes>) -> Op {
@@ -39,12 +39,12 @@ fn op(prng: &mut Prng, created: &mut Option<Bytes>) -> Op {
 }
 
 /// Generates a random read, a batch of reads, or a sync.
-pub(super) fn read(prng: &mut Prng) -> Asked {
+pub(super) fn read(prng: &mut Prng) -> Requested {
     let path = if prng.chance(1, 6) { QUEUE.into() } else { path(prng) };
     let watch = prng.chance(1, 2);
     let kind = if prng.chance(1, 2) { WatchKind::Persistent } else { WatchKind::Recursive };
-    Asked::Read(match prng.below(16) {
-        0 | 1 => return Asked::Sync,
+    Requested::Read(match prng.below(16) {
+        0 | 1 => return Requested::Sync,
         2 => vec![Read::Watch { path, kind, since: 0 }],
         3 | 4 => vec![Read::FindWatch { path, kinds: vec![kind], remove: true }],
         5 => PATHS.map(|it| Read::Data { path: it.into(), watch: false }).into(),

@@ -4,7 +4,7 @@
 
 use super::link::{Inbound, Link};
 use super::wire::{self, Frame, Handshake, Input, WATCH_KINDS};
-use crate::check::zookeeper::{Asked, Call, ConnectionHistory, Watch};
+use crate::check::zookeeper::{Call, ConnectionHistory, Requested, Watch};
 use crate::record::Violation;
 use crate::world::World;
 use base::{Revision, Time};
@@ -37,7 +37,7 @@ pub(super) struct Connection {
     pub(super) link: Link,
     history: ConnectionHistory,
     /// The number of calls that have received a response.
-    answered: usize,
+    responded: usize,
     /// The events received before the reply to a `setWatches` request.
     missed: VecDeque<Outcome>,
     last_received: Time,
@@ -78,12 +78,12 @@ impl Session {
 
     fn is_closing(&self) -> bool {
         let last = self.connection.as_ref().and_then(|it| it.history.calls.last());
-        last.is_some_and(|it| it.asked == Asked::Close)
+        last.is_some_and(|it| it.requested == Requested::Close)
     }
 
     /// Returns the number of requests in flight.
     pub(super) fn in_flight(&self) -> usize {
-        self.connection.as_ref().map_or(0, |it| it.history.calls.len() - it.answered)
+        self.connection.as_ref().map_or(0, |it| it.history.calls.len() - it.responded)
     }
 
     /// Returns the time when the client will close its connection, unless it receives data first.
@@ -96,12 +96,12 @@ impl Session {
         self.connection = Some(Connection {
             link,
             history,
-            answered: 0,
+            responded: 0,
             missed: VecDeque::new(),
             last_received: world.now(),
             last_sent: world.now(),
         });
-        self.send(Asked::Connect(self.id), newest, world);
+        self.send(Requested::Connect(self.id), newest, world);
     }
 
     /// Closes the connection, and returns the time until which the client trusted it.
@@ -128,32 +128,32 @@ impl Session {
     /// [`Call::newest`].
     pub(super) fn send(
         &mut self,
-        asked: Asked,
+        requested: Requested,
         newest: Revision,
         world: &mut World,
     ) -> Option<usize> {
         world.counts.pipelined += u64::from(self.in_flight() > 0);
         let Connection { link, history, last_sent, .. } = self.connection.as_mut()?;
         let place = history.calls.len();
-        let frame = if let Asked::Connect(id) = asked {
+        let frame = if let Requested::Connect(id) = requested {
             let timeout_ms = self.timeout.as_millis() as i32;
             let password = self.password.clone();
             wire::connect(&Handshake { seen: self.seen, timeout_ms, id, password })
-        } else if let Some(frame) = wire::request(place as i32, &asked) {
+        } else if let Some(frame) = wire::request(place as i32, &requested) {
             frame
         } else {
-            let what = format!("failed to encode a request\n    request: {asked:?}");
+            let what = format!("failed to encode a request\n    request: {requested:?}");
             world.violations.push(Violation::new("zookeeper/api", what));
             return None;
         };
         link.send(Inbound::Bytes(frame), world);
         *last_sent = world.now();
         history.calls.push(Call {
-            asked,
+            requested,
             sent: world.now(),
             newest,
             events: Vec::new(),
-            answered: None,
+            responded: None,
             reply: None,
         });
         Some(place)
@@ -178,7 +178,7 @@ impl Session {
     ) -> Option<Received> {
         let connection = self.connection.as_mut()?;
         connection.last_received = now;
-        if connection.answered == 0 {
+        if connection.responded == 0 {
             let reply = self.on_handshake(Input(frame).handshake()?, served?)?;
             return self.on_response(Some(reply), now);
         }
@@ -192,13 +192,14 @@ impl Session {
             }
             Frame::Reply { xid, zxid, error, body } => {
                 self.seen = self.seen.max(zxid);
-                let is_next = usize::try_from(xid) == Ok(connection.answered);
-                let call = connection.history.calls.get(connection.answered).filter(|_| is_next)?;
-                let outcomes = match (&call.asked, body.outcomes(&call.asked, error)?) {
+                let is_next = usize::try_from(xid) == Ok(connection.responded);
+                let call =
+                    connection.history.calls.get(connection.responded).filter(|_| is_next)?;
+                let outcomes = match (&call.requested, body.outcomes(&call.requested, error)?) {
                     (_, outcomes) if outcomes == [Code::QuotaExceeded.into()] => {
                         return self.on_response(None, now);
                     }
-                    (Asked::SetWatches(reads), _) if error == 0 => {
+                    (Requested::SetWatches(reads), _) if error == 0 => {
                         reads.iter().map(|it| take_missed(&mut connection.missed, it)).collect()
                     }
                     (_, outcomes) => outcomes,
@@ -232,11 +233,11 @@ impl Session {
 
     /// Records the response to the oldest pending request.
     fn on_response(&mut self, reply: Option<Reply>, now: Time) -> Option<Received> {
-        let Connection { history, answered, .. } = self.connection.as_mut()?;
-        let place = *answered;
+        let Connection { history, responded, .. } = self.connection.as_mut()?;
+        let place = *responded;
         let call = history.calls.get_mut(place)?;
-        *answered += 1;
-        call.answered = Some(now);
+        *responded += 1;
+        call.responded = Some(now);
         call.reply = reply;
         call.events = core::mem::take(&mut history.events);
         call.update(&mut self.watches);
@@ -245,12 +246,12 @@ impl Session {
 
     /// Returns the requests that re-register the watches, with at most `per_request` watches in
     /// each.
-    pub(super) fn set_watches(&self, per_request: usize) -> Vec<Asked> {
+    pub(super) fn set_watches(&self, per_request: usize) -> Vec<Requested> {
         let of_kind = |kind| self.watches.iter().filter(move |it| it.kind == kind);
         let again =
             |it: &Watch| Read::Watch { path: it.path.clone(), kind: it.kind, since: self.seen };
         let reads: Vec<Read> = WATCH_KINDS.into_iter().flat_map(of_kind).map(again).collect();
-        reads.chunks(per_request).map(|it| Asked::SetWatches(it.into())).collect()
+        reads.chunks(per_request).map(|it| Requested::SetWatches(it.into())).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 //! shares no code with `api/zookeeper`, and rejects frames that are truncated or have trailing
 //! bytes.
 
-use crate::check::zookeeper::Asked;
+use crate::check::zookeeper::Requested;
 use base::Revision;
 use bytes::{Buf, BufMut, Bytes};
 use zookeeper::{Change, Code, Event, Mode, Op, Outcome, Read, Stat, WatchKind};
@@ -97,29 +97,31 @@ pub(super) fn ping() -> Vec<u8> {
 }
 
 /// Encodes a request. Returns `None` if this module does not support it.
-pub(super) fn request(xid: i32, asked: &Asked) -> Option<Vec<u8>> {
+pub(super) fn request(xid: i32, requested: &Requested) -> Option<Vec<u8>> {
     let mut out = Output::default();
     out.int(xid);
-    match asked {
-        Asked::Connect(_) => return None,
-        Asked::Close => out.int(CLOSE_SESSION),
-        Asked::Sync => out.int(SYNC).string(b"/"),
-        Asked::LogIn => out.int(AUTH).int(0).string(b"digest").string(b"user:password"),
-        Asked::SetWatches(reads) => out.int(SET_WATCHES2).watches(reads)?,
-        Asked::Write(ops) if is_multi(asked) => out.int(MULTI).multi(ops, Output::op)?,
-        Asked::Read(reads) if is_multi(asked) => out.int(MULTI_READ).multi(reads, Output::read)?,
-        Asked::Write(ops) => out.single(ops.first()?, Output::op)?,
-        Asked::Read(reads) => out.single(reads.first()?, Output::read)?,
+    match requested {
+        Requested::Connect(_) => return None,
+        Requested::Close => out.int(CLOSE_SESSION),
+        Requested::Sync => out.int(SYNC).string(b"/"),
+        Requested::LogIn => out.int(AUTH).int(0).string(b"digest").string(b"user:password"),
+        Requested::SetWatches(reads) => out.int(SET_WATCHES2).watches(reads)?,
+        Requested::Write(ops) if is_multi(requested) => out.int(MULTI).multi(ops, Output::op)?,
+        Requested::Read(reads) if is_multi(requested) => {
+            out.int(MULTI_READ).multi(reads, Output::read)?
+        }
+        Requested::Write(ops) => out.single(ops.first()?, Output::op)?,
+        Requested::Read(reads) => out.single(reads.first()?, Output::read)?,
     };
     Some(out.frame())
 }
 
 /// Returns true if the request must be sent as a `multi`. A `check` operation is only valid inside
 /// one.
-fn is_multi(asked: &Asked) -> bool {
-    match asked {
-        Asked::Write(ops) => matches!(ops[..], [Op::Check { .. }] | [_, _, ..]),
-        Asked::Read(reads) => reads.len() > 1,
+fn is_multi(requested: &Requested) -> bool {
+    match requested {
+        Requested::Write(ops) => matches!(ops[..], [Op::Check { .. }] | [_, _, ..]),
+        Requested::Read(reads) => reads.len() > 1,
         _ => false,
     }
 }
@@ -306,17 +308,17 @@ impl Input {
     }
 
     /// Decodes the body of a reply with the given error code. A `setWatches` reply has no outcomes.
-    pub(super) fn outcomes(mut self, asked: &Asked, error: i32) -> Option<Vec<Outcome>> {
-        let outcomes = match asked {
+    pub(super) fn outcomes(mut self, requested: &Requested, error: i32) -> Option<Vec<Outcome>> {
+        let outcomes = match requested {
             _ if error != 0 => vec![failure(error)?],
-            Asked::Connect(_) => return None,
-            Asked::Close => vec![Outcome::Done],
-            Asked::Sync => self.string().filter(|path| path == "/").map(|_| Vec::new())?,
-            Asked::LogIn | Asked::SetWatches(_) => Vec::new(),
-            Asked::Write(ops) if is_multi(asked) => self.multi(ops, Output::op)?,
-            Asked::Read(reads) if is_multi(asked) => self.multi(reads, Output::read)?,
-            Asked::Write(ops) => vec![self.outcome(Output::default().op(ops.first()?)?)?],
-            Asked::Read(reads) => vec![self.outcome(Output::default().read(reads.first()?)?)?],
+            Requested::Connect(_) => return None,
+            Requested::Close => vec![Outcome::Done],
+            Requested::Sync => self.string().filter(|path| path == "/").map(|_| Vec::new())?,
+            Requested::LogIn | Requested::SetWatches(_) => Vec::new(),
+            Requested::Write(ops) if is_multi(requested) => self.multi(ops, Output::op)?,
+            Requested::Read(reads) if is_multi(requested) => self.multi(reads, Output::read)?,
+            Requested::Write(ops) => vec![self.outcome(Output::default().op(ops.first()?)?)?],
+            Requested::Read(reads) => vec![self.outcome(Output::default().read(reads.first()?)?)?],
         };
         self.finish(outcomes)
     }

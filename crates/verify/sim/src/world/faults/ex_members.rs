@@ -45,7 +45,7 @@ impl ExMembers {
     ) -> Vec<Event> {
         let mut frames = Vec::new();
         let Some(metadata) = lane.metadata() else { return frames };
-        for attacker in metadata.members().all_gone() {
+        for attacker in metadata.members().all_removed() {
             let (attempts, due) = self.attacks.entry((node, attacker)).or_default();
             if *attempts >= ATTEMPTS_MAX || now < *due {
                 continue;

@@ -215,7 +215,7 @@ impl Faults<'_> {
             return healthy.len() + 1 == self.world.size();
         }
         self.world.params.faults.excess_corruption
-            || self.world.params.voters.are_enough(|id| healthy.contains(&id))
+            || self.world.params.voters.is_quorum(|id| healthy.contains(&id))
     }
 
     /// Fills a node's disk, leaving `rest` bytes free, until [`Self::free`] is called.
@@ -251,7 +251,7 @@ impl Faults<'_> {
         }
     }
 
-    /// Starts a network fault, and returns an ID to pass to [`Self::mend`].
+    /// Starts a network fault, and returns an ID to pass to [`Self::heal_one`].
     pub(crate) fn cut(&mut self, cut: Cut) -> u64 {
         let name = self.world.number();
         self.cut_as(name, cut);
@@ -306,7 +306,7 @@ impl Faults<'_> {
                 self.world.counts.isolations += 1;
                 self.cut_as(name, cut);
             }
-            Intervention::Mend { name } => self.mend(name),
+            Intervention::HealOne { name } => self.heal_one(name),
             Intervention::HangUp { one, other, class, notified } => {
                 self.hang_up(one, other, class, notified);
             }
@@ -328,14 +328,14 @@ impl Faults<'_> {
     }
 
     /// Ends a network fault.
-    pub(crate) fn mend(&mut self, name: u64) {
-        self.record(Intervention::Mend { name });
+    pub(crate) fn heal_one(&mut self, name: u64) {
+        self.record(Intervention::HealOne { name });
         let now = self.world.now();
         self.world.recorder.timeline.add(|| TimelineEvent {
             term: name,
             ..TimelineEvent::new(EventKind::Cut, now, None, "network fault ends".into())
         });
-        self.world.network.net.mend(name);
+        self.world.network.net.heal_one(name);
     }
 
     /// Ends the fault phase: heals the network, clears disk faults and pauses, and restarts every

@@ -33,7 +33,7 @@ impl Faults<'_> {
     /// replicas must have the same ballot and log on disk.
     pub(crate) fn roll_back(&mut self, node: usize) -> bool {
         let is_settled = |group| self.is_settled(group, node);
-        let shards = self.world.hosts.at(node).lane.iter().flat_map(|lane| lane.shards_here());
+        let shards = self.world.hosts.at(node).lane.iter().flat_map(|lane| lane.local_shards());
         let allowed =
             [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards).all(is_settled)
                 && !self.world.params.faults.excess_corruption

@@ -296,7 +296,7 @@ impl TcpConnections<'_> {
     /// them.
     pub(in crate::world) fn connect(&mut self, route: Link, wanted: Connections) {
         match wanted {
-            Connections::DialBeside => {
+            Connections::DialSpare => {
                 let attempt = self.tcp.dial_standby(route);
                 let wait = self.tcp.trip(route.from, route.to) * 2;
                 self.scheduler
@@ -324,7 +324,7 @@ impl TcpConnections<'_> {
                 .queue(later, WorldEvent::TcpEvent(TcpEvent::Standby { route, attempt }));
         }
         let peer = self.hosts.at(to).id;
-        self.hosts.deliver(self.scheduler, from, Event::Greeted { peer });
+        self.hosts.deliver(self.scheduler, from, Event::SpareConnected { peer });
         if self.tcp.standby(route, true, false) {
             self.replace_connections(route);
         }
@@ -355,7 +355,7 @@ impl TcpConnections<'_> {
         let event = match change {
             QueueEvent::Lost => {
                 self.retransmission.iter_mut().for_each(|it| it.on_lost(Link { from, to }));
-                Event::Lost { peer, class }
+                Event::FramesLost { peer, class }
             }
             QueueEvent::Capacity(free) => Event::Capacity { peer, class, free },
         };

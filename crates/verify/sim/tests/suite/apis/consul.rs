@@ -30,7 +30,7 @@ fn poll(known: u64, open_ms: Range<u64>, index: u64, content: u64) -> Poll {
         is_stale: false,
         sent: at(open_ms.start),
         wait: Duration::from_millis(20),
-        answered: at(open_ms.end),
+        responded: at(open_ms.end),
         index: Revision(index),
         content,
         could_compare: known > 0,
@@ -48,18 +48,18 @@ fn hosts(numbers: &[u8]) -> BTreeSet<Ipv4Addr> {
     numbers.iter().map(|it| Ipv4Addr::new(10, 0, 0, *it)).collect()
 }
 
-fn answer(revision: Option<u64>, code: u8, numbers: &[u8]) -> DnsAnswer {
+fn respond(revision: Option<u64>, code: u8, numbers: &[u8]) -> DnsAnswer {
     DnsAnswer { revision: revision.map(Revision), code, addresses: hosts(numbers) }
 }
 
-fn token_use(token: u64, ms: u64, is_refused: bool) -> TokenUse {
+fn token_use(token: u64, ms: u64, is_rejected: bool) -> TokenUse {
     TokenUse {
         token,
         sent: at(ms),
-        answered: at(ms + 1),
+        responded: at(ms + 1),
         wall_ms: ms,
         is_unchecked: false,
-        is_refused,
+        is_rejected,
     }
 }
 
@@ -96,10 +96,10 @@ fn good() -> (History, Log) {
             wait(5, 6, None),
         ],
         answers: vec![
-            answer(Some(2), 3, &[]),
-            answer(Some(4), 0, &[1, 2]),
-            answer(Some(6), 3, &[]),
-            answer(None, 2, &[]),
+            respond(Some(2), 3, &[]),
+            respond(Some(4), 0, &[1, 2]),
+            respond(Some(6), 3, &[]),
+            respond(None, 2, &[]),
         ],
         tokens: [
             (1, TokenLife { expires_ms: 50, stored_until: at(48), deleted: None }),
@@ -162,7 +162,7 @@ fn blocking_query_that_misses_a_change_or_wakes_spuriously_is_detected() {
     assert_found("missed", |history, _| history.waits[0].woken_by = Some(Revision(5)));
     assert_found("missed", |history, _| history.waits[1].woken_by = None);
     assert_found("missed", |history, _| history.waits[1] = wait(1, 3, Some(5)));
-    assert_found("woken", |history, _| history.polls[3].answered = at(61));
+    assert_found("woken", |history, _| history.polls[3].responded = at(61));
     assert_found("woken", |history, _| {
         history.polls[3] = Poll { could_compare: false, ..poll(5, 52..53, 5, 500) };
     });
@@ -171,17 +171,17 @@ fn blocking_query_that_misses_a_change_or_wakes_spuriously_is_detected() {
 #[test]
 fn wrong_address_or_code_of_a_dns_answer_is_detected() {
     for wrong in [
-        answer(Some(4), 3, &[]),
-        answer(Some(4), 0, &[1]),
-        answer(Some(6), 0, &[1, 2]),
-        answer(None, 3, &[]),
+        respond(Some(4), 3, &[]),
+        respond(Some(4), 0, &[1]),
+        respond(Some(6), 0, &[1, 2]),
+        respond(None, 3, &[]),
     ] {
         assert_found("dns", |history, _| history.answers.push(wrong));
     }
 }
 
 #[test]
-fn write_of_an_ended_token_or_refusal_of_a_valid_one_is_detected() {
+fn write_of_an_ended_token_or_rejection_of_a_valid_one_is_detected() {
     for wrong in [token_use(1, 50, false), token_use(2, 31, false), token_use(1, 40, true)] {
         assert_found("token", |history, _| history.token_uses.push(wrong));
     }
@@ -232,7 +232,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     }
     let Counts { sessions_expired, expired_holders, checks_expired, dns_failures, .. } = sum;
     let Counts {
-        queries_woken, queries_timed_out, dns_answers, token_writes, tokens_refused, ..
+        queries_woken, queries_timed_out, dns_answers, token_writes, tokens_rejected, ..
     } = sum;
     let reached = [
         sessions_expired,
@@ -243,7 +243,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
         dns_answers,
         dns_failures,
         token_writes,
-        tokens_refused,
+        tokens_rejected,
     ];
     assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
     for mark in marks {

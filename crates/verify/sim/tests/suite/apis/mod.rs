@@ -68,15 +68,15 @@ fn the_clients_of_all_three_apis_share_a_cluster() {
 #[ignore = "long"]
 fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
     for theme in [Theme::ZooKeeper, Theme::Consul, Theme::Shards] {
-        let mut refusals = 0;
+        let mut rejections = 0;
         let options = |seed| Options { seed, theme: Some(theme), ..Options::default() };
         let is_small = |seed: &u64| options(*seed).params(&mut Prng::new(*seed)).may_exceed_quota();
         for (seed, protocol) in (0..).filter(is_small).zip(ProtocolKind::ALL.iter().copied()) {
             let report = run(Options { protocol, ..options(seed) });
             assert!(report.passed(), "{report}");
-            refusals += report.counts.quota_refusals;
+            rejections += report.counts.quota_rejections;
         }
-        assert!(refusals > 0, "{theme:?}");
+        assert!(rejections > 0, "{theme:?}");
     }
     assert!(Mark::BatchSplit.count() > 0);
 }
@@ -95,7 +95,7 @@ fn reads_on_snapshots_keep_the_guarantees_of_every_api() {
     }
     for mark in [
         Mark::ReadOnSnapshot,
-        Mark::CostlyReadWaited,
+        Mark::ExpensiveReadWaited,
         Mark::RoutedReadOnSnapshot,
         Mark::EventAwaitedRead,
     ] {

@@ -3,7 +3,7 @@
 use base::check::Mark;
 use base::{Revision, Time};
 use sim::check::zookeeper::{
-    Asked, Call, ConnectionHistory, History, LockHold, Log, SessionEnd, Transaction, check,
+    Call, ConnectionHistory, History, LockHold, Log, Requested, SessionEnd, Transaction, check,
 };
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
@@ -24,11 +24,11 @@ fn change(zxid: u64, event: Event, path: &'static str) -> Change {
     Change { zxid: Revision(zxid), event, path: path.into(), acls: [].into() }
 }
 
-fn call(asked: Asked, zxid: u64, outcome: Outcome) -> Call {
+fn call(requested: Requested, zxid: u64, outcome: Outcome) -> Call {
     let reply = Some(Reply { zxid: Revision(zxid), outcomes: vec![outcome] });
     let sent = Time(zxid);
-    let answered = Some(Time(zxid));
-    Call { asked, sent, newest: Revision::ZERO, events: Vec::new(), answered, reply }
+    let responded = Some(Time(zxid));
+    Call { requested, sent, newest: Revision::ZERO, events: Vec::new(), responded, reply }
 }
 
 fn create(zxid: u64, path: &'static str, mode: Mode) -> Call {
@@ -36,7 +36,7 @@ fn create(zxid: u64, path: &'static str, mode: Mode) -> Call {
     let stem = if is_sequential { "/q/" } else { path };
     let acls = [Acl::world(permission::ALL)].into();
     let op = Op::Create { path: stem.into(), data: None, acls, mode, is_sequential };
-    call(Asked::Write(vec![op]), zxid, Outcome::Created { path: path.into(), stat: stat(zxid) })
+    call(Requested::Write(vec![op]), zxid, Outcome::Created { path: path.into(), stat: stat(zxid) })
 }
 
 fn stat(zxid: u64) -> Stat {
@@ -54,7 +54,7 @@ fn children(zxid: u64, count: usize) -> Call {
         num_children: count,
         ..stat(3)
     };
-    call(Asked::Read(vec![read]), zxid, Outcome::Children { names, stat })
+    call(Requested::Read(vec![read]), zxid, Outcome::Children { names, stat })
 }
 
 fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
@@ -67,9 +67,9 @@ fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
 fn commands(writes: &[Call]) -> Vec<Logged<Command>> {
     let connect =
         |id| Command::Connect { id, secret: "".into(), timeout_ms: 1, seen: 0, source: 0 };
-    let transactions = writes
-        .iter()
-        .filter_map(|it| if let Asked::Write(ops) = &it.asked { Some(ops.clone()) } else { None });
+    let transactions = writes.iter().filter_map(|it| {
+        if let Requested::Write(ops) = &it.requested { Some(ops.clone()) } else { None }
+    });
     let write = |ops| Command::Write {
         session: WRITER,
         credentials: [].into(),
@@ -98,14 +98,15 @@ fn good() -> (History, Log) {
     let reads = vec![
         children(3, 0),
         Call { events: vec![event.clone()], ..children(5, 2) },
-        call(Asked::Sync, 6, Outcome::Done),
+        call(Requested::Sync, 6, Outcome::Done),
     ];
     let again = Read::Watch { path: "/q".into(), kind: WatchKind::Children, since: 6 };
     let missed = Outcome::Missed { path: "/q".into(), event: Event::Children };
-    let transactions = writes.iter().filter_map(|it| match (it.asked.clone(), it.reply.clone()?) {
-        (Asked::Write(ops), reply) => Some(Transaction { session: WRITER, ops, reply }),
-        _ => None,
-    });
+    let transactions =
+        writes.iter().filter_map(|it| match (it.requested.clone(), it.reply.clone()?) {
+            (Requested::Write(ops), reply) => Some(Transaction { session: WRITER, ops, reply }),
+            _ => None,
+        });
     let log = Log {
         commands: commands(&writes),
         changes: vec![
@@ -127,7 +128,7 @@ fn good() -> (History, Log) {
     let connections = vec![
         connection(WRITER, writes),
         connection(READER, reads),
-        connection(MOVED_READER, vec![call(Asked::SetWatches(vec![again]), 8, missed)]),
+        connection(MOVED_READER, vec![call(Requested::SetWatches(vec![again]), 8, missed)]),
     ];
     let hold = |session, from, until| LockHold { session, from: Time(from), until: Time(until) };
     (History { connections, holds: vec![hold(2, 8, 9), hold(1, 4, 6)], disk_was_full: false }, log)
@@ -153,7 +154,7 @@ fn lost_duplicate_reordered_or_rejected_but_applied_write_is_detected() {
         history.connections[0]
             .calls
             .iter_mut()
-            .for_each(|it| (it.answered, it.reply) = (None, None));
+            .for_each(|it| (it.responded, it.reply) = (None, None));
         log.transactions.remove(0);
     });
     // A read shows the write that follows it.
@@ -179,7 +180,11 @@ fn session_served_after_its_end_or_rejected_before_it_is_detected() {
     assert_found("sessions", |history, _| history.connections[1].calls.push(children(8, 0)));
     assert_found("sessions", |_, log| log.transactions[2].reply.zxid = Revision(8));
     assert_found("sessions", |history, _| {
-        history.connections[2].calls.push(call(Asked::Connect(2), 8, Code::SessionExpired.into()));
+        history.connections[2].calls.push(call(
+            Requested::Connect(2),
+            8,
+            Code::SessionExpired.into(),
+        ));
     });
 }
 
@@ -187,7 +192,7 @@ fn session_served_after_its_end_or_rejected_before_it_is_detected() {
 fn read_that_does_not_match_its_zxid_is_detected() {
     assert_found("reads", |history, _| history.connections[1].calls[1] = children(5, 1));
     for outcome in [Code::NoNode.into(), Outcome::Stat { stat: stat(3) }] {
-        let read = Asked::Read(vec![Read::Exists { path: FIRST.into(), watch: false }]);
+        let read = Requested::Read(vec![Read::Exists { path: FIRST.into(), watch: false }]);
         assert_found("reads", |history, _| {
             history.connections[1].calls.push(call(read, 6, outcome))
         });
@@ -228,7 +233,8 @@ fn lost_late_duplicate_or_unwatched_event_is_detected() {
     // The same, because the client was told a zxid whose events it has not had.
     assert_found("watch", |history, _| {
         let again = Read::Watch { path: "/q".into(), kind: WatchKind::Children, since: 7 };
-        history.connections[2].calls[0] = call(Asked::SetWatches(vec![again]), 8, Outcome::Done);
+        history.connections[2].calls[0] =
+            call(Requested::SetWatches(vec![again]), 8, Outcome::Done);
     });
 }
 

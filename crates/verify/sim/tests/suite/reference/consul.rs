@@ -5,7 +5,7 @@ use base::Revision;
 use base::prng::Prng;
 use consul::{
     AclPolicy, AclRole, Action, AgentRun, Check, Command, DefaultPolicy, Enrollment, Event, Grant,
-    Health, Machine, Monitor, Node, Op, Query, Read, Refusal, Report, Resource, Response, Row,
+    Health, Machine, Monitor, Node, Op, Query, Read, Rejection, Report, Resource, Response, Row,
     Rule, Secret, Service, Session, Target, Token, Update, Uuid, Value, Verb,
 };
 use model::contract::DataModel;
@@ -341,7 +341,7 @@ fn plain(mut response: Response) -> Response {
         Arc::make_mut(row).key.clear();
     }
     for failure in &mut response.failures {
-        if let Refusal::Conflict(text) = &mut failure.why {
+        if let Rejection::Conflict(text) = &mut failure.why {
             text.clear();
         }
     }
@@ -432,13 +432,13 @@ fn compare(seed: u64, reached: &mut Reached) {
         }
         blocked.iter_mut().for_each(|it| it.follow(&machine, &model, &context));
         let query = Query { token: caller(&mut prng), read: read(&mut prng, &machine) };
-        let answer = plain(machine.query(&query));
+        let response = plain(machine.query(&query));
         let mut expected = model.query(&query);
         // The product also says so where the rules alone may hide rows.
-        expected.is_filtered |= answer.is_filtered && query.token.is_some();
-        assert_eq!(answer, expected, "{}: {query:?}", context());
-        written.failures.iter().chain(&answer.failures).for_each(|it| reached.add(&it.why));
-        if answer.is_filtered {
+        expected.is_filtered |= response.is_filtered && query.token.is_some();
+        assert_eq!(response, expected, "{}: {query:?}", context());
+        written.failures.iter().chain(&response.failures).for_each(|it| reached.add(&it.why));
+        if response.is_filtered {
             reached.add(&format_args!("Filtered"));
         }
     }

@@ -240,9 +240,9 @@ fn compare(seed: u64, reached: &mut Reached) {
             restart(&mut machine);
         }
         let query = query(&mut prng, &attachments, model.zxid());
-        let answer = machine.query(&query);
-        assert_eq!(answer, model.query(&query), "{seed}/{step}: {query:?}");
-        for outcome in written.outcomes().chain(answer.outcomes()) {
+        let response = machine.query(&query);
+        assert_eq!(response, model.query(&query), "{seed}/{step}: {query:?}");
+        for outcome in written.outcomes().chain(response.outcomes()) {
             match outcome {
                 Outcome::Failed { code } => reached.add(code),
                 _ => reached.add(outcome),

@@ -29,7 +29,7 @@ impl ZooCfg {
         if has_outputs {
             return;
         }
-        let remedy = "set --log-outputs and --log-level (TRIMARAN_LOG_OUTPUTS, TRIMARAN_LOG_LEVEL)";
+        let hint = "set --log-outputs and --log-level (TRIMARAN_LOG_OUTPUTS, TRIMARAN_LOG_LEVEL)";
         let mut outputs = String::from(if launch.is_java() { "stdout" } else { "stderr" });
         let dir = Path::new(text("log.dir").unwrap_or("."));
         let file = dir.join(text("log.file").unwrap_or("zookeeper.log"));
@@ -39,7 +39,7 @@ impl ZooCfg {
             // ZooKeeper also starts if it cannot write its log file, so this is only a warning.
             if let Err(why) = access {
                 let why = format!("cannot write to {}: {why}", file.display());
-                self.notices.warn("root.logger", &why, remedy);
+                self.notices.warn("root.logger", &why, hint);
             } else {
                 outputs += &format!(",{}", file.display());
                 self.values.insert("enable-log-rotation", "true".into());
@@ -49,10 +49,10 @@ impl ZooCfg {
         let why = format!("Java logging configuration is not read; logs are written to {outputs}");
         let config = self.path.as_deref().unwrap_or(Path::new(""));
         for name in FILES.into_iter().filter(|it| config.with_file_name(it).exists()) {
-            self.notices.warn(name, &why, remedy);
+            self.notices.warn(name, &why, hint);
         }
         for key in keys.keys().filter(|it| it.starts_with("-Dlog") && it.contains(".config")) {
-            self.notices.warn(key, &why, remedy);
+            self.notices.warn(key, &why, hint);
         }
         self.values.insert("log-outputs", outputs);
     }

@@ -86,10 +86,10 @@ impl Launch<'_> {
         {
             let why =
                 "this class runs a standalone server, but the configuration lists an ensemble";
-            notices.refuse("ZooKeeperServerMain", why, "remove the server.N lines");
+            notices.reject("ZooKeeperServerMain", why, "remove the server.N lines");
         }
         if !self.is_java() {
-            self.refuse_shell_files(file, &mut notices);
+            self.reject_shell_files(file, &mut notices);
         }
         self.report_script_variables(&mut notices, |key, value| {
             properties.contains_key(key) || keys.get(key).is_some_and(|it| it == value)
@@ -111,7 +111,7 @@ impl Launch<'_> {
         properties
     }
 
-    fn refuse_shell_files(&self, file: &Path, notices: &mut Notices) {
+    fn reject_shell_files(&self, file: &Path, notices: &mut Notices) {
         // If the file is a symlink, a startup script may use the directory of either the link or
         // its target.
         let files = [std::path::absolute(file), file.canonicalize()].into_iter().flatten();
@@ -135,7 +135,7 @@ impl Launch<'_> {
                 "{USE_JAVA_WRAPPER}. Alternatively, move the file's properties to zoo.cfg and \
                  delete the file"
             );
-            notices.refuse(path.to_string_lossy(), why, &fix);
+            notices.reject(path.to_string_lossy(), why, &fix);
         }
     }
 
@@ -155,7 +155,7 @@ impl Launch<'_> {
                         "{USE_JAVA_WRAPPER}. Alternatively, move the setting to zoo.cfg and \
                          unset the variable"
                     );
-                    notices.refuse(setting, why, &fix);
+                    notices.reject(setting, why, &fix);
                     continue;
                 }
                 // ZooKeeper would also ignore this property, and the variable may be intended for
@@ -164,7 +164,7 @@ impl Launch<'_> {
                      no effect";
                 let fix = "move the setting to zoo.cfg, or remove it from the variable";
                 if LOGIN_SWITCHES.contains(&key.as_str()) && value.eq_ignore_ascii_case("true") {
-                    notices.refuse(setting, why, fix);
+                    notices.reject(setting, why, fix);
                 } else if table::is_binding(&key, &value) {
                     notices.warn(setting, why, fix);
                 }

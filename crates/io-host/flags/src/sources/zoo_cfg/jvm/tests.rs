@@ -41,15 +41,15 @@ fn jvm_variables_have_the_same_precedence_as_in_java() {
         let cfg = started(&["-Djute.maxbuffer=2"], &[(name, &options)], &[]);
         assert_eq!(cfg.values["zookeeper-require-auth"], "sasl", "{name}");
         assert_eq!(cfg.values["zookeeper-max-buffer-bytes"], bytes, "{name}");
-        assert!(cfg.notices.warnings.is_empty() && cfg.notices.refusals.is_empty(), "{name}");
+        assert!(cfg.notices.warnings.is_empty() && cfg.notices.rejections.is_empty(), "{name}");
     }
 }
 
 #[test]
 fn a_shell_file_is_rejected_without_a_java_command_line() {
     for name in SHELL_FILES {
-        let refusal = started(&[], &[], &[name]).notices.check().unwrap_err();
-        assert!(refusal.contains(name) && refusal.contains(USE_JAVA_WRAPPER), "{refusal}");
+        let rejection = started(&[], &[], &[name]).notices.check().unwrap_err();
+        assert!(rejection.contains(name) && rejection.contains(USE_JAVA_WRAPPER), "{rejection}");
         assert_eq!(started(&[MAIN_CLASS], &[], &[name]).notices.check(), Ok(()));
     }
 }
@@ -63,8 +63,11 @@ fn a_property_in_a_script_variable_is_rejected_without_a_java_command_line() {
         ("JVMFLAGS", "@options"),
         (AUTOCREATE_VARIABLE, "1"),
     ] {
-        let refusal = started(&[], &[variable], &[]).notices.check().unwrap_err();
-        assert!(refusal.contains(variable.0) && refusal.contains(USE_JAVA_WRAPPER), "{refusal}");
+        let rejection = started(&[], &[variable], &[]).notices.check().unwrap_err();
+        assert!(
+            rejection.contains(variable.0) && rejection.contains(USE_JAVA_WRAPPER),
+            "{rejection}"
+        );
     }
     let harmless = [("KAFKA_OPTS", "-Xmx1g -Da=b"), ("CLIENT_JVMFLAGS", LOGIN), ("OWNER", "@ann")];
     assert_eq!(started(&[], &harmless, &[]).notices.check(), Ok(()));
@@ -77,7 +80,7 @@ fn a_property_that_the_script_did_not_pass_on_is_reported_and_not_used() {
     let cfg = started(&[MAIN_CLASS], &variables, &[]);
     assert_eq!(cfg.values["zookeeper-skip-acl"], "false");
     assert_eq!(cfg.notices.warnings[0].setting, "skipACL in KAFKA_OPTS");
-    assert_eq!(cfg.notices.refusals[0].setting, "sessionRequireClientSASLAuth in MY_FLAGS");
+    assert_eq!(cfg.notices.rejections[0].setting, "sessionRequireClientSASLAuth in MY_FLAGS");
 }
 
 /// An options file may contain a setting that requires authentication.

@@ -60,7 +60,8 @@ fn accept(
         let from = from.ip();
         let connection = async move {
             tune_client(&socket).ok()?;
-            let query = slots.silent.run(from, tcp::receive(&mut socket, &resolver)).await??;
+            let query =
+                slots.unresponsive.run(from, tcp::receive(&mut socket, &resolver)).await??;
             let _slot = slots.client(from)?;
             tcp::serve(socket, query, from, &resolver).await
         };

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An HTTP status and the error message to display.
-pub(super) type Refusal = (StatusCode, String);
+pub(super) type Rejection = (StatusCode, String);
 
 /// A request for one view's data.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl ViewRequest<'_> {
     }
 
     /// Returns a Base64-decoded query parameter.
-    pub(super) fn bytes(&self, name: &str) -> Result<Bytes, Refusal> {
+    pub(super) fn bytes(&self, name: &str) -> Result<Bytes, Rejection> {
         let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not valid base64"));
         BASE64_STANDARD.decode(self.text(name)).map(Bytes::from).map_err(invalid)
     }
@@ -46,14 +46,14 @@ impl ViewRequest<'_> {
         &self,
         keyspace: KeyspaceId,
         query: impl Into<StateQuery>,
-    ) -> Result<ServiceResponse, Refusal> {
+    ) -> Result<ServiceResponse, Rejection> {
         if ![KeyspaceId::DEFAULT, keyspace].contains(&self.call.listener()) {
             return Err((StatusCode::FORBIDDEN, "this port serves a different keyspace".into()));
         }
         let request = self.call_about(keyspace).read(query);
-        match self.dispatcher.request(request).await.map_err(|why| refusal(&why))? {
+        match self.dispatcher.request(request).await.map_err(|why| rejection(&why))? {
             (Response::Service(response), _) => Ok(response),
-            _ => Err(refusal(&Status::WRONG_RESPONSE)),
+            _ => Err(rejection(&Status::WRONG_RESPONSE)),
         }
     }
 
@@ -65,12 +65,12 @@ impl ViewRequest<'_> {
     }
 
     /// Returns true if the caller is a user with the `root` role.
-    pub(super) async fn is_root(&self) -> Result<bool, Refusal> {
+    pub(super) async fn is_root(&self) -> Result<bool, Rejection> {
         let Some(name) = self.user() else { return Ok(false) };
         let roles = StateQuery::Users(UsersQuery::User(name.clone()));
         let request = self.call_about(KeyspaceId::DEFAULT).read(roles);
         let response = self.dispatcher.users(request).await;
-        let (roles, _) = response.map_err(|why| refusal(&why))?;
+        let (roles, _) = response.map_err(|why| rejection(&why))?;
         Ok(matches!(roles, UsersResponse::Names(all) if all.iter().any(|it| *it == ROOT)))
     }
 
@@ -80,7 +80,7 @@ impl ViewRequest<'_> {
 }
 
 /// Converts an error from the lane into an HTTP status and message.
-pub(super) fn refusal(why: &Status) -> Refusal {
+pub(super) fn rejection(why: &Status) -> Rejection {
     let status = match why.code {
         // etcd reports these two as bad requests, but the page has to log in or retry.
         _ if why.cause == Cause::NoUser => StatusCode::UNAUTHORIZED,

@@ -1,7 +1,7 @@
 //! Provides the data for the ZooKeeper view. Root bypasses all ACLs, and other callers can only see
 //! what `world:anyone` may read.
 
-use super::request::{Refusal, ViewRequest};
+use super::request::{Rejection, ViewRequest};
 use crate::auth::service::zookeeper::keyspace;
 use api::zookeeper::scheme_name;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -19,7 +19,7 @@ const EPHEMERALS_SHOWN_MAX: u64 = 1000;
 
 /// Returns a page of the children of `path`, starting at the name `from`, or `null` if the znode
 /// does not exist.
-pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let path = Path::from(request.bytes("path")?);
     let from = request.bytes("from")?;
     let reads =
@@ -38,7 +38,7 @@ pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Refusal
 }
 
 /// Returns the data, `Stat` and ACL of `path`, or `null` if the znode does not exist.
-pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let path = Path::from(request.bytes("path")?);
     let reads = vec![Read::Data { path: path.clone(), watch: false }, Read::Acl { path }];
     let outcomes = read(request, |credentials| Query::Read { session: None, credentials, reads });
@@ -53,14 +53,14 @@ pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
 }
 
 /// Returns a page of sessions, starting at the ID `from`.
-pub(super) async fn sessions(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(super) async fn sessions(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let (sessions, next) = list(request, id_in(request, "from")?, SESSIONS_IN_PAGE, 0).await?;
     let sessions = Value::from_iter(sessions.iter().map(session_json));
     Ok(json!({ "sessions": sessions, "next": next.map(hex) }))
 }
 
 /// Returns session `id` with its first ephemeral znodes, or `null` if the session does not exist.
-pub(super) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(super) async fn session(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let id = id_in(request, "id")?;
     let (sessions, _) = list(request, id, 1, EPHEMERALS_SHOWN_MAX).await?;
     Ok(sessions.iter().find(|it| it.id == id).map_or(Value::Null, session_json))
@@ -71,7 +71,7 @@ async fn list(
     from: i64,
     sessions_max: u64,
     paths_max: u64,
-) -> Result<(Vec<SessionSummary>, Option<i64>), Refusal> {
+) -> Result<(Vec<SessionSummary>, Option<i64>), Rejection> {
     let query = |credentials| Query::Sessions { from, sessions_max, paths_max, credentials };
     match read(request, query).await?.pop() {
         Some(Outcome::SessionPage { sessions, next }) => Ok((sessions, next)),
@@ -84,7 +84,7 @@ async fn list(
 async fn read(
     request: &ViewRequest<'_>,
     query: impl FnOnce(Credentials) -> Query,
-) -> Result<Vec<Outcome>, Refusal> {
+) -> Result<Vec<Outcome>, Rejection> {
     let all = Identity { scheme: Scheme::Super, id: Bytes::new() };
     let query = query(request.is_root().await?.then_some(all).into_iter().collect());
     let ServiceResponse::ZooKeeper(response) = request.read(keyspace(), query).await? else {
@@ -110,7 +110,7 @@ async fn read(
 }
 
 /// Parses a session ID such as `0x1f`. Returns 0 if the parameter is missing.
-fn id_in(request: &ViewRequest<'_>, name: &str) -> Result<i64, Refusal> {
+fn id_in(request: &ViewRequest<'_>, name: &str) -> Result<i64, Rejection> {
     let digits = format!("0{}", request.text(name).trim_start_matches("0x"));
     let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not a valid session ID"));
     u64::from_str_radix(&digits, 16).map(u64::cast_signed).map_err(invalid)

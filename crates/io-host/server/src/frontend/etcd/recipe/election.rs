@@ -1,6 +1,6 @@
 //! The Election service.
 
-use super::{RecipeRunner, ask, claim};
+use super::{RecipeRunner, claim, execute};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
@@ -31,7 +31,7 @@ pub(crate) async fn proclaim(
     request: wire::ProclaimRequest,
 ) -> Result<wire::ProclaimResponse, Status> {
     let puts = etcd_api::proclaim(&request)?;
-    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), puts).await?;
+    let (response, header) = execute(RecipeRunner::of(dispatcher, call, &request), puts).await?;
     etcd_api::proclaimed(response, header)
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn leader(
     request: wire::LeaderRequest,
 ) -> Result<wire::LeaderResponse, Status> {
     let looks = etcd_api::leader(&request);
-    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), looks).await?;
+    let (response, header) = execute(RecipeRunner::of(dispatcher, call, &request), looks).await?;
     etcd_api::leads(response, header)
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn resign(
     request: wire::ResignRequest,
 ) -> Result<wire::ResignResponse, Status> {
     let deletes = etcd_api::resign(&request)?;
-    let (response, header) = ask(RecipeRunner::of(dispatcher, call, &request), deletes).await?;
+    let (response, header) = execute(RecipeRunner::of(dispatcher, call, &request), deletes).await?;
     etcd_api::resigned(response, header)
 }
 

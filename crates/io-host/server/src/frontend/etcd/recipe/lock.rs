@@ -1,6 +1,6 @@
 //! The Lock service.
 
-use super::{RecipeRunner, ask, claim};
+use super::{RecipeRunner, claim, execute};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
@@ -24,6 +24,6 @@ pub(crate) async fn unlock(
 ) -> Result<wire::UnlockResponse, Status> {
     let runner = RecipeRunner::of(dispatcher, call, &request);
     let deletes = etcd_api::unlock(request)?;
-    let (response, header) = ask(runner, deletes).await?;
+    let (response, header) = execute(runner, deletes).await?;
     etcd_api::unlocked(response, header)
 }

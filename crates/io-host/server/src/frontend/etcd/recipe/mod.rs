@@ -11,7 +11,7 @@ use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv as etcd_api;
 use api::etcd::recipe::claim::{Claim, Won};
-use api::etcd::recipe::{Next, Outcome, Watch, refused};
+use api::etcd::recipe::{Next, Outcome, Watch, rejected};
 use base::WatchKey;
 use etcd::WatchFilter;
 use futures_util::FutureExt;
@@ -64,7 +64,7 @@ impl RecipeRunner {
             self.close();
         }
         match next {
-            Next::Send(ask) => Ok(self.ask(ask).await),
+            Next::Send(request) => Ok(self.execute(request).await),
             Next::Watch(watch) => {
                 self.watch(watch);
                 Ok(self.listen().await)
@@ -74,8 +74,8 @@ impl RecipeRunner {
         }
     }
 
-    async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
-        match self.dispatcher.try_request(self.call.kv(ask), self.bytes).await {
+    async fn execute(&mut self, request: etcd_api::KvRequest) -> Outcome {
+        match self.dispatcher.try_request(self.call.kv(request), self.bytes).await {
             Ok((Response::Service(ServiceResponse::Etcd(response)), header)) => {
                 self.header = header;
                 Outcome::Response(response)
@@ -181,13 +181,13 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
 }
 
 /// Sends a single request.
-pub(super) async fn ask(
+pub(super) async fn execute(
     mut runner: RecipeRunner,
-    ask: etcd_api::KvRequest,
+    request: etcd_api::KvRequest,
 ) -> Result<(etcd::Response, Header), Status> {
-    match runner.ask(ask).await {
+    match runner.execute(request).await {
         Outcome::Response(response) => Ok((response, runner.header)),
-        Outcome::Error(why) => Err(refused(why)),
+        Outcome::Error(why) => Err(rejected(why)),
         Outcome::Changes(_) | Outcome::Lost => Err(Status::WRONG_RESPONSE),
     }
 }

@@ -44,7 +44,7 @@ pub fn check(ops: &[Op], replay: &Replay, rules: Housekeeping) -> Vec<Violation>
     let numbered = BTreeMap::new();
     let mut check_all = LinearChecker { ops, replay, rules, places, numbered, found: Vec::new() };
     check_all.log();
-    check_all.answers();
+    check_all.responds();
     check_all.found
 }
 
@@ -69,19 +69,21 @@ impl<'a> LinearChecker<'a> {
     fn log(&mut self) {
         for (place, step) in self.replay.steps.iter().enumerate() {
             let Some(done) = &step.done else { continue };
-            let Some(asked) = done.asked else {
+            let Some(requested) = done.requested else {
                 if !self.is_housekeeping(&done.command) {
                     self.wrong(format!("no client requested the command in entry {place}: {done}"));
                 }
                 continue;
             };
-            if let Some(other) = self.places.insert(asked, place) {
+            if let Some(other) = self.places.insert(requested, place) {
                 self.wrong(format!(
                     "a request is in the log twice, at entries {other} and {place}: {done}"
                 ));
             }
-            let op =
-                self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
+            let op = self
+                .ops
+                .get(requested)
+                .filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
                 None => {
                     self.wrong(format!("no client requested the command in entry {place}: {done}"))
@@ -109,7 +111,7 @@ impl<'a> LinearChecker<'a> {
     /// Serializable reads may be stale, but must be monotonic on each node, even across restarts.
     /// If a restarted node does not know yet what it served before, they only need to be monotonic
     /// within its current process.
-    fn answers(&mut self) {
+    fn responds(&mut self) {
         let mut all = RealTimeBound::default();
         let mut members: BTreeMap<(usize, Option<u64>), RealTimeBound> = BTreeMap::new();
         let mut begun: Vec<(usize, &'a Op)> = self.ops.iter().enumerate().collect();
@@ -118,10 +120,10 @@ impl<'a> LinearChecker<'a> {
             if let Operation::Write(_, Some(number)) = &op.what {
                 self.numbered.entry(*number).or_insert(all.at(op.invoke));
             }
-            let Some((complete, answer)) = op.answered() else { continue };
+            let Some((complete, response)) = op.responded() else { continue };
             let member = members.entry((op.node, op.process)).or_default();
             let floor = if weak(op) { member.at(op.invoke) } else { all.at(op.invoke) };
-            match self.place(place, op, answer, floor) {
+            match self.place(place, op, response, floor) {
                 Ok(Some(seen)) => {
                     all.add(complete, seen);
                     // Lease requests are served by the leader, so they say nothing about the node
@@ -141,18 +143,18 @@ impl<'a> LinearChecker<'a> {
     fn place(
         &self,
         op: usize,
-        asked: &Op,
-        answer: &Response,
+        requested: &Op,
+        response: &Response,
         floor: usize,
     ) -> Result<Option<usize>, String> {
-        if let Operation::Write(command, number) = &asked.what {
+        if let Operation::Write(command, number) = &requested.what {
             // A sequence number is consumed by a log entry, even if the command is rejected.
-            let off_log = number.is_none_or(|it| self.replay.refused.contains(&it))
-                && self.lacks_space(command, answer);
-            return self.write(op, asked, answer, floor, off_log);
+            let off_log = number.is_none_or(|it| self.replay.rejected.contains(&it))
+                && self.is_missing_space(command, response);
+            return self.write(op, requested, response, floor, off_log);
         }
-        let permission = |place: &usize| self.answers_at(*place, asked, answer);
-        let range = self.range(answer, asked.applied_then);
+        let permission = |place: &usize| self.responds_at(*place, requested, response);
+        let range = self.range(response, requested.applied_then);
         let from = range.start.max(floor);
         match (from..range.end).find(permission) {
             Some(place) => Ok(Some(place)),
@@ -165,21 +167,21 @@ impl<'a> LinearChecker<'a> {
     }
 
     /// Returns true if the receiving node may have rejected the command for lack of space.
-    fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
-        let refused = matches!(answer, etcd_result!(Err(KvError::NoSpace)));
-        self.rules.quota && refused && needs_space(command)
+    fn is_missing_space(&self, command: &Command, response: &Response) -> bool {
+        let rejected = matches!(response, etcd_result!(Err(KvError::NoSpace)));
+        self.rules.quota && rejected && needs_space(command)
     }
 
     fn write(
         &self,
         op: usize,
-        asked: &Op,
-        answer: &Response,
+        requested: &Op,
+        response: &Response,
         floor: usize,
         off_log: bool,
     ) -> Result<Option<usize>, String> {
         let Some(place) = self.places.get(&op).copied() else {
-            if let Some(place) = self.copy(asked, answer) {
+            if let Some(place) = self.copy(requested, response) {
                 return Ok(Some(place));
             }
             return if off_log {
@@ -190,13 +192,13 @@ impl<'a> LinearChecker<'a> {
         };
         let done = self.replay.steps.get(place).and_then(|step| step.done.as_ref());
         let wanted = done.map(|done| Response::Service(ServiceResponse::Etcd(done.reply.clone())));
-        if wanted.as_ref() != Some(answer) {
+        if wanted.as_ref() != Some(response) {
             return Err(format!(
                 "wrong response to the write in entry {place}; expected {}",
                 describe::optional(wanted.as_ref().map(describe::response))
             ));
         }
-        if place > asked.applied_then {
+        if place > requested.applied_then {
             return Err(format!(
                 "the write in entry {place} was acknowledged before any node had applied it"
             ));
@@ -211,24 +213,26 @@ impl<'a> LinearChecker<'a> {
     }
 
     /// Returns the position of another attempt of an idempotent write that produces this response.
-    fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
-        let Operation::Write(_, Some(number)) = &asked.what else { return None };
+    fn copy(&self, requested: &Op, response: &Response) -> Option<usize> {
+        let Operation::Write(_, Some(number)) = &requested.what else { return None };
         let from = self.numbered.get(number)? + 1;
         let permission = |place: &usize| {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
-                matches_request(asked, it)
-                    && Response::Service(ServiceResponse::Etcd(it.reply.clone())) == *answer
+                matches_request(requested, it)
+                    && Response::Service(ServiceResponse::Etcd(it.reply.clone())) == *response
             })
         };
-        (from..=asked.applied_then.min(self.replay.steps.len())).find(permission)
+        (from..=requested.applied_then.min(self.replay.steps.len())).find(permission)
     }
 
     /// Returns the candidate positions for a read: those with the response's revision, up to
     /// `applied_then`.
-    fn range(&self, answer: &Response, applied_then: usize) -> core::ops::Range<usize> {
+    fn range(&self, response: &Response, applied_then: usize) -> core::ops::Range<usize> {
         let steps = self.replay.steps.get(..=applied_then).unwrap_or(&self.replay.steps);
-        let Response::Service(ServiceResponse::Etcd(reply)) = answer else { return 0..steps.len() };
+        let Response::Service(ServiceResponse::Etcd(reply)) = response else {
+            return 0..steps.len();
+        };
         if reply.revision == base::Revision::ZERO {
             return 0..steps.len();
         }
@@ -236,24 +240,25 @@ impl<'a> LinearChecker<'a> {
         start..steps.partition_point(|step| step.revision <= reply.revision)
     }
 
-    fn answers_at(&self, place: usize, op: &Op, answer: &Response) -> bool {
+    fn responds_at(&self, place: usize, op: &Op, response: &Response) -> bool {
         let Some(step) = self.replay.steps.get(place) else { return false };
-        match (&op.what, answer) {
+        match (&op.what, response) {
             (Operation::Read(query, _), Response::Service(ServiceResponse::Etcd(reply))) => {
                 self.replay.model.read(step.revision, &step.unversioned, query) == *reply
             }
-            (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
-                let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
+            (Operation::Lease(request), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
+                let ttl = step.unversioned.leases.get(&request.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
-                let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
+                let time = if request.renew { full } else { status.remaining_ms <= ttl * 1_000 };
                 // The attached keys are read after the leader has responded, possibly much later.
                 let hung = |step: &ReplayStep| {
-                    let hung = step.unversioned.leases.contains_key(&ask.id);
-                    let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
+                    let hung = step.unversioned.leases.contains_key(&request.id);
+                    let keys =
+                        hung.then(|| self.replay.model.attached_keys(step.revision, request.id));
                     keys.unwrap_or_default()
                 };
                 let later = self.replay.steps.get(place..=op.applied_then).unwrap_or_default();
-                let listed = ask.renew || ttl == 0;
+                let listed = request.renew || ttl == 0;
                 status.ttl_s == ttl
                     && time
                     && if listed {
@@ -281,10 +286,10 @@ fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
         return false;
     }
     match (command, &done.command) {
-        (Command::LeaseGrant(asked), Command::LeaseGrant(done)) => {
-            (asked.id == done.id || asked.id == 0) && asked.ttl_s <= done.ttl_s
+        (Command::LeaseGrant(requested), Command::LeaseGrant(done)) => {
+            (requested.id == done.id || requested.id == 0) && requested.ttl_s <= done.ttl_s
         }
-        (asked, done) => asked == done,
+        (requested, done) => requested == done,
     }
 }
 
@@ -317,8 +322,8 @@ mod tests {
     }
 
     fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
-        let line = |(asked, at, value): &(usize, u64, &'static str)| {
-            line(Some(*asked), None, *at, &put(value))
+        let line = |(requested, at, value): &(usize, u64, &'static str)| {
+            line(Some(*requested), None, *at, &put(value))
         };
         entries.iter().map(line).collect()
     }
@@ -492,9 +497,9 @@ mod tests {
 
     fn renewal(ttl_s: u64, from: u64, to: u64) -> Op {
         let status = LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 };
-        let ask = LeaseQuery { id: 7, renew: true };
+        let request = LeaseQuery { id: 7, renew: true };
         op(
-            Operation::Lease(ask),
+            Operation::Lease(request),
             from,
             to,
             without_revision(OpResult::Lease { status, keys: Vec::new() }),

@@ -17,7 +17,7 @@ pub enum RegisterOp {
     /// A read that returned this value.
     Read(bool),
     /// A write that inverted the value.
-    CheckpointSwitch {
+    Toggle {
         /// The previous value.
         from: bool,
     },
@@ -138,7 +138,7 @@ fn ending(
 fn apply_op(act: RegisterOp, there: bool) -> Option<bool> {
     match act {
         RegisterOp::Read(seen) => (seen == there).then_some(there),
-        RegisterOp::CheckpointSwitch { from } => (from == there).then_some(!there),
+        RegisterOp::Toggle { from } => (from == there).then_some(!there),
         RegisterOp::MaybeWrite { to } => Some(to),
     }
 }
@@ -147,7 +147,7 @@ fn apply_op(act: RegisterOp, there: bool) -> Option<bool> {
 mod tests {
     use super::*;
     use crate::check::etcd::fixtures::at;
-    use RegisterOp::{CheckpointSwitch, MaybeWrite, Read};
+    use RegisterOp::{MaybeWrite, Read, Toggle};
 
     fn call(act: RegisterOp, begin: u64, end: u64) -> RegisterCall {
         let end = (end > 0).then(|| at(end));
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_set_register_stays_set_until_it_is_cleared() {
-        let came = call(CheckpointSwitch { from: false }, 1, 2);
+        let came = call(Toggle { from: false }, 1, 2);
         assert!(good(&[came, call(Read(true), 3, 4), call(Read(false), 5, 6)]));
         assert!(!good(&[call(Read(true), 1, 2)]), "the register was never set");
         assert!(
@@ -168,14 +168,14 @@ mod tests {
             "the register was set again without a write"
         );
         assert!(
-            !good(&[call(Read(true), 3, 4), call(CheckpointSwitch { from: false }, 5, 6)]),
+            !good(&[call(Read(true), 3, 4), call(Toggle { from: false }, 5, 6)]),
             "the write started after the read"
         );
     }
 
     #[test]
     fn concurrent_calls_may_linearize_in_any_order() {
-        let came = call(CheckpointSwitch { from: false }, 1, 9);
+        let came = call(Toggle { from: false }, 1, 9);
         assert!(good(&[came, call(Read(false), 2, 3), call(Read(true), 4, 5)]));
         assert!(!good(&[
             came,
@@ -183,7 +183,7 @@ mod tests {
             call(Read(false), 4, 5),
             call(Read(true), 6, 7)
         ]));
-        let gone = call(CheckpointSwitch { from: true }, 10, 20);
+        let gone = call(Toggle { from: true }, 10, 20);
         assert!(good(&[came, gone, call(Read(true), 11, 30), call(Read(false), 12, 13)]));
     }
 
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_register_that_sets_itself_can_be_cleared() {
         let alarm = |calls: &[RegisterCall]| first_non_linearizable(calls, true).is_none();
-        let gone = call(CheckpointSwitch { from: true }, 3, 4);
+        let gone = call(Toggle { from: true }, 3, 4);
         assert!(alarm(&[call(Read(true), 1, 2), gone, call(Read(false), 5, 6)]));
         assert!(!alarm(&[call(Read(true), 1, 2), call(Read(false), 5, 6)]));
     }

@@ -26,7 +26,7 @@ pub fn check(ops: &[Op]) -> Vec<Violation> {
     for (place, op) in ops.iter().enumerate() {
         let first = retried.get(&place);
         for (subject, act) in acts(op) {
-            let end = op.answered().map(|(at, _)| at);
+            let end = op.responded().map(|(at, _)| at);
             let call = RegisterCall { place, act, begin: op.invoke, end };
             let call = first.map_or(Some(call), |begin| once(call, *begin));
             subjects.entry(subject).or_default().extend(call);
@@ -66,7 +66,7 @@ fn retried(ops: &[Op]) -> BTreeMap<usize, Timestamp> {
 /// after its first attempt started.
 fn once(call: RegisterCall, begin: Timestamp) -> Option<RegisterCall> {
     let act = match call.act {
-        RegisterOp::CheckpointSwitch { from } => RegisterOp::MaybeWrite { to: !from },
+        RegisterOp::Toggle { from } => RegisterOp::MaybeWrite { to: !from },
         RegisterOp::MaybeWrite { to } => RegisterOp::MaybeWrite { to },
         RegisterOp::Read(_) => return None,
     };
@@ -75,24 +75,24 @@ fn once(call: RegisterCall, begin: Timestamp) -> Option<RegisterCall> {
 
 /// Translates a request into register operations on individual leases and alarms.
 fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
-    let answer = op.answered().map(|(_, answer)| answer);
-    match (&op.what, answer) {
-        (Operation::Write(command, _), answer) => write(command, answer),
-        (Operation::Lease(ask), Some(etcd_result!(Ok(OpResult::Lease { status, .. })))) => {
-            vec![(Subject::Lease(ask.id), RegisterOp::Read(status.ttl_s > 0))]
+    let response = op.responded().map(|(_, response)| response);
+    match (&op.what, response) {
+        (Operation::Write(command, _), response) => write(command, response),
+        (Operation::Lease(request), Some(etcd_result!(Ok(OpResult::Lease { status, .. })))) => {
+            vec![(Subject::Lease(request.id), RegisterOp::Read(status.ttl_s > 0))]
         }
         _ => Vec::new(),
     }
 }
 
-fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, RegisterOp)> {
-    let result = match answer {
+fn write(command: &Command, response: Option<&Response>) -> Vec<(Subject, RegisterOp)> {
+    let result = match response {
         Some(Response::Service(ServiceResponse::Etcd(reply))) => Some(&reply.result),
         _ => None,
     };
     let act = match (command, result) {
         (Command::LeaseGrant(_), Some(Ok(OpResult::LeaseGrant { id, .. }))) => {
-            Some((Subject::Lease(*id), RegisterOp::CheckpointSwitch { from: false }))
+            Some((Subject::Lease(*id), RegisterOp::Toggle { from: false }))
         }
         (Command::LeaseGrant(it), Some(Err(KvError::LeaseExists))) if it.id != 0 => {
             Some((Subject::Lease(it.id), RegisterOp::Read(true)))
@@ -101,7 +101,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             Some((Subject::Lease(it.id), RegisterOp::MaybeWrite { to: true }))
         }
         (Command::LeaseRevoke { id }, Some(Ok(_))) => {
-            Some((Subject::Lease(*id), RegisterOp::CheckpointSwitch { from: true }))
+            Some((Subject::Lease(*id), RegisterOp::Toggle { from: true }))
         }
         (Command::LeaseRevoke { id }, Some(Err(KvError::LeaseNotFound))) => {
             Some((Subject::Lease(*id), RegisterOp::Read(false)))
@@ -118,7 +118,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             let act = if done.is_empty() {
                 RegisterOp::Read(false)
             } else {
-                RegisterOp::CheckpointSwitch { from: true }
+                RegisterOp::Toggle { from: true }
             };
             Some((Subject::Alarm(it.alarm), act))
         }
@@ -133,8 +133,8 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
 /// Treats each list response as a read of every known lease or alarm.
 fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
     for (place, op) in ops.iter().enumerate() {
-        let Some((end, answer)) = op.answered() else { continue };
-        let shown = |subject: &Subject| match (subject, answer) {
+        let Some((end, response)) = op.responded() else { continue };
+        let shown = |subject: &Subject| match (subject, response) {
             (Subject::Lease(id), etcd_result!(Ok(OpResult::Leases(ids)))) => Some(ids.contains(id)),
             (Subject::Alarm(alarm), etcd_result!(Ok(OpResult::Alarms(alarms)))) => {
                 Some(alarms.contains(alarm))
@@ -170,11 +170,11 @@ mod tests {
     const ALARM: Alarm = Alarm { member: 1, kind: AlarmKind::NoSpace };
 
     fn wrote(command: Command, from: u64, to: u64, result: Result<OpResult, KvError>) -> Op {
-        let answer = Response::Service(ServiceResponse::Etcd(etcd::Response {
+        let response = Response::Service(ServiceResponse::Etcd(etcd::Response {
             revision: Revision(1),
             result,
         }));
-        op(Operation::Write(command, None), from, to, answer)
+        op(Operation::Write(command, None), from, to, response)
     }
 
     fn grant(id: i64) -> Command {

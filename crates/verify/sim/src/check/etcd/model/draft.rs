@@ -45,7 +45,7 @@ impl<'a> ModelView<'a> {
             Command::Txn(it) => TxnOp::Txn(it.clone()),
             other => unreachable!("not a key-value command: {other:?}"),
         };
-        if let Some(why) = self.refusal(&op, &mut 0) {
+        if let Some(why) = self.rejection(&op, &mut 0) {
             return Err(why);
         }
         let mut draft = self.draft();
@@ -56,12 +56,12 @@ impl<'a> ModelView<'a> {
     /// Returns the error with which an operation fails, if any. Simulated keyspaces are small, so
     /// the only transaction limit that they can reach is the number of historical ranges, which
     /// `old_ranges` counts.
-    fn refusal(self, op: &TxnOp, old_ranges: &mut u64) -> Option<KvError> {
+    fn rejection(self, op: &TxnOp, old_ranges: &mut u64) -> Option<KvError> {
         match op {
             TxnOp::Range(query) => {
                 *old_ranges += u64::from(query.revision.is_some() && !query.range.is_one());
                 let too_many = *old_ranges > TXN_OLD_RANGES_MAX;
-                self.outside(query).or(too_many.then_some(KvError::TxnTooCostly))
+                self.outside(query).or(too_many.then_some(KvError::TxnTooExpensive))
             }
             TxnOp::Put(put) => {
                 let pairs = self.state(self.at);
@@ -74,7 +74,9 @@ impl<'a> ModelView<'a> {
                     .or_else(|| no_lease.then_some(KvError::LeaseNotFound))
             }
             TxnOp::DeleteRange(_) => None,
-            TxnOp::Txn(txn) => self.taken(txn).1.iter().find_map(|op| self.refusal(op, old_ranges)),
+            TxnOp::Txn(txn) => {
+                self.taken(txn).1.iter().find_map(|op| self.rejection(op, old_ranges))
+            }
         }
     }
 

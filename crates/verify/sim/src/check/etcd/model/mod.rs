@@ -84,7 +84,7 @@ impl EtcdModel {
 
     /// Applies a log entry that rejects a write for lack of space, unless its sequence number marks
     /// it as a duplicate.
-    pub fn refuse(
+    pub fn reject(
         &mut self,
         number: SequenceNumber,
         log_time: u64,
@@ -123,11 +123,11 @@ impl EtcdModel {
     }
 
     fn run(&mut self, log_time: u64, command: &Command) -> etcd::Response {
-        let result = self.refused(command).map_or_else(|| self.act(log_time, command), Err);
+        let result = self.rejected(command).map_or_else(|| self.act(log_time, command), Err);
         etcd::Response { revision: self.revision(), result }
     }
 
-    fn refused(&self, command: &Command) -> Option<KvError> {
+    fn rejected(&self, command: &Command) -> Option<KvError> {
         (self.has_alarm(AlarmKind::NoSpace) && needs_space(command)).then_some(KvError::NoSpace)
     }
 

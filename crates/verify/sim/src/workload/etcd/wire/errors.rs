@@ -33,7 +33,7 @@ const TEXTS: &[(&str, ErrorClass)] = &[
     ("too many operations in txn request", Keyspace(KvError::TooManyOps)),
     (
         "txn request reads too much data, split it into smaller ones",
-        Keyspace(KvError::TxnTooCostly),
+        Keyspace(KvError::TxnTooExpensive),
     ),
     ("duplicate key given in txn request", Keyspace(KvError::DuplicateKey)),
     (
@@ -69,8 +69,8 @@ pub(super) struct LaneError {
 }
 
 impl LaneError {
-    pub(super) const fn of(answer: &Response) -> Self {
-        match answer {
+    pub(super) const fn of(response: &Response) -> Self {
+        match response {
             Response::Error(why) => Self { keyspace: None, node: Some(*why) },
             Response::Service(ServiceResponse::Etcd(etcd::Response {
                 revision,
@@ -146,8 +146,8 @@ const fn nothing_done(code: Code) -> bool {
 mod tests {
     use super::*;
 
-    fn heard(status: &Status, answer: &Response) -> Outcome {
-        read(status, LaneError::of(answer)).expect("clients recognize the message")
+    fn heard(status: &Status, response: &Response) -> Outcome {
+        read(status, LaneError::of(response)).expect("clients recognize the message")
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(crate) fn translate_request(
         }
         Operation::Read(query, level) => {
             let serializable = *level == Consistency::EVENTUAL;
-            let ask = match query {
+            let kv_request = match query {
                 Query::Range(it) => kv::range(codec.transmit(requests::range(it, serializable))),
                 Query::Txn(it) => kv::txn(
                     codec.transmit(requests::txn(it, serializable)),
@@ -60,7 +60,7 @@ pub(crate) fn translate_request(
                 ),
                 other => unreachable!("not a key-value query: {other:?}"),
             };
-            lane_request(ask?, tag, None)
+            lane_request(kv_request?, tag, None)
         }
         Operation::Lease(LeaseQuery { id, renew: true }) => {
             let request = codec.transmit(wire::LeaseKeepAliveRequest { id: *id });
@@ -120,13 +120,13 @@ fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> 
 }
 
 /// Returns the outcome of a request that the API layer itself rejected.
-pub(crate) fn refused(why: &Status) -> Read<Outcome> {
+pub(crate) fn rejected(why: &Status) -> Read<Outcome> {
     errors::read(why, LaneError::default())
 }
 
 /// Converts the API layer's parsed request into a lane request.
-fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) -> Request {
-    match ask {
+fn lane_request(kv_request: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) -> Request {
+    match kv_request {
         kv::KvRequest::Write(command) => {
             Request { wall_ms, sequence, ..request(Body::Write(command.into())) }
         }
@@ -139,14 +139,14 @@ fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) 
 pub(crate) fn translate_response(
     codec: &mut Codec,
     what: &Operation,
-    answer: Response,
+    response: Response,
     node: NodeId,
 ) -> Read<Outcome> {
     if matches!(what, Operation::Read(query, level) if is_etcd_extension(query, *level)) {
-        return Ok(direct_outcome(answer));
+        return Ok(direct_outcome(response));
     }
-    let lane_error = LaneError::of(&answer);
-    match round_trip_response(codec, what, answer, response_header(node)) {
+    let lane_error = LaneError::of(&response);
+    match round_trip_response(codec, what, response, response_header(node)) {
         Ok(read) => read.map(Outcome::Ok),
         Err(why) => errors::read(&why, lane_error),
     }
@@ -161,10 +161,10 @@ const fn response_header(member_id: NodeId) -> Header {
 fn round_trip_response(
     codec: &mut Codec,
     what: &Operation,
-    answer: Response,
+    response: Response,
     from: Header,
 ) -> Result<Read<Response>, Status> {
-    Ok(match (what, answer) {
+    Ok(match (what, response) {
         (_, Response::Error(why)) => return Err(why.into()),
         (Operation::Write(command, _), Response::Service(ServiceResponse::Etcd(reply))) => {
             return round_trip_write_reply(codec, command, reply, from);
@@ -176,13 +176,15 @@ fn round_trip_response(
         (Operation::Read(Query::Txn(_), _), Response::Service(ServiceResponse::Etcd(reply))) => {
             read::txn(codec.transmit(response::txn(reply, from)?), from)
         }
-        (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, .. }))) if ask.renew => {
-            let it = codec.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
+        (Operation::Lease(request), etcd_result!(Ok(OpResult::Lease { status, .. })))
+            if request.renew =>
+        {
+            let it = codec.transmit(lease::kept_alive(request.id, signed(status.ttl_s), from));
             read::head(it.header, from).map(|_| read::kept_alive(&it))
         }
-        (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
+        (Operation::Lease(request), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
             let it = codec.transmit(lease::time_to_live(
-                time_to_live_request(ask.id),
+                time_to_live_request(request.id),
                 status,
                 keys,
                 from,
@@ -262,8 +264,8 @@ fn change(change: &AlarmChange) -> wire::AlarmRequest {
 
 /// Returns the outcome of a request that bypasses the API layer. An unknown outcome is never
 /// reported as a failure.
-fn direct_outcome(answer: Response) -> Outcome {
-    match answer {
+fn direct_outcome(response: Response) -> Outcome {
+    match response {
         Response::Error(
             RequestError::Unknown(UnknownOutcome::LeaderChanged)
             | RequestError::Unknown(UnknownOutcome::TimedOut)
@@ -271,6 +273,6 @@ fn direct_outcome(answer: Response) -> Outcome {
             | RequestError::Unknown(UnknownOutcome::Stopped),
         ) => Outcome::Unknown,
         Response::Error(why) => Outcome::Failed(why),
-        answer => Outcome::Ok(answer),
+        response => Outcome::Ok(response),
     }
 }

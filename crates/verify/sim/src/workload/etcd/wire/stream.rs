@@ -55,9 +55,9 @@ impl WatchClient {
         credit: u32,
     ) -> Read<(Self, WatchOpen)> {
         let mut stream = Self { served: WatchStream::new(), node, id: None };
-        let asked =
+        let requested =
             stream.send_request(codec, RequestUnion::CreateRequest(create(watch_history)), key);
-        match <[StreamOut; 1]>::try_from(asked) {
+        match <[StreamOut; 1]>::try_from(requested) {
             Ok([StreamOut::Open { filter, from, .. }]) => {
                 let keyspace = KEYSPACE;
                 let open = WatchOpen {
@@ -78,12 +78,12 @@ impl WatchClient {
 
     /// Sends a progress request, and returns the watches whose progress the lane must report.
     pub(crate) fn request_progress(&mut self, codec: &mut Codec, key: WatchKey) -> Vec<WatchKey> {
-        let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
+        let requested = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
             StreamOut::Progress { keys } => keys,
             _ => Vec::new(),
         };
-        self.send_request(codec, asked, key).into_iter().flat_map(progress).collect()
+        self.send_request(codec, requested, key).into_iter().flat_map(progress).collect()
     }
 
     /// Cancels the watch, and returns the watches that the lane must close. A client that has no

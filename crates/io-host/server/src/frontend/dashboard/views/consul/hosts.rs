@@ -1,7 +1,7 @@
 //! Lists the catalog's nodes and the state of their agents.
 
 use super::page::{check_json, first_in, label, read, text_in};
-use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
+use crate::frontend::dashboard::views::request::{Rejection, ViewRequest};
 use api::consul::AgentState;
 use consul::{Check, Read, Response};
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ impl Host<'_> {
 
 /// Returns a page of the hosts whose name or address contains `search`, least healthy first. The
 /// `state` parameter filters by agent state.
-pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let search = text_in(request, "search")?.to_ascii_lowercase();
     // Read in this order, so that a host that joins between the reads is not shown without its
     // agent.

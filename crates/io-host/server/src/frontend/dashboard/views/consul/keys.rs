@@ -1,7 +1,7 @@
 //! Browses Consul keys by folder, and shows a single key and the session that holds its lock.
 
 use super::page::{first_in, label, read, text_in};
-use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
+use crate::frontend::dashboard::views::request::{Rejection, ViewRequest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use consul::{Read, Row, Uuid};
 use http::StatusCode;
@@ -12,7 +12,7 @@ const ENTRIES_IN_PAGE: usize = 50;
 
 /// Returns a page of the keys that start with `prefix`. Keys with another slash after the prefix
 /// are grouped into folders.
-pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let prefix = text_in(request, "prefix")?;
     let depth = prefix.len();
     let response = read(request, Read::Keys(prefix)).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
 }
 
 /// Returns the key `key` and its value, or `null` if it does not exist.
-pub(crate) async fn key(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn key(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let response = read(request, Read::Pair(text_in(request, "key")?)).await?;
     let found = response.rows.iter().find_map(|row| Some((row, row.pair()?)));
     // Encode the numbers as strings, because JavaScript would round them.
@@ -50,7 +50,7 @@ pub(crate) async fn key(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
 }
 
 /// Returns session `id`, or `null` if it has ended or the caller may not read it.
-pub(crate) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn session(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let id = Uuid::parse(request.text("id"));
     let id =
         id.ok_or_else(|| (StatusCode::BAD_REQUEST, "id is not a valid session ID".to_owned()))?;

@@ -1,7 +1,7 @@
 //! Helpers that read the Consul keyspace for a view and limit how much a page displays.
 
 use crate::auth::service::CONSUL;
-use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
+use crate::frontend::dashboard::views::request::{Rejection, ViewRequest};
 use consul::{Check, Query, Read, Response, Secret};
 use http::StatusCode;
 use node::event::ServiceResponse;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const LABEL_CHARS_MAX: usize = 200;
 const OUTPUT_CHARS_MAX: usize = 1000;
 
-pub(super) async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Response, Refusal> {
+pub(super) async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Response, Rejection> {
     let token = request.user().is_none().then(|| Secret::of(""));
     let response = request.read(CONSUL.id(), Query { token, read }).await?;
     let ServiceResponse::Consul(response) = response else {
@@ -19,13 +19,13 @@ pub(super) async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Respon
             "the keyspace does not use the Consul data model".into(),
         ));
     };
-    match response.refusal() {
+    match response.rejection() {
         None => Ok(response),
-        Some(consul::Refusal::Denied) => Err((
+        Some(consul::Rejection::Denied) => Err((
             StatusCode::FORBIDDEN,
             "the anonymous token is not allowed to read this; log in as a user with read permission".into(),
         )),
-        Some(consul::Refusal::TooLarge | consul::Refusal::TooCostly) => {
+        Some(consul::Rejection::TooLarge | consul::Rejection::TooCostly) => {
             Err((StatusCode::BAD_REQUEST, "this list is too large to display".into()))
         }
         Some(why) => {
@@ -36,7 +36,7 @@ pub(super) async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Respon
     }
 }
 
-pub(super) fn text_in(request: &ViewRequest<'_>, name: &str) -> Result<String, Refusal> {
+pub(super) fn text_in(request: &ViewRequest<'_>, name: &str) -> Result<String, Rejection> {
     Ok(String::from_utf8_lossy(&request.bytes(name)?).into_owned())
 }
 

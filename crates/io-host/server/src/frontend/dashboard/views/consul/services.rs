@@ -1,7 +1,7 @@
 //! Lists the catalog's services and their instances.
 
 use super::page::{check_json, first_in, label, read, text_in};
-use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
+use crate::frontend::dashboard::views::request::{Rejection, ViewRequest};
 use consul::{Health, Instance, Read, Response};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -21,7 +21,7 @@ fn counts_json(all: &[Health]) -> Value {
 }
 
 /// Returns a page of the services whose name contains `search`, with instance counts by status.
-pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let search = text_in(request, "search")?.to_ascii_lowercase();
     // Read in this order, so that an instance registered between the reads is not shown without its
     // checks.
@@ -43,7 +43,7 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
 }
 
 /// Returns a page of the instances of service `name`, least healthy first.
-pub(crate) async fn instances(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+pub(crate) async fn instances(request: &ViewRequest<'_>) -> Result<Value, Rejection> {
     let response = read(request, Read::Instances(text_in(request, "name")?)).await?;
     let mut all: Vec<_> = response.instances().collect();
     all.sort_by_cached_key(|it| Reverse(it.status()));

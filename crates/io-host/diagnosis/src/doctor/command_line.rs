@@ -11,7 +11,7 @@ use treatment::Notices;
 /// An error may end with a suggested fix, introduced by `try:` or a semicolon. A field is `None` if
 /// that part could not be tested.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct StartLineFacts {
+pub struct DryRunFacts {
     /// The errors that the server would print before exiting, or empty if it would start. Each
     /// unindented line starts a new error.
     pub failure: String,
@@ -26,7 +26,7 @@ pub struct StartLineFacts {
     pub clients: Option<Vec<String>>,
 }
 
-const CHECKS: &[Check<StartLineFacts>] = &[
+const CHECKS: &[Check<DryRunFacts>] = &[
     ("start", start),
     ("settings", settings),
     ("peer-tls", |it| {
@@ -36,7 +36,7 @@ const CHECKS: &[Check<StartLineFacts>] = &[
 ];
 
 /// Runs the checks for a server command line.
-pub fn report(facts: &StartLineFacts) -> DoctorReport {
+pub fn report(facts: &DryRunFacts) -> DoctorReport {
     let mut remarks = Vec::new();
     if facts.clients.is_none() && facts.peers.is_some() {
         remarks.push(
@@ -51,7 +51,7 @@ pub fn report(facts: &StartLineFacts) -> DoctorReport {
     DoctorReport::new(CHECKS, facts, (!remarks.is_empty()).then(|| remarks.join("; ")))
 }
 
-fn start(facts: &StartLineFacts) -> Found {
+fn start(facts: &DryRunFacts) -> Found {
     let mut errors: Vec<String> = Vec::new();
     for line in facts.failure.lines() {
         match errors.last_mut() {
@@ -74,9 +74,9 @@ fn start(facts: &StartLineFacts) -> Found {
     Some(found)
 }
 
-fn settings(facts: &StartLineFacts) -> Found {
+fn settings(facts: &DryRunFacts) -> Found {
     let warnings = facts.notices.as_ref()?.warnings.iter();
-    Some(warnings.map(|it| Severity::Warning.finding(&it.setting, &it.why, &it.remedy)).collect())
+    Some(warnings.map(|it| Severity::Warning.finding(&it.setting, &it.why, &it.hint)).collect())
 }
 
 /// Reports the configuration warnings that members logged at startup. Identical warnings from
@@ -85,16 +85,16 @@ pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
     let mut members: BTreeMap<[&String; 3], Vec<String>> = BTreeMap::new();
     for (id, report) in &cluster.health.cluster_status.as_ref()?.exposures {
         for it in &report.warnings {
-            members.entry([&it.setting, &it.why, &it.remedy]).or_default().push(cluster.name(*id));
+            members.entry([&it.setting, &it.why, &it.hint]).or_default().push(cluster.name(*id));
         }
     }
     let mut found = Vec::new();
-    for ([setting, why, remedy], mut names) in members {
+    for ([setting, why, hint], mut names) in members {
         names.sort();
         found.push(Severity::Warning.finding(
             format!("{setting} on {}", names.join(", ")),
             why,
-            remedy,
+            hint,
         ));
     }
     Some(found)
@@ -102,11 +102,11 @@ pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
 
 const SEE_TLS: &str = "reissue the certificate; see docs/guides/tls.md";
 
-fn findings(errors: Option<&[String]>, impact: &str, usual_remedy: &str) -> Found {
+fn findings(errors: Option<&[String]>, impact: &str, usual_hint: &str) -> Found {
     let finding = |error: &String| {
         let parts = error.split_once("\n  try: ").or_else(|| error.split_once("; "));
-        let (problem, remedy) = parts.unwrap_or((error, usual_remedy));
-        Severity::Critical.finding(problem, impact, remedy)
+        let (problem, hint) = parts.unwrap_or((error, usual_hint));
+        Severity::Critical.finding(problem, impact, hint)
     };
     Some(errors?.iter().map(finding).collect())
 }

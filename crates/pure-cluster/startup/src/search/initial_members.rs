@@ -20,11 +20,11 @@ const ONE_BY_ONE: &str = "start one server with -bootstrap and the others with o
 
 /// The next step for a server that has found no running cluster.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Founders {
+pub(super) enum InitialMembers {
     /// Bootstrap a cluster with the servers at these peer URLs.
     Known(Vec<String>),
     Wait(String),
-    Refuse(String),
+    Reject(String),
 }
 
 /// Builds the initial member list from peer URLs. Each member is named after its address until it
@@ -38,19 +38,24 @@ pub(super) fn members_at(urls: &[String]) -> Vec<MemberSpec> {
 /// Determines the initial members. If there are exactly as many seeds as expected, they are the
 /// initial members. If there are fewer, the list is filled up from `new`, the servers that have
 /// responded and have no cluster yet.
-pub(super) fn collect(own: &String, expected: usize, lookup: &Lookup, new: &[String]) -> Founders {
+pub(super) fn collect(
+    own: &String,
+    expected: usize,
+    lookup: &Lookup,
+    new: &[String],
+) -> InitialMembers {
     if let Some(name) = &lookup.unresolved {
-        return Founders::Wait(format!("cannot resolve {name}"));
+        return InitialMembers::Wait(format!("cannot resolve {name}"));
     }
     let count = lookup.seeds.iter().filter(|it| it.endpoint.is_some()).count() + 1;
     if lookup.seeds.len() == expected && count > expected {
-        return Founders::Wait(format!(
+        return InitialMembers::Wait(format!(
             "this server's address, {own}, is not one of the {expected} join addresses that \
              will bootstrap the cluster"
         ));
     }
     if count > expected || expected > VOTERS_MAX {
-        return Founders::Refuse(format!(
+        return InitialMembers::Reject(format!(
             "no cluster is running at the join addresses, and they list {count} servers \
              including this one, but bootstrap_expect is {expected}\n  \
              try: on each initial server (at most {VOTERS_MAX}), list all initial servers in \
@@ -60,7 +65,7 @@ pub(super) fn collect(own: &String, expected: usize, lookup: &Lookup, new: &[Str
     let mut all: BTreeSet<&String> =
         lookup.seeds.iter().map(|it| &it.peer_url).chain([own]).collect();
     if all.len() < count {
-        return Founders::Refuse(format!(
+        return InitialMembers::Reject(format!(
             "servers that bootstrap a cluster together must have different IP addresses and the \
              same ports.server\n  \
              try: {ONE_BY_ONE}"
@@ -72,9 +77,9 @@ pub(super) fn collect(own: &String, expected: usize, lookup: &Lookup, new: &[Str
         }
     }
     if all.len() < expected {
-        return Founders::Wait(format!("found {} of {expected} expected servers", all.len()));
+        return InitialMembers::Wait(format!("found {} of {expected} expected servers", all.len()));
     }
-    Founders::Known(all.into_iter().cloned().collect())
+    InitialMembers::Known(all.into_iter().cloned().collect())
 }
 
 #[cfg(test)]
@@ -86,7 +91,7 @@ mod tests {
         format!("http://10.0.0.{host}:8300")
     }
 
-    fn founders(own: u8, expected: usize, seeds: &[u8], new: &[u8]) -> Founders {
+    fn initial_members(own: u8, expected: usize, seeds: &[u8], new: &[u8]) -> InitialMembers {
         let seed =
             |host: &u8| Seed { endpoint: (*host != own).then(|| at(*host)), peer_url: at(*host) };
         let lookup = Lookup { seeds: seeds.iter().map(seed).collect(), ..Lookup::default() };
@@ -95,32 +100,32 @@ mod tests {
 
     #[test]
     fn listed_and_discovered_servers_yield_the_same_initial_members() {
-        let all = Founders::Known([1, 2, 3].map(at).into());
-        assert_eq!(founders(1, 3, &[1, 2, 3], &[4]), all);
-        assert_eq!(founders(2, 3, &[1, 3], &[]), all);
-        assert_eq!(founders(1, 3, &[], &[2, 3, 4]), all);
-        assert_eq!(founders(1, 1, &[], &[2]), Founders::Known([at(1)].into()));
+        let all = InitialMembers::Known([1, 2, 3].map(at).into());
+        assert_eq!(initial_members(1, 3, &[1, 2, 3], &[4]), all);
+        assert_eq!(initial_members(2, 3, &[1, 3], &[]), all);
+        assert_eq!(initial_members(1, 3, &[], &[2, 3, 4]), all);
+        assert_eq!(initial_members(1, 1, &[], &[2]), InitialMembers::Known([at(1)].into()));
     }
 
     #[test]
     fn server_waits_while_the_initial_members_are_undetermined() {
         for found in [
-            founders(1, 3, &[1, 2], &[2]),
-            founders(4, 3, &[1, 2, 3], &[]),
-            founders(2, 1, &[1], &[]),
+            initial_members(1, 3, &[1, 2], &[2]),
+            initial_members(4, 3, &[1, 2, 3], &[]),
+            initial_members(2, 1, &[1], &[]),
         ] {
-            assert!(matches!(found, Founders::Wait(_)), "{found:?}");
+            assert!(matches!(found, InitialMembers::Wait(_)), "{found:?}");
         }
     }
 
     #[test]
     fn list_that_could_form_two_clusters_or_none_is_rejected() {
         for found in [
-            founders(1, 1, &[1, 2, 3], &[]),
-            founders(1, 3, &[1, 2, 3, 4, 5, 6], &[]),
-            founders(1, 3, &[2, 2], &[]),
+            initial_members(1, 1, &[1, 2, 3], &[]),
+            initial_members(1, 3, &[1, 2, 3, 4, 5, 6], &[]),
+            initial_members(1, 3, &[2, 2], &[]),
         ] {
-            assert!(matches!(found, Founders::Refuse(_)), "{found:?}");
+            assert!(matches!(found, InitialMembers::Reject(_)), "{found:?}");
         }
     }
 }

@@ -29,7 +29,7 @@ struct Share {
 
 /// The queued and running expensive reads of a lane.
 #[derive(Default, Debug)]
-pub(crate) struct CostlyReads {
+pub(crate) struct ExpensiveReads {
     /// The queued reads for each share. Empty queues are removed.
     queues: BTreeMap<Share, VecDeque<QueuedResponse>>,
     /// The keys of `queues`, in round-robin order (I295).
@@ -38,7 +38,7 @@ pub(crate) struct CostlyReads {
     running: usize,
 }
 
-impl CostlyReads {
+impl ExpensiveReads {
     /// Returns the number of queued and running reads.
     pub(crate) const fn count(&self) -> usize {
         self.waiting + self.running
@@ -76,7 +76,7 @@ impl CostlyReads {
     }
 
     /// Returns the next read to run, with its snapshot attached. The job's result must be passed to
-    /// [`CostlyReads::on_done`].
+    /// [`ExpensiveReads::on_done`].
     pub(crate) fn start(&mut self, host: &mut ReplicaHost) -> Option<QueuedResponse> {
         while self.running < READ_SNAPSHOTS_MAX {
             base::invariant!(I295, self.turns.len() == self.queues.len());
@@ -133,7 +133,7 @@ fn take_snapshot(groups: &Groups, queued: &mut QueuedResponse) -> Result<(), Req
             return Err(Unavailable::RightsChanged.into());
         }
         if state.applied() > served.index {
-            sometimes!(CostlyReadWaited);
+            sometimes!(ExpensiveReadWaited);
         }
         served.index = state.applied();
         read.state = Some(state.clone_for_reads());

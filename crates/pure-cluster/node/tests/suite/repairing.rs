@@ -26,7 +26,7 @@ fn in_step(cluster: &Cluster) -> bool {
 }
 
 fn whole(cluster: &Cluster) -> bool {
-    in_step(cluster) && cluster.nodes.iter().flatten().all(|it| !it.lane.is_healing())
+    in_step(cluster) && cluster.nodes.iter().flatten().all(|it| !it.lane.is_under_repair())
 }
 
 fn filled() -> Cluster {
@@ -40,7 +40,7 @@ fn filled() -> Cluster {
 }
 
 /// Flips one bit in a record body in the middle of the log.
-fn spoil(disk: &mut MemoryDisk) {
+fn corrupt_record(disk: &mut MemoryDisk) {
     let (file, _) = disk.list().unwrap().into_iter().find(|(it, _)| it.ends_with(".seg")).unwrap();
     let content = disk.content(&file).unwrap();
     let at = content.windows(5).position(|it| it == b"http:").unwrap();
@@ -58,7 +58,7 @@ fn a_damaged_log_is_repaired_from_peers_and_its_node_votes_again() {
     let hurt = cluster.leader();
     let others = [(hurt + 1) % 3, (hurt + 2) % 3];
     cluster.kill(hurt);
-    spoil(&mut cluster.disks[hurt]);
+    corrupt_record(&mut cluster.disks[hurt]);
     cluster.start(hurt);
     let report = cluster.nodes[hurt].as_ref().unwrap().report.clone();
     assert!(
@@ -88,17 +88,17 @@ fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     let hurt = (cluster.leader() + 1) % 3;
     cluster.kill(hurt);
     let disk = &mut cluster.disks[hurt];
-    spoil(disk);
+    corrupt_record(disk);
     let options = options(["a", "b", "c"][hurt], 9);
     // First leave no space for the repair marker, and then twice leave space for only the marker.
-    for room in [0, 4096, 4096] {
-        disk.limit(Some(disk.used() + room));
-        let refused = boot(disk, &options, cluster.now).map(|it| it.report).unwrap_err();
+    for capacity in [0, 4096, 4096] {
+        disk.limit(Some(disk.used() + capacity));
+        let rejected = boot(disk, &options, cluster.now).map(|it| it.report).unwrap_err();
         assert!(
-            refused.is_disk_full() && refused.to_string().contains("free some disk space"),
-            "{refused}"
+            rejected.is_disk_full() && rejected.to_string().contains("free some disk space"),
+            "{rejected}"
         );
-        assert_eq!(traces(disk).len() > 1, room > 0);
+        assert_eq!(traces(disk).len() > 1, capacity > 0);
     }
     disk.limit(None);
     cluster.start(hurt);
@@ -114,19 +114,19 @@ fn a_node_under_repair_counts_for_no_quorum_even_after_a_restart() {
     let hurt = (cluster.leader() + 1) % 3;
     let away = (hurt + 1) % 3;
     cluster.kill(hurt);
-    spoil(&mut cluster.disks[hurt]);
+    corrupt_record(&mut cluster.disks[hurt]);
     cluster.kill(away);
     for _ in 0..2 {
         cluster.start(hurt);
         let end = cluster.now + Duration::from_secs(20);
         cluster.run(|cluster| cluster.now > end);
-        assert!(cluster.nodes[hurt].as_ref().unwrap().lane.is_healing());
+        assert!(cluster.nodes[hurt].as_ref().unwrap().lane.is_under_repair());
         for at in [0, 1, 2].into_iter().filter(|at| *at != away) {
-            let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
+            let Response::Status(status) = cluster.execute(at, plain(Body::Status)) else {
                 panic!("no status")
             };
             assert_eq!(status.leader, None, "two of three, and one has forgotten");
-            assert_eq!(status.healing.is_some(), at == hurt);
+            assert_eq!(status.repairing.is_some(), at == hurt);
         }
         cluster.kill(hurt);
     }
@@ -141,7 +141,7 @@ fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     let mut cluster = filled();
     for at in [0, 1] {
         cluster.kill(at);
-        spoil(&mut cluster.disks[at]);
+        corrupt_record(&mut cluster.disks[at]);
     }
     for at in [0, 1] {
         cluster.start(at);
@@ -149,10 +149,10 @@ fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     let end = cluster.now + Duration::from_secs(30);
     cluster.run(|cluster| cluster.now > end);
     for at in 0..3 {
-        let Response::Status(status) = cluster.answer(at, plain(Body::Status)) else {
+        let Response::Status(status) = cluster.execute(at, plain(Body::Status)) else {
             panic!("no status")
         };
-        assert_eq!((status.leader, status.healing.is_some()), (None, at != 2));
+        assert_eq!((status.leader, status.repairing.is_some()), (None, at != 2));
     }
     assert!(traces(&mut cluster.disks[0]).iter().any(|it| it.ends_with(".seg")));
 }
@@ -165,16 +165,16 @@ fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     let hurt = (intact + 1) % 3;
     let away = (intact + 2) % 3;
     cluster.kill(hurt);
-    spoil(&mut cluster.disks[hurt]);
+    corrupt_record(&mut cluster.disks[hurt]);
     cluster.kill(away);
     let end = cluster.now + Duration::from_secs(20);
     cluster.run(|cluster| cluster.now > end);
     cluster.start(hurt);
     assert_serves_nothing(&mut cluster, hurt);
-    assert!(matches!(cluster.answer(intact, backup()), Response::Snapshot(it) if it.is_partial));
+    assert!(matches!(cluster.execute(intact, backup()), Response::Snapshot(it) if it.is_partial));
     cluster.start(away);
     cluster.run(whole);
-    assert!(matches!(cluster.answer(hurt, read()), Response::Service(_)));
+    assert!(matches!(cluster.execute(hurt, read()), Response::Service(_)));
 }
 
 /// The node can only learn from its peers that the cluster already exists.
@@ -199,15 +199,15 @@ fn backup() -> Request {
 /// it.
 fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
     for request in [backup(), read(), backup(), read()] {
-        let response = cluster.answer(at, request);
-        let refused = matches!(
+        let response = cluster.execute(at, request);
+        let rejected = matches!(
             response,
             Response::Error(
                 RequestError::Unavailable(Unavailable::NoLeader)
                     | RequestError::Unknown(UnknownOutcome::TimedOut)
             )
         );
-        assert!(refused, "{response:?}");
+        assert!(rejected, "{response:?}");
     }
 }
 
@@ -240,12 +240,12 @@ fn peers_of(cluster: &Cluster, at: usize) -> Vec<Peer> {
 }
 
 fn grown_from_one(has_checkpoint: bool) -> Cluster {
-    let mut cluster = Cluster::founded(1, options);
+    let mut cluster = Cluster::bootstrapped(1, options);
     cluster.run(Cluster::led);
     cluster.put(0, "a", "alone");
     let manifest = manifest_name(GroupId::METADATA, Slot::A);
     while has_checkpoint && cluster.disks[0].content(&manifest).is_none() {
-        cluster.answer(0, put("filler", &"x".repeat(2000)));
+        cluster.execute(0, put("filler", &"x".repeat(2000)));
         wait(&mut cluster, Duration::from_millis(50));
     }
     grow(&mut cluster, 3, false);
@@ -278,7 +278,7 @@ fn the_initial_member_of_a_grown_cluster_is_repaired_and_never_acts_alone() {
             let dialled = &cluster.nodes[0].as_ref().unwrap().peers;
             assert!(dialled.iter().map(|it| &it.urls).eq(peers.iter().map(|it| &it.urls)));
             assert_serves_nothing(&mut cluster, 0);
-            assert!(lane(&cluster, 0).is_healing() && cluster.status(0).leader.is_none());
+            assert!(lane(&cluster, 0).is_under_repair() && cluster.status(0).leader.is_none());
             assert_eq!(cluster.peers[0].len(), 2, "its old metadata does not end the links");
             cluster.kill(0);
         }
@@ -300,7 +300,7 @@ fn a_node_is_repaired_after_all_other_initial_members_were_replaced() {
     damage_log(&mut cluster.disks[0]);
     cluster.start(0);
     assert_eq!(cluster.peers[0], peers.iter().map(|it| it.id).collect());
-    cluster.run(|it| !lane(it, 0).is_healing());
+    cluster.run(|it| !lane(it, 0).is_under_repair());
     cluster.kill(3);
     assert_eq!(cluster.get(0, "a").as_deref(), Some(&b"4"[..]));
 }
@@ -310,15 +310,15 @@ fn a_node_is_repaired_after_all_other_initial_members_were_replaced() {
 fn the_last_member_of_a_shrunk_cluster_refuses_to_start_and_keeps_its_log() {
     let mut cluster = filled();
     remove_second_and_third(&mut cluster);
-    assert_refuses_damaged_log(cluster);
+    assert_rejects_damaged_log(cluster);
 }
 
 #[test]
 fn learners_cannot_repair_the_only_voter() {
-    let mut cluster = Cluster::founded(1, options);
+    let mut cluster = Cluster::bootstrapped(1, options);
     cluster.run(Cluster::led);
     grow(&mut cluster, 2, true);
-    assert_refuses_damaged_log(cluster);
+    assert_rejects_damaged_log(cluster);
 }
 
 fn remove_second_and_third(cluster: &mut Cluster) {
@@ -329,15 +329,15 @@ fn remove_second_and_third(cluster: &mut Cluster) {
     }
 }
 
-fn assert_refuses_damaged_log(mut cluster: Cluster) {
+fn assert_rejects_damaged_log(mut cluster: Cluster) {
     let peers = peers_of(&cluster, 0);
     cluster.kill(0);
     let disk = &mut cluster.disks[0];
     damage_log(disk);
     for known_peers in [None, Some(peers)] {
         let booted = boot(disk, &BootOptions { known_peers, ..options("a", 9) }, cluster.now);
-        let refusal = booted.map(|it| it.report).unwrap_err().to_string();
-        assert!(refusal.contains("is damaged") && refusal.contains("--join"), "{refusal}");
+        let rejection = booted.map(|it| it.report).unwrap_err().to_string();
+        assert!(rejection.contains("is damaged") && rejection.contains("--join"), "{rejection}");
         assert_eq!(traces(disk), [""; 0]);
     }
 }
@@ -350,8 +350,8 @@ fn a_node_of_an_upgraded_cluster_repairs_its_log() {
     cluster.kill(2);
     damage_log(&mut cluster.disks[2]);
     cluster.start(2);
-    assert!(cluster.nodes[2].as_ref().unwrap().lane.is_healing());
-    cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_healing()));
+    assert!(cluster.nodes[2].as_ref().unwrap().lane.is_under_repair());
+    cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_under_repair()));
     crate::scaling::wait(&mut cluster, core::time::Duration::from_secs(3));
     assert_eq!(cluster.unsupported, []);
     assert_eq!(cluster.status(2).version.cluster, model::Version::V2);

@@ -126,8 +126,8 @@ fn retry_returns_the_cached_response_and_is_applied_once() {
 fn retry_of_a_rejected_write_returns_the_cached_error() {
     let mut keyspace = Keyspace::new();
     change(&mut keyspace, AlarmKind::NoSpace, true);
-    let refused = write(&mut keyspace, 7, 1, "1");
-    assert_eq!(refused.clone().unwrap().result, Err(KvError::NoSpace));
+    let rejected = write(&mut keyspace, 7, 1, "1");
+    assert_eq!(rejected.clone().unwrap().result, Err(KvError::NoSpace));
     change(&mut keyspace, AlarmKind::NoSpace, false);
-    assert_eq!(write(&mut keyspace, 7, 1, "1"), refused);
+    assert_eq!(write(&mut keyspace, 7, 1, "1"), rejected);
 }

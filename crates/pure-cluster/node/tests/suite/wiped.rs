@@ -29,7 +29,7 @@ pub(crate) fn is_ready(cluster: &Cluster, at: usize) -> bool {
 /// Returns a cluster with a key in `default`, and a keyspace with two shards of `replicas` replicas
 /// each.
 fn filled(members: usize, replicas: usize) -> Cluster {
-    let mut cluster = Cluster::founded(members, options);
+    let mut cluster = Cluster::bootstrapped(members, options);
     cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
     let new = NewKeyspace {
         name: "orders".into(),
@@ -39,7 +39,7 @@ fn filled(members: usize, replicas: usize) -> Cluster {
         partition: Partition::default(),
         protocol: None,
     };
-    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let made = cluster.execute(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
     assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
     revision(&cluster.put(0, "a", "before"));
     wait(&mut cluster, Duration::from_secs(1));
@@ -75,7 +75,7 @@ fn all_three_members_are_wiped_in_turn_and_each_votes_in_all_groups_once_ready()
     assert_eq!(cluster.get(2, "a").unwrap(), "before");
     for key in ["a", "b", "c", "d"] {
         let put = Body::Write(etcd::Command::Put(pair(key, "after")).into());
-        revision(&cluster.answer(2, about(KeyspaceId::named("orders"), put)));
+        revision(&cluster.execute(2, about(KeyspaceId::named("orders"), put)));
     }
 }
 
@@ -107,16 +107,16 @@ fn a_wiped_member_waits_for_a_quorum_of_the_others() {
 
 /// Wipes all members except the first, which is initially down, and asserts that none of them ever
 /// votes.
-fn assert_nothing_is_founded(cluster: &mut Cluster) {
-    let emptied = 1..cluster.nodes.len();
+fn assert_no_bootstrap(cluster: &mut Cluster) {
+    let wiped = 1..cluster.nodes.len();
     cluster.kill(0);
-    emptied.clone().for_each(|at| drop(empty(cluster, at)));
-    emptied.clone().for_each(|at| cluster.start(at));
+    wiped.clone().for_each(|at| drop(empty(cluster, at)));
+    wiped.clone().for_each(|at| cluster.start(at));
     wait(cluster, LONG);
-    assert!(emptied.clone().all(|at| !lane(cluster, at).may_vote()));
+    assert!(wiped.clone().all(|at| !lane(cluster, at).may_vote()));
     cluster.start(0);
     wait(cluster, LONG);
-    assert!(emptied.clone().all(|at| !lane(cluster, at).may_vote() && !is_ready(cluster, at)));
+    assert!(wiped.clone().all(|at| !lane(cluster, at).may_vote() && !is_ready(cluster, at)));
 }
 
 /// Regression test: four of five members each heard from three others that they had no previous
@@ -124,7 +124,7 @@ fn assert_nothing_is_founded(cluster: &mut Cluster) {
 #[test]
 fn wiped_members_do_not_bootstrap_the_cluster_again() {
     for members in [3, 5] {
-        assert_nothing_is_founded(&mut filled(members, 3));
+        assert_no_bootstrap(&mut filled(members, 3));
     }
 }
 
@@ -137,7 +137,7 @@ fn previously_replaced_members_do_not_bootstrap_the_cluster_again() {
         cluster.start(at);
         cluster.run(|it| is_ready(it, at));
     }
-    assert_nothing_is_founded(&mut cluster);
+    assert_no_bootstrap(&mut cluster);
 }
 
 #[test]
@@ -185,10 +185,10 @@ fn a_node_with_the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
 #[test]
 #[ignore = "long"]
 fn a_member_is_not_replaced_while_default_needs_its_disk() {
-    let mut cluster = Cluster::founded(3, options);
+    let mut cluster = Cluster::bootstrapped(3, options);
     cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
     for number in 0..8_000 {
-        revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(1_000))));
+        revision(&cluster.execute(0, put(&format!("{number}"), &"v".repeat(1_000))));
     }
     cluster.links = Some(Links::new(Duration::from_millis(1), 1_000_000));
     let old = id(&cluster, 0);
@@ -234,7 +234,7 @@ fn a_shard_with_one_wiped_replica_waits_until_the_disk_returns_or_the_keyspace_i
     cluster.start(at);
     wait(&mut cluster, LONG);
     let delete = Body::ChangeKeyspaces(KeyspaceChange::Remove(KeyspaceId::named("orders")));
-    assert!(matches!(cluster.answer((at + 1) % 3, plain(delete)), Response::Keyspaces(_)));
+    assert!(matches!(cluster.execute((at + 1) % 3, plain(delete)), Response::Keyspaces(_)));
     cluster.run(|it| is_ready(it, at));
 }
 
@@ -278,7 +278,7 @@ fn changing_a_directory_id_is_atomic_and_only_allowed_if_it_has_never_voted() {
     let old = id(&cluster, 2);
     let mut voted = empty(&mut cluster, 2);
     cluster.start(2);
-    cluster.run(|it| lane(it, 2).shards_here().count() == 2);
+    cluster.run(|it| lane(it, 2).local_shards().count() == 2);
     let unvoted = cluster.disks[2].clone();
     cluster.run(|it| is_ready(it, 2));
     let node = cluster.nodes[2].as_ref().unwrap();
@@ -291,9 +291,9 @@ fn changing_a_directory_id_is_atomic_and_only_allowed_if_it_has_never_voted() {
         let mut interrupted = Interrupted { disk: &mut disk, operations_left };
         let is_done = boot(&mut interrupted, &rejoin, cluster.now).is_ok();
         let again = boot(&mut disk, &options("c", 8), cluster.now).unwrap();
-        let expected = if again.lane.shards_here().count() == 0 { node.me } else { old };
+        let expected = if again.lane.local_shards().count() == 0 { node.me } else { old };
         assert_eq!(again.me, expected, "after {operations_left} operations");
-        assert!(!again.lane.may_vote() && !again.lane.is_healing());
+        assert!(!again.lane.may_vote() && !again.lane.is_under_repair());
         if is_done {
             assert_eq!(again.me, node.me);
             break;

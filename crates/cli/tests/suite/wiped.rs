@@ -1,7 +1,7 @@
 //! Tests members that restart with a wiped disk and unchanged flags, using real processes.
 
 use crate::harness::{
-    Cluster, PATIENCE, Running, command, consul, directory, output, ports, run, text, wait_until,
+    Cluster, Running, TIMEOUT, command, consul, directory, output, ports, run, text, wait_until,
     zookeeper,
 };
 use std::path::Path;
@@ -41,7 +41,7 @@ fn replace_values(cluster: &Cluster, at: usize, before: Option<&str>, value: &st
     client.set("/key", value).unwrap();
 
     let port = cluster.ports("consul")[at];
-    let call = |request, body| consul::call(port, request, body, PATIENCE);
+    let call = |request, body| consul::call(port, request, body, TIMEOUT);
     wait_until("a leader", || call("PUT /v1/kv/other", "").is_some_and(|it| it.status == 200));
     assert_eq!(call("GET /v1/kv/key?raw", "").unwrap().body, before.unwrap_or_default());
     assert_eq!(call("PUT /v1/kv/key", value).unwrap().json(), true);
@@ -148,11 +148,12 @@ fn with_shared_flags(
 #[ignore = "long"]
 fn only_a_listed_node_bootstraps_on_the_bootstrap_signal() {
     let dir = directory("emptied-signal");
-    let founder = ports::<2>();
+    let initial_member = ports::<2>();
     let later = ports();
-    let members = format!("n1=http://127.0.0.1:{}", founder[1]);
-    let _later = Running::start(with_shared_flags(&dir, "n2", later, founder[0], &members));
-    let _founder = Running::start(with_shared_flags(&dir, "n1", founder, founder[0], &members));
+    let members = format!("n1=http://127.0.0.1:{}", initial_member[1]);
+    let _later = Running::start(with_shared_flags(&dir, "n2", later, initial_member[0], &members));
+    let _initial_member =
+        Running::start(with_shared_flags(&dir, "n1", initial_member, initial_member[0], &members));
     let list =
         || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "ctl", "member", "list"]).out;
     wait_until("both are members", || list().matches("started, n").count() == 2);
@@ -188,18 +189,19 @@ fn wiped_initial_members_ignore_the_bootstrap_signal_while_a_later_member_respon
     let [first, second, later] = [(); 3].map(|()| ports::<2>());
     let members = format!("n1=http://127.0.0.1:{},n2=http://127.0.0.1:{}", first[1], second[1]);
     let server = |name, own, join: [u16; 2]| with_shared_flags(&dir, name, own, join[0], &members);
-    let founders = [("n1", first), ("n2", second)];
-    let founders = founders.map(|(name, own)| Running::start(server(name, own, first)));
+    let initial_members = [("n1", first), ("n2", second)];
+    let initial_members =
+        initial_members.map(|(name, own)| Running::start(server(name, own, first)));
     let _later = Running::start(server("n3", later, first));
     let put = || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "put", "k", "v"]);
     wait_until("the later member serves", || put().code == Some(0));
-    drop(founders);
+    drop(initial_members);
 
     std::fs::remove_dir_all(dir.join("n1")).expect("a directory");
     let log = dir.join("n1.log");
-    let mut emptied = server("n1", first, later);
-    emptied.stderr(std::fs::File::create(&log).expect("room for a file"));
-    let _emptied = Running::start(emptied);
+    let mut wiped = server("n1", first, later);
+    wiped.stderr(std::fs::File::create(&log).expect("room for a file"));
+    let _wiped = Running::start(wiped);
     let logged = |text| std::fs::read_to_string(&log).expect("a log").contains(text);
     wait_until("it has decided", || logged("cannot join the cluster yet") || logged("signal is"));
     assert!(!logged("starting as an initial member"));

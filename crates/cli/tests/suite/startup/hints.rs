@@ -6,7 +6,7 @@ use super::{
     wait_until_recorded,
 };
 use crate::harness::network::{Network, in_namespaces};
-use crate::harness::{Output, command, output, program, text, without_our_words};
+use crate::harness::{Output, command, output, program, text, with_clean_env};
 use crate::lifecycle::fleet::{Dialect, Fleet};
 use crate::lifecycle::{consul, etcd, trimaran, zookeeper};
 use rustix::process::Signal;
@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 
 /// Waits until both `doctor` and the first server's log suggest a command that contains `part`, and
 /// returns it.
-fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
+fn wait_for_hint(fleet: &Fleet, part: &str) -> String {
     wait_until_logged(fleet, 1, part);
-    let remedy = find_command(&wait_for_doctor(fleet, 1, part), part);
-    assert_eq!(find_command(&fleet.log(1), part), remedy);
-    remedy
+    let hint = find_command(&wait_for_doctor(fleet, 1, part), part);
+    assert_eq!(find_command(&fleet.log(1), part), hint);
+    hint
 }
 
 /// Finds the suggested command that contains `part`, and returns its arguments. A command follows
@@ -40,8 +40,8 @@ pub(crate) fn find_command(text: &str, part: &str) -> String {
     panic!("no command with {part:?} is advised:\n{text}");
 }
 
-pub(super) fn perform(program: Command, remedy: &str) -> Output {
-    let words = shlex::split(remedy).expect("a shell can read it");
+pub(super) fn perform(program: Command, hint: &str) -> Output {
+    let words = shlex::split(hint).expect("a shell can read it");
     output(program, &Vec::from_iter(words.iter().map(String::as_str)))
 }
 
@@ -67,9 +67,9 @@ fn a_moved_node_without_a_witness_waits_for_the_member_update_that_it_prints() {
     stop_without_a_witness(&mut fleet);
     fleet.change_ip(1);
     fleet.start(1);
-    let remedy = wait_for_remedy(&fleet, "member update");
+    let hint = wait_for_hint(&fleet, "member update");
     assert_first_waits(&fleet);
-    perform(command(), &remedy).ok();
+    perform(command(), &hint).ok();
     // The successful response guarantees that the admission is durable.
     fleet.kill(1);
     fleet.start(1);
@@ -85,7 +85,7 @@ fn with_authentication_the_printed_member_update_works_only_on_the_local_machine
         let _network = Network::new(3);
         let mut fleet = three_in_network("no-witness-users");
         let on_its_machine = || {
-            let mut command = without_our_words(Network::at(1));
+            let mut command = with_clean_env(Network::at(1));
             command.arg(program());
             command
         };
@@ -101,7 +101,7 @@ fn with_authentication_the_printed_member_update_works_only_on_the_local_machine
         moved.args(["--listen-peer-urls", &url, "--initial-advertise-peer-urls", &url]);
         fleet.start_with(1, moved);
         wait_until_logged(&fleet, 1, "member update");
-        let remedy = find_command(&fleet.log(1), "member update");
+        let hint = find_command(&fleet.log(1), "member update");
         let at = format!("--endpoints {} --command-timeout=1s", fleet.client_url(1));
         for line in ["doctor", "status", "--user=root:secret doctor"] {
             let report = fleet.retry(line, || {
@@ -109,15 +109,15 @@ fn with_authentication_the_printed_member_update_works_only_on_the_local_machine
                 let report = report.out + &report.err;
                 if report.contains("member update") { Ok(report) } else { Err(report) }
             });
-            assert_eq!(find_command(&report, "member update"), remedy);
+            assert_eq!(find_command(&report, "member update"), hint);
         }
         let for_stranger = perform(command(), &format!("{at} doctor"));
         assert!(!format!("{for_stranger:?}").contains("has moved"), "{for_stranger:?}");
 
-        let refusal = perform(command(), &remedy);
-        assert_eq!(refusal.code, Some(1), "{refusal:?}");
+        let rejection = perform(command(), &hint);
+        assert_eq!(rejection.code, Some(1), "{rejection:?}");
         assert_first_waits(&fleet);
-        perform(on_its_machine(), &remedy).ok();
+        perform(on_its_machine(), &hint).ok();
         trimaran::call(&fleet, 1, "--user=root:secret put key value");
     });
 }
@@ -131,7 +131,7 @@ fn a_node_that_moves_with_a_full_disk_reports_it_and_serves_once_it_has_space() 
         let disk = fleet.data_dir(1);
         fs::create_dir(&disk).unwrap();
         output(Command::new("mount"), &["-t", "tmpfs", "-osize=24m", "tmpfs", text(&disk)]).ok();
-        fleet.found(3);
+        fleet.bootstrap(3);
         fleet.change_ip(1);
         let filler = disk.join(".filler");
         io::copy(&mut io::repeat(0), &mut File::create(&filler).unwrap()).unwrap_err();
@@ -164,12 +164,12 @@ fn shrink_to_one(name: &str, dialect: &'static Dialect) {
     fleet.destroy(2);
     fleet.destroy(3);
     // Switch to the command line of a single initial member.
-    fleet.is_founded = false;
+    fleet.is_bootstrapped = false;
     fleet.start(1);
-    let remedy = wait_for_remedy(&fleet, "--in-place");
+    let hint = wait_for_hint(&fleet, "--in-place");
     assert_first_waits(&fleet);
     fleet.stop(1, Signal::INT);
-    perform(command(), &remedy).ok();
+    perform(command(), &hint).ok();
     fleet.start(1);
     assert_serves(&fleet);
 }
@@ -189,10 +189,10 @@ fn a_node_that_moves_before_it_can_vote_prints_how_to_start_over() {
     fleet.change_ip(new);
     fleet.start(new);
     wait_until_logged(&fleet, new, "before it became a voter");
-    let remedy = find_command(&fleet.log(new), "member update");
+    let hint = find_command(&fleet.log(new), "member update");
     fleet.empty(new);
     fleet.start_until_ready(&[2, 3]);
-    trimaran::call(&fleet, 1, &remedy);
+    trimaran::call(&fleet, 1, &hint);
     fleet.start(new);
     etcd::promote_member(&mut fleet, new);
     assert_serves(&fleet);
@@ -231,7 +231,7 @@ fn a_member_keeps_an_unresolvable_host_name_until_it_advertises_an_address() {
 #[ignore = "long"]
 fn a_cluster_whose_majority_was_wiped_explains_how_to_start_over() {
     let mut fleet = three_servers("reset", &etcd::DIALECT);
-    fleet.is_founded = false;
+    fleet.is_bootstrapped = false;
     fleet.empty(1);
     fleet.empty(2);
     fleet.start(1);
@@ -250,7 +250,7 @@ fn a_cluster_whose_majority_was_wiped_explains_how_to_start_over() {
 #[ignore = "long"]
 fn the_first_member_of_a_grown_cluster_reports_that_it_is_isolated() {
     let mut fleet = Fleet::new("grown-cut-off", &trimaran::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     let first_command = trimaran::command(&fleet, 1);
     crate::lifecycle::fleet::join(&mut fleet);
     crate::lifecycle::fleet::join(&mut fleet);

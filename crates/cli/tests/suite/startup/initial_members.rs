@@ -14,7 +14,7 @@ const VALUE: &str = "the-first-value";
 /// Starts one initial member, and two members that join it.
 fn grown_cluster(name: &str) -> Fleet {
     let mut fleet = Fleet::new(name, &trimaran::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     fleet::join(&mut fleet);
     fleet::join(&mut fleet);
     trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
@@ -22,12 +22,12 @@ fn grown_cluster(name: &str) -> Fleet {
 }
 
 /// Starts the initial member with its original flags, which list no other node.
-fn start_founder(fleet: &mut Fleet) {
+fn start_initial_member(fleet: &mut Fleet) {
     fleet.start_with(1, etcd::with_identity(etcd::own_server(fleet, 1), fleet, 1));
 }
 
 fn assert_first_response_has_the_value(fleet: &Fleet) {
-    let value = fleet.retry("read at the founder", || {
+    let value = fleet.retry("read at the first member", || {
         fleet.assert_runs(1);
         trimaran::attempt(fleet, 1, "get key --print-value-only")
     });
@@ -65,7 +65,7 @@ fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
     fleet.kill(1);
     let Location { segment, offset } = find_in_log(&fleet, VALUE).expect("the value is in the log");
     File::options().write(true).open(segment).unwrap().write_all_at(b"XXX", offset).unwrap();
-    start_founder(&mut fleet);
+    start_initial_member(&mut fleet);
     wait_until_logged(&fleet, 1, "repaired the log from peers");
     assert_first_response_has_the_value(&fleet);
     fleet.destroy(2);
@@ -78,7 +78,7 @@ fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
 fn first_member_of_a_grown_cluster_is_replaced_when_its_disk_is_wiped() {
     let mut fleet = grown_cluster("founder-emptied");
     fleet.empty(1);
-    start_founder(&mut fleet);
+    start_initial_member(&mut fleet);
     assert_first_response_has_the_value(&fleet);
     fleet.wait_until_ready(1);
     fleet.destroy(2);
@@ -94,13 +94,13 @@ fn a_wiped_initial_member_exits_and_keeps_its_directory_when_its_cluster_connect
     let mut fleet = grown_cluster("founder-called-late");
     stop_all(&mut fleet);
     fleet.empty(1);
-    start_founder(&mut fleet);
+    start_initial_member(&mut fleet);
     trimaran::call(&fleet, 1, "put key the-second-value");
     fleet.start_until_ready(&[2, 3]);
     assert_eq!(fleet.wait_for_exit(1), Some(1));
     assert!(fleet.log(1).contains("--join"), "{}", fleet.log(1));
 
-    start_founder(&mut fleet);
+    start_initial_member(&mut fleet);
     assert_eq!(fleet.wait_for_exit(1), Some(1));
     let log = fleet.log(1);
     assert!(log.contains("--join") && !log.contains("ready to serve"), "{log}");
@@ -146,7 +146,7 @@ fn a_wiped_and_moved_initial_member_is_replaced_even_if_only_it_has_the_token() 
     };
     fleet.new_voter();
     start_with_token(&mut fleet);
-    fleet.is_founded = true;
+    fleet.is_bootstrapped = true;
     for _ in 0..2 {
         let server = fleet.new_voter();
         let mut command = trimaran::command(&fleet, server);
@@ -185,7 +185,7 @@ fn an_initial_member_does_not_join_the_cluster_that_previously_used_its_machine(
 #[ignore = "long"]
 fn a_wiped_initial_member_whose_peers_have_all_moved_suggests_a_working_fix() {
     let mut fleet = super::three_servers("founder-outdated", &etcd::DIALECT);
-    fleet.is_founded = false;
+    fleet.is_bootstrapped = false;
     fleet.change_ip(3);
     let outdated = (fleet.dialect.command)(&fleet, 3);
     fleet.start_until_ready(&[3]);
@@ -208,7 +208,7 @@ fn a_wiped_initial_member_whose_peers_have_all_moved_suggests_a_working_fix() {
 #[ignore = "long"]
 fn a_wiped_initial_member_of_a_recovered_cluster_is_replaced() {
     let mut fleet = Fleet::new("founder-recovered", &trimaran::DIALECT);
-    fleet.found(1);
+    fleet.bootstrap(1);
     trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
     stop_all(&mut fleet);
     let recover = format!(
@@ -221,6 +221,6 @@ fn a_wiped_initial_member_of_a_recovered_cluster_is_replaced() {
     fleet::join(&mut fleet);
     fleet::join(&mut fleet);
     fleet.empty(1);
-    start_founder(&mut fleet);
+    start_initial_member(&mut fleet);
     assert_first_response_has_the_value(&fleet);
 }

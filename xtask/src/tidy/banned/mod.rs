@@ -1,6 +1,8 @@
 //! Rejects identifiers, patterns and features that the compiler and Clippy cannot ban on a
 //! per-crate basis.
 
+mod words;
+
 use super::metadata::Package;
 use super::tokens::Token;
 use super::tree::RepoTree;
@@ -14,7 +16,7 @@ const PRINTS: &[&str] = &["print", "println", "eprint", "eprintln"];
 const TOOLS: &[&str] = &["xtask", "bench", "protoc"];
 
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(tree.files.iter().flat_map(words::check));
     for source in tree.sources() {
         let file = source.file;
         let pure = is_pure(&file.path);

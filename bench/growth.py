@@ -166,7 +166,7 @@ def main(program, minutes="20", rate="20", *apis):
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         work, observed = start_all(Path(program).resolve(), directory, stack)
         for api in apis or work:
-            threading.Thread(target=repeat, args=(api, work[api]), daemon=True).launch()
+            threading.Thread(target=repeat, args=(api, work[api]), daemon=True).start()
         while time.monotonic() < end:
             time.sleep(5)
             for name, port in observed.items():

@@ -15,6 +15,9 @@ const STEPS: &[Step] = &[
     ("clippy", || {
         shell::run(&[], "cargo clippy --locked --workspace --all-targets -- -D warnings")
     }),
+    ("rustdoc", || {
+        shell::run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo doc --locked --workspace --no-deps")
+    }),
     ("tests", || shell::run(&[], "cargo test --locked --workspace")),
 ];
 

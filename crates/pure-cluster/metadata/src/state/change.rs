@@ -78,7 +78,7 @@ pub enum Change {
         /// there has been another one since.
         after: Index,
     },
-    /// Sets the maximum number of voters, from 1 to [`VOTERS_MAX`].
+    /// Sets the maximum number of voters, from 1 to `VOTERS_MAX`.
     LimitVoters(u8),
     /// Starts or ends maintenance on a member.
     Offline {

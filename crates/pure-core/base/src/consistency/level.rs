@@ -70,7 +70,7 @@ pub struct Freshness {
 
 const UNUSED: Choice = Choice { level: Level::Eventual, limit_ms: 0 };
 
-/// An error from parsing or validating a [`Consistency`] or a [`SessionToken`].
+/// An error from parsing or validating a [`Consistency`] or a `SessionToken`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConsistencyError {
     /// The text is not the name of a consistency level.

@@ -336,7 +336,7 @@ impl Wal {
     /// Like [`Self::release`], but takes effect only when everything appended so far is durable.
     ///
     /// This is used when installing a checkpoint from another node. The
-    /// [`RecordKind::Restore`](crate::format::record::RecordKind::Restore) record for that
+    /// [`RecordKind::Restore`] record for that
     /// checkpoint determines whether the remaining entries are valid, so the entry at `index` is
     /// kept until the record is durable.
     pub fn release_when_durable(&mut self, group: GroupId, index: Index) {

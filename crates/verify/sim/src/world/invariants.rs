@@ -118,7 +118,6 @@ impl Invariants {
     }
 
     /// Checks a note emitted by a node. `nodes` maps node IDs to node indexes.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
     pub(super) fn on_note(
         &mut self,
         node: usize,

@@ -1,6 +1,6 @@
 //! The simulated cluster and its environment.
 //!
-//! The `scheduler` advances time from one event to the next, and the [`World`] passes each event to
+//! The `scheduler` advances time from one event to the next, and the `World` passes each event to
 //! the responsible component: `hosts`, `network` or `disks`. The `processes` module starts and
 //! stops nodes, and `turns` runs their event loops. Workloads use the world to send requests, set
 //! timers and inject `faults`. Uses `record`, `params`, `hardware` and `check`.

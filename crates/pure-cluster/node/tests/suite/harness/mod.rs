@@ -410,7 +410,6 @@ impl Cluster {
     }
 
     /// Runs exactly one turn of a node with these events.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
     pub(crate) fn single_turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         let Some(node) = &mut self.nodes[at] else { return };
         let mut actions = Vec::new();

@@ -2,7 +2,7 @@
 //! docs/consul/differences.md.
 //!
 //! The model does not compute query indexes, which are only constrained by the revisions at which
-//! results change. Only key-value rows have a key, and a [`Rejection::Conflict`] has no message.
+//! results change. Only key-value rows have a key, and a `Rejection::Conflict` has no message.
 
 mod acl;
 mod agents;

@@ -205,10 +205,11 @@
 //!
 //! A rolled-back data directory looks intact to its own node. The leader notices that the
 //! follower's log ends before an entry that the follower has acknowledged, and notifies the
-//! follower. The node then writes the marker, stops voting, and continues from step 4 with the log
-//! that it has. If the node votes before any leader notices, two replicas can commit different
-//! entries at the same index. Replicas detect this by comparing their leadership histories, and the
-//! node that a quorum contradicts has [diverged](event::Note::Diverged).
+//! follower. Provided that the group has a quorum without it, the node then writes the marker,
+//! stops voting, and continues from step 4 with the log that it has. If the node votes before any
+//! leader notices, two replicas can commit different entries at the same index. Replicas detect
+//! this by comparing their leadership histories, and the node that a quorum contradicts has
+//! [diverged](event::Note::Diverged).
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

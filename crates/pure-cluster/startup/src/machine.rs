@@ -36,14 +36,14 @@ const DISPUTE_TIME: Duration = Duration::from_secs(600);
 /// The current phase of the process. [`StartState`] is the part that survives a restart.
 ///
 /// ```text
-///   empty or removed directory --> Searching --boots as an initial member--> Founding
+///   empty or removed directory --> Searching --boots as an initial member--> Bootstrapping
 ///                                      |                                        | may vote
 ///                                      '--------------joins--------------.      v
 ///   directory with a node -------> Booting ------------------------------+--> Running
 /// ```
 ///
-/// A directory that has never voted resumes in `Bootstrapping`. In `Bootstrapping` and `Running`, the lane is
-/// booted again if the node is given a new ID.
+/// A directory that has never voted resumes in `Bootstrapping`. In `Bootstrapping` and `Running`,
+/// the lane is booted again if the node is given a new ID.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is only one instance per process")]
 enum Phase {
@@ -120,7 +120,7 @@ impl Storage {
 ///
 /// - A node that knows that its cluster exists never returns to a state in which it could bootstrap
 ///   one (I282).
-/// - The lane is fenced while the node is moving, refused or disputed (I281).
+/// - The lane is fenced while the node is moving, rejected or disputed (I281).
 /// - At most one write of the record is in flight. The driver is only told to boot or stop after
 ///   every urgent change to the record has been written, or the write has failed (I283).
 #[derive(Debug)]

@@ -62,11 +62,11 @@ pub struct StartRecord {
 /// The durable state of a node's startup.
 ///
 /// ```text
-/// Probing ---------> Founding ---------> Founded ---------> Disputed
+/// Probing -------> Bootstrapping ----> Bootstrapped ------> Disputed
 ///    |                  |                   |
 ///    | cluster exists   | cluster exists    | 10 minutes pass, or a member joins
 ///    v                  |                   v
-/// Joining <-------------'                 Member <-------> Moving ---> Refused
+/// Joining <-------------'                 Member <-------> Moving ---> Rejected
 ///    |                                      ^
 ///    '-------------- joins -----------------'
 /// ```

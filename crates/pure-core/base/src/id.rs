@@ -77,8 +77,8 @@ number!(
     Lsn, "s"
 );
 number!(
-    /// Numbers the eras of a group's log. An era is a section of the log with one protocol and one
-    /// set of members.
+    /// Numbers the eras of a group's log. The number is stored in log records and messages, but is
+    /// currently always 1. A membership change does not start a new era.
     Era, "e"
 );
 number!(

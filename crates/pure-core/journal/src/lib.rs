@@ -17,8 +17,8 @@
 //!   to the *index* of an entry, which is a position in the log of one group.
 //! - An *incarnation* identifies one lifetime of a disk or replica. A wiped disk gets a new
 //!   incarnation, so its old files can be recognized.
-//! - An *era* is a span of a group's log during which the protocol and the membership stay the
-//!   same.
+//! - An *era* is a number in each record that is reserved for numbering the sections of a group's
+//!   log. It is currently always 1, even after a membership change.
 //!
 //! # The data directory
 //!

@@ -12,7 +12,7 @@ use base::Revision;
 /// heartbeat per second.
 ///
 /// ```text
-///   Alive --2.2 s--> Suspect --1.5 s--> Silent --16.3 s--> Failed --72 h--> (the node is deleted)
+///   Alive --2.2 s--> Suspect --1.5 s--> Unresponsive --16.3 s--> Failed --72 h--> (node deleted)
 /// ```
 ///
 /// A heartbeat returns an agent from any of these states to `Alive`.

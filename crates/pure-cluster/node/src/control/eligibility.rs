@@ -10,12 +10,12 @@
 //! does not count toward any quorum. It then queries its peers for an earlier incarnation:
 //!
 //! ```text
-//!   Asking --no earlier incarnation--> Proven --result is durable--> Voter
+//!   Querying --no earlier incarnation--> Proven --result is durable--> Voter
 //!      |
-//!      +----an earlier incarnation---> Lost
+//!      +------an earlier incarnation---> Wiped
 //! ```
 //!
-//! A node in the `Lost` state never votes under its current ID again. It requests a new ID instead
+//! A node in the `Wiped` state never votes under its current ID again. It requests a new ID instead
 //! ([`super::replacement`]).
 //!
 //! Negative responses are not enough on their own, because those peers may have lost their disks

@@ -10,10 +10,10 @@
 //! still deliver nothing.
 //!
 //! ```text
-//!   Open --no heartbeats--> Dialling --handshake--> Greeted --still none--> replace
-//!    ^                         |                       |                       |
-//!    +----heartbeats resume----+-----------------------+                       |
-//!    +-------------------------------------------------------------------------+
+//!   Open --no heartbeats--> Dialling --handshake--> SpareConnected --still none--> replace
+//!    ^                         |                       |                              |
+//!    +----heartbeats resume----+-----------------------+                              |
+//!    +--------------------------------------------------------------------------------+
 //! ```
 
 use crate::event::Connections;

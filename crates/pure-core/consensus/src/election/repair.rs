@@ -20,7 +20,8 @@
 //! 1. Every other voter has reported its term since the repair began, and the voters that still
 //!    have their promises form a quorum. A candidate persists its term before it requests votes, so
 //!    no lost promise can be above the highest reported term.
-//! 2. The replica follows the leader of that term or a later one.
+//! 2. The replica follows the leader of that term or a later one. The terms of peers that are
+//!    themselves non-voting are ignored, because those peers are no longer campaigning.
 //! 3. The replica has that leader's log on disk, up to the last index in the leader's report. This
 //!    covers everything that was committed in earlier terms, and everything that the replica can
 //!    have acknowledged in the current one.

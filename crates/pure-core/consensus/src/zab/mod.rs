@@ -21,7 +21,7 @@
 //!
 //! ```text
 //!                         Candidate (discovery)
-//!   Follower --timeout--> Asking --> Claiming --> Pulling --> Leader
+//!   Follower --timeout--> Querying -> Claiming -> Pulling --> Leader
 //!      ^                                                      (synchronization, broadcast)
 //!      |                                                        |
 //!      +--------------------------------------------------------+

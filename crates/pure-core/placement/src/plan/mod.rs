@@ -13,9 +13,11 @@
 //! | No node has more than 1.05 times its fair share of replicas. | The limit is raised as little as possible. |
 //! | No node has less than 0.95 times its fair share of replicas. | The plan comes as close as possible. |
 //!
-//! A node's fair share is proportional to its weight. Of all placements that satisfy these rules,
-//! the planner picks one that copies the fewest replicas. It then assigns leaders among the planned
-//! replicas, using the same balance limits.
+//! A node's fair share is proportional to its weight. The upper limit is rounded up to a whole
+//! number of replicas, and the lower limit is rounded down.
+//!
+//! Of all placements that satisfy these rules, the planner picks one that copies the fewest
+//! replicas. It then assigns leaders among the planned replicas, using the same balance limits.
 //!
 //! # Algorithm
 //!

@@ -18,7 +18,7 @@
 //!
 //! ```text
 //!   entry                      written when
-//!   Silent(C)                  no voter has heard from C for three election timeouts
+//!   Unresponsive(C)            no voter has heard from C for three election timeouts
 //!   Dead(C)                    C has been unresponsive for `replace_after`
 //!   Vote { from: C, to: D }    C is dead, and D is a healthy standby
 //!   Assign(shard, [A, B, D])   C is dead, and the move fits in the move budget

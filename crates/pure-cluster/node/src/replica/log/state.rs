@@ -19,7 +19,7 @@ const TOMBSTONE: Incarnation = Incarnation(0);
 /// new replica --> Assigned
 ///                    | log is quarantined
 ///                    v
-///                 Repaired --metadata catches up--> Reassigned
+///               Unassigned --metadata catches up--> Reassigned
 ///                    |  ^                             |  |
 ///                    |  +-----------restart-----------+  |
 ///                    +--removal--> Removed <--removal----+

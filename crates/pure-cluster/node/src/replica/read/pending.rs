@@ -5,9 +5,9 @@
 //! that round's index might not include a write that was acknowledged before the read arrived.
 //!
 //! ```text
-//! gathering --start_batch--> asked --on_read_at--> waiting --ready--> served
-//!     ^                        |
-//!     +-------on_refused-------+
+//! gathering --start_batch--> requested --on_read_at--> waiting --ready--> served
+//!     ^                          |
+//!     +--------on_rejected-------+
 //! ```
 //!
 //! Each completed round also bounds the staleness of the local state, which weak reads rely on.

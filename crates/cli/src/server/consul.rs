@@ -93,8 +93,8 @@ fn run_server(server: ConsulServer, home: PathBuf) -> Result<(), Failure> {
         && let Some(removed) = &config.removed_dir
         && removed.exists()
     {
-        warn!(directory = %removed.display(), "the removed member's data is not re-encrypted; delete it once this server has \
-             joined");
+        warn!(directory = %removed.display(), "the removed member's data will not be \
+             encrypted or re-encrypted; delete it once this server has joined");
     }
     // If a server is already running, this one will fail to start, and must not touch the running
     // server's PID file.

@@ -376,7 +376,7 @@ fn a_drain_or_move_that_does_not_fit_is_rejected_with_the_required_size() {
     let by_hand = format!("shard move o 0 {target} {}", holders[1..].join(" "));
     wait_until("it has measured", || disks.cli(&dry_run).code != Some(0));
     for line in [&dry_run, &drain, &remove, &by_hand] {
-        assert_rejected_with_figures(&disks.cli(line), &format!("disk on {target}"));
+        assert_rejected_with_figures(&disks.cli(line), &format!("disk space on {target}"));
     }
 
     disks.resize(target, 200 * MIB);

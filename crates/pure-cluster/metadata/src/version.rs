@@ -47,7 +47,10 @@ impl fmt::Display for Unsupported {
         let Self { cluster, supported: Supported { oldest, newest } } = self;
         write!(f, "the cluster version is {cluster}, and this release of Trimaran ")?;
         if cluster > newest {
-            write!(f, "supports at most {newest}\n  try: the release that the other members run")
+            write!(
+                f,
+                "supports at most {newest}\n  try: install the release that the other members are running"
+            )
         } else {
             write!(
                 f,

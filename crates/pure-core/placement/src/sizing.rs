@@ -94,9 +94,9 @@ impl Shortfall {
     pub fn describe(&self, name: impl Display) -> String {
         format!(
             "{} MB of {} on {name}, but only {} MB is available; add capacity, add a member, or \
-             delete data and then run compact and defrag",
+             delete data and then run `trimaran ctl compaction` and `trimaran ctl defrag`",
             self.needed.div_ceil(1_000_000),
-            if self.is_memory { "memory" } else { "disk" },
+            if self.is_memory { "memory" } else { "disk space" },
             self.spare / 1_000_000
         )
     }

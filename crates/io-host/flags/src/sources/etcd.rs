@@ -266,7 +266,7 @@ pub(super) const COMMANDS: &[(&str, Treatment)] = &[(
 
 const NO_BBOLT: Treatment = Ignored("Trimaran does not use bbolt");
 const CHECK_AT_START: Treatment =
-    Ignored("the log and checkpoint checksums are always verified at startup");
+    Ignored("every startup verifies the checksums of the log and the loaded checkpoint");
 const PERIODIC_CHECK: Treatment = Warned {
     why: "members verify their own checksums, but do not periodically compare their data with \
          each other",

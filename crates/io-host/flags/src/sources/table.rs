@@ -309,7 +309,7 @@ const USERS: &[ServerFlag] = &[
     flag("open", Switch,
         "Allow unauthenticated administration even if the ZooKeeper API or Consul ACLs are \
          enabled. Unless the cluster has users, any client can then administer it and bypass \
-         ZooKeeper and Consul ACLs"),
+         ZooKeeper and Consul ACLs. Cannot reopen a cluster that is already closed"),
     flag("auth-token", Value("KIND"),
         "Token type: `simple` or `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]"),
     flag("auth-token-ttl", Value("SECONDS"),

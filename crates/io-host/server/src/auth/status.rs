@@ -98,7 +98,10 @@ pub(crate) fn blocked_status(blocked: &node::event::BlockedChange) -> Status {
     let status = member_status(blocked.why);
     let text = match blocked.why {
         MemberError::UnderWay => {
-            format!("etcdserver: the change of members is under way: stop no member yet; {blocked}")
+            format!(
+                "etcdserver: the change of members is under way: do not stop any member yet; \
+                 {blocked}"
+            )
         }
         MemberError::HoldsShards => {
             format!(

@@ -27,7 +27,10 @@ pub enum KeysError {
     #[error("cannot load the data keys from {FILE}: {0}; restore that file, or {REJOIN}")]
     Unusable(UnsealError),
     /// The log is encrypted, but the key file is missing.
-    #[error("{0} is encrypted, but the key file {FILE} is missing; restore that file, or {REJOIN}")]
+    #[error(
+        "{0} is encrypted, but {FILE}, which contains its data key, is missing; restore that \
+         file, or {REJOIN}"
+    )]
     Missing(String),
 }
 

@@ -164,7 +164,7 @@ counts! {
     /// Permissions revoked from a user.
     revoked "permissions revoked",
     /// Anonymous requests rejected while authentication was enabled.
-    intrusions "anonymous requests refused",
+    intrusions "anonymous requests rejected",
     /// Members that were removed and stopped so that they could be replaced.
     removals "members replaced",
     /// Compactions while a watch was open.

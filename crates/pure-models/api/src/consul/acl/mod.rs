@@ -60,7 +60,7 @@ fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Rep
             let why = format!(
                 "Token {accessor} was created, but the response containing its secret was lost; \
                  try: create a new token and delete this one. If this was the bootstrap token, \
-                 use a server's admin socket to do so"
+                 use a server's administration socket to do so"
             );
             Reply::error(500, why)
         }

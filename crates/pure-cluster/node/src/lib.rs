@@ -105,9 +105,10 @@
 //!
 //! A write must not be applied twice, so a node retries it only if the first attempt can never
 //! commit. That is the case if the leader reports that it did not propose the write, if a different
-//! entry was committed at its index, or if the log has moved on to a later ballot without it. When
-//! the node cannot tell, the client gets an [unknown outcome](event::UnknownOutcome) rather than a
-//! failure.
+//! entry was committed at its index, or if the log has moved on to a later ballot without it.
+//! (Under Multi-Paxos, the last case relies on the rule for stale entries in [`consensus::paxos`].)
+//! When the node cannot tell, the client gets an [unknown outcome](event::UnknownOutcome) rather
+//! than a failure.
 //!
 //! A linearizable read does not go through the log. The replica obtains a read index from the
 //! leader, waits until it has applied that index, and then reads its local state. All reads for a
@@ -122,7 +123,8 @@
 //! counts towards no quorum, as if it had stopped, until it can no longer contradict anything that
 //! it may have forgotten.
 //!
-//! These terms each have one meaning:
+//! This section uses the following terms. ([`Note::Repair`](event::Note::Repair) is unrelated to
+//! log repair, and reports automatic changes to the membership.)
 //!
 //! | Term | Meaning | Consequence |
 //! |---|---|---|
@@ -150,25 +152,26 @@
 //! 4. **Catch up.** The leader sends entries or a checkpoint, as it would to any lagging follower.
 //!    Meanwhile, each replica polls its peers for their term and their last log index. It has
 //!    caught up when the three conditions below hold.
-//! 5. **Persist a vote.** Once every replica has caught up, each one that has no vote in its
-//!    current term records a vote for that term's leader.
+//! 5. **Persist a vote.** Once every replica has caught up, each Raft replica that has no vote in
+//!    its current term records a vote for that term's leader. A Multi-Paxos or Zab replica has
+//!    already written a promise to its leader.
 //! 6. **Finish.** When those votes are durable, the node deletes the quarantined files and then the
 //!    marker. Its replicas become ordinary voters again, and the lane emits
 //!    [`Note::RepairFinished`](event::Note::RepairFinished).
 //!
 //! The conditions in step 4 are:
 //!
-//! - *Every* other voter has responded since the repair began, and those that are still able to
-//!   vote form a quorum.
-//! - The replica follows a leader whose term `T` is at least as high as the term of each of those
-//!   voters.
-//! - The replica has durably stored that leader's log, up to the last index that the leader
-//!   reported. Under Zab, it must also have accepted the leader's history.
+//! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
+//!    (those that do not report themselves as non-voting) form a quorum without this replica.
+//! 2. The replica follows a leader whose term `T` is at least as high as the term that any intact
+//!    peer has reported.
+//! 3. The replica has durably stored that leader's log, up to the last index in the leader's
+//!    report. Under Zab, it has also accepted the leader's history.
 //!
 //! ## Why this is safe
 //!
 //! The replica may have forgotten votes and acknowledgements. The repair ensures that it honors
-//! both anyway.
+//! both anyway. The argument is given for Raft first.
 //!
 //! *Votes.* A candidate persists its term before it requests votes. Any candidate that this replica
 //! voted for has therefore reported that term or a later one, so no forgotten vote that still
@@ -183,6 +186,17 @@
 //! its own log. Either way, the entry is at or before the last index that the leader reported, so
 //! the replica has stored it again.
 //!
+//! *Multi-Paxos.* `T` is only the round of a ballot. Rounds are assigned to the voters in rotation,
+//! so a forgotten promise in round `T` was made to the current leader, provided that the proposers
+//! agree on who the voters are. The leader's last index includes slots that are not chosen yet, and
+//! the replica must have accepted those under the leader's ballot.
+//!
+//! *Zab.* Only one candidate can get a quorum of promises for an epoch, so a forgotten promise to a
+//! rival in epoch `T` is harmless. The leader's history contains every committed entry. By
+//! accepting it, the replica also restores the accepted epoch that elections compare.
+//!
+//! [`consensus::repair`] has the details, and lists two known gaps in this argument.
+//!
 //! It would not be enough to poll a majority. Consider five nodes, where `A` leads term 4:
 //!
 //! ```text
@@ -196,20 +210,49 @@
 //!
 //! Because `R` must also wait for `E`, it learns about term 5 and never acknowledges that entry.
 //!
+//! ## Which faults are repaired
+//!
+//! | Fault | Result |
+//! |---|---|
+//! | Durable log records, the log files or the record of where the log starts are damaged or missing (`RecoverError::loss` returns a description). | The log is repaired. |
+//! | A group's log has a gap, or does not reach back to a usable checkpoint (`BootError::Log` with `EntryFault::Gap`). | The log is repaired. |
+//! | Either of the above happens on the only voter of the metadata group. | The node has no peers to repair from, and refuses to start with that error. |
+//! | A disk operation fails, a key is missing, a record fails authentication, or a file belongs to another node or a newer release. | The node refuses to start. The data may be intact, so it is not quarantined. |
+//! | The metadata assigns the node a shard that has a log but no checkpoint files, and that log alone cannot rebuild the state. | The running node stops with [`Halt::MissingCheckpoints`](event::Halt::MissingCheckpoints). |
+//!
+//! Large values are stored outside the log. The *scrubber*, a background task, slowly rereads them
+//! so that damage is found while an intact copy still exists on this node or on a peer.
+//!
 //! ## Limits
 //!
-//! A repair needs a quorum of intact voters, and every other voter must be reachable at least
-//! briefly. If a majority of the logs are damaged, the group elects no leader, and an operator must
-//! run `trimaran recover`, which can still [read the quarantined logs](disk::stable::readable). A
-//! node that is the only voter has no peers to repair from, so it refuses to start.
+//! Damage to the very last write can be mistaken for a torn write, because only a later record
+//! proves that a write was durable. The WAL appends such a record once it has been idle for 100 ms
+//! (longer on a slow disk). If the node crashes before that and the same write is also damaged, the
+//! node discards the write and keeps voting, even if it had acknowledged it. See
+//! [`mod@journal::recover`].
+//!
+//! A repair needs a quorum of intact voters in every group. A group without an intact quorum elects
+//! no leader. This can result from one damaged log if another voter is down, or if the group has
+//! fewer than three voters. If the quorum cannot be brought back, an operator must run `trimaran
+//! recover`, which can still [read the quarantined logs](disk::stable::readable).
+//!
+//! The node regains its votes in all groups at once. A single shard that cannot be repaired
+//! therefore keeps it from voting in any group, until `trimaran recover shards` replaces that
+//! shard.
+//!
+//! Every other voter must also be reachable at least briefly. A permanently dead voter blocks the
+//! repair until it is removed, for example with `trimaran member remove`. The removal itself needs
+//! a quorum without the dead voter and the node under repair. A group of three has no such quorum,
+//! and needs `trimaran recover`.
 //!
 //! A rolled-back data directory looks intact to its own node. The leader notices that the
 //! follower's log ends before an entry that the follower has acknowledged, and notifies the
 //! follower. Provided that the group has a quorum without it, the node then writes the marker,
 //! stops voting, and continues from step 4 with the log that it has. If the node votes before any
 //! leader notices, two replicas can commit different entries at the same index. Replicas detect
-//! this by comparing their leadership histories, and the node that a quorum contradicts has
-//! [diverged](event::Note::Diverged).
+//! this by comparing their *leadership histories*, which list the first index, the ballot and a
+//! checksum of the first entry for each of the last 16 leaderships in the applied log. The node
+//! that a quorum contradicts has [diverged](event::Note::Diverged).
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;

@@ -95,8 +95,8 @@ pub enum End {
     Rejected(String),
     /// The node was removed from its cluster.
     Removed {
-        /// True if the driver should quarantine the data directory and start over with a new state
-        /// machine.
+        /// True if the driver should start over with a new state machine, after moving the removed
+        /// member's data out of the data directory.
         returns: bool,
     },
 }

@@ -54,7 +54,9 @@ pub struct StartPolicy {
     /// Whether and how the node may bootstrap a cluster.
     pub permission: BootstrapMode,
     /// True if the node should listen for an earlier cluster before bootstrapping, because such a
-    /// cluster may know this address.
+    /// cluster may know this address. False if neither `--listen-peer-urls` nor
+    /// `--initial-advertise-peer-urls` is set, and under `trimaran dev`. For a Consul server, it is
+    /// false only with `-dev`.
     pub listens_first: bool,
     /// True if the peer URLs were configured explicitly rather than derived from the listen
     /// addresses. Only explicit URLs can replace stored URLs that still work.
@@ -83,19 +85,25 @@ pub enum AdmittedPeers {
 /// Specifies whether and how a node with an empty data directory may bootstrap a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum BootstrapMode {
-    /// Bootstrap with the initial members in [`StartConfig::initial_members`].
+    /// Bootstrap with the initial members in [`StartConfig::initial_members`]. This is the default
+    /// with etcd-style flags, if there is no `--join` and `--initial-cluster-state` is not
+    /// `existing`.
     #[default]
     Listed,
-    /// Like `Listed`, but only while [`Lookup::is_signalled`] is true.
+    /// Like `Listed`, but only while [`Lookup::is_signalled`] is true. Selected by
+    /// `--bootstrap-signal`, if `--initial-cluster` lists this node.
     OnSignal,
-    /// Never bootstrap. The node can only join.
+    /// Never bootstrap. The node can only join. Selected by `--initial-cluster-state=existing`, by
+    /// `--join` without `--bootstrap-signal`, or by `--bootstrap-signal` if `--initial-cluster`
+    /// does not list this node.
     Never,
-    /// Bootstrap a single-node cluster, like Consul's `-bootstrap`.
+    /// Bootstrap a single-node cluster. Selected by Consul's `-bootstrap` or `-dev`.
     Alone,
-    /// Bootstrap once this many new servers have been discovered, like Consul's
+    /// Bootstrap once this many new servers have been discovered. Selected by Consul's
     /// `-bootstrap-expect`.
     Expected(usize),
-    /// Bootstrap only if another server includes this node in its list of initial members.
+    /// Bootstrap only if another server includes this node in its list of initial members. This is
+    /// the mode of a Consul server that has none of `-bootstrap`, `-dev` and `-bootstrap-expect`.
     Invited,
 }
 

@@ -18,36 +18,81 @@
 //!
 //! # Bootstrap or join
 //!
-//! A node whose directory already has an identity simply boots from it. A node with an empty
-//! directory sends a [`Question`] to every known address twice a second, and decides as follows:
+//! A node whose directory already belongs to a member boots from it, but may not take part in
+//! consensus right away. It stays fenced if it [has moved](#moving-to-a-new-address), and exits
+//! again if it was rejected or disputed earlier. An initial member that has never voted resumes the
+//! search below, and its directory is discarded if it joins under a new ID ([`BootPlan::Join`]). A
+//! removed member may search for its cluster again ([`Return`]).
 //!
-//! 1. **If its cluster already exists, it joins.** It learns this from a response, or because a
-//!    member connects to it in search of a missing peer. If a member is registered at its address,
-//!    the node takes over that member's place. Otherwise, it requests to be added.
-//! 2. **Once it knows that its cluster exists, it never bootstraps.** It records this on disk
-//!    ([`StartState::Joining`]), so the rule holds even if it restarts while the cluster is
-//!    unreachable.
+//! A node with an empty directory sends a [`Question`] to every known address twice a second, and
+//! decides as follows:
+//!
+//! 1. **If its cluster already exists, it joins.** If a member is registered at its address but has
+//!    never run, the node starts as that member. If that member has run on another disk, the
+//!    cluster retires its ID and gives the node a new ID with the same name, URLs and role. If
+//!    there is no such member, the node requests to be added.
+//! 2. **Once it knows that its cluster exists, it does not bootstrap.** It records this on disk
+//!    ([`StartState::Joining`]), so that the rule still holds if it restarts while the cluster is
+//!    unreachable. A restart does lose this knowledge if the write failed ([`Startup::on_stored`]),
+//!    or if the record is missing or unreadable ([`FoundDirectory::record`]).
 //! 3. **Otherwise, it bootstraps if its configuration allows that.** It normally first listens for
 //!    1.5 seconds in case an earlier cluster contacts it. If there are several initial members,
 //!    each runs without a vote until *all* of the others have confirmed that they know of no
 //!    earlier disk for it. A majority is not enough, because the nodes in that majority could all
 //!    have been wiped.
 //!
+//! Any of the following shows the node that its cluster exists:
+//!
+//! - A server at one of its join addresses belongs to a cluster that has formed.
+//! - A peer lists a member at this node's address, and the peer's cluster has the ID that this
+//!   node's configuration produces, or continues that cluster under the same token.
+//! - A member of the cluster with that ID contacts the node in search of a missing peer.
+//!
+//! Contact from an unrelated cluster is not enough, because any cluster may once have had a member
+//! at this address.
+//!
+//! The node does not listen first if [`StartPolicy::listens_first`] is false, or if it is one of
+//! several initial members and has a loopback address. A sole initial member listens before it
+//! boots. Several initial members boot without a vote, and keep listening and querying while they
+//! run.
+//!
+//! ## Detecting an earlier disk
+//!
+//! Each data directory has an *incarnation*, a random number that is chosen when the directory is
+//! created. Every member registers its incarnation in the metadata group. A node with a new
+//! directory queries its peers, which look up its member ID in their applied metadata and in the
+//! log entries after it. If any peer reports a different incarnation, the node never votes under
+//! that ID.
+//!
+//! A node that joins votes only after its own incarnation is registered. The initial members of a
+//! new cluster have to vote before that, because registration needs a leader. They rely on the
+//! unanimous confirmation in step 3 instead. A disk that is lost between its first vote and the
+//! commit of its incarnation therefore goes undetected.
+//!
 //! For example, suppose that `n1`, `n2` and `n3` are listed as the initial members:
 //!
 //! - On the first start, all three are empty. Each boots without a vote, the others confirm that it
 //!   is new, and the cluster forms.
-//! - Later, `n3` is wiped and restarted with the same flags. It again boots without a vote, but
-//!   this time `n1` and `n2` remember its earlier disk. The cluster retires the old member ID, and
-//!   `n3` joins under a new one.
+//! - Later, `n3` is wiped and restarted with the same flags. It again boots without a vote under
+//!   its old ID, while it keeps querying. This time, `n1` and `n2` report its earlier incarnation.
+//!   The cluster retires the old ID, and `n3` discards its new directory and boots again under a
+//!   new ID.
 //!
-//! Wiped initial members that cannot reach anyone have no way of knowing about their cluster, and
-//! will bootstrap a second one. Two safeguards limit the harm. A newly bootstrapped node stops if a
-//! member of the earlier cluster contacts it ([`StartState::Disputed`]). In addition, each cluster
-//! commits a random *identity*, and nodes with different identities reject each other's connections
-//! even if their cluster IDs are equal.
+//! ## When a second cluster can form
 //!
-//! [`StartState`] shows the complete state machine.
+//! A wiped initial member that cannot reach the other initial members waits without a vote. A
+//! second cluster forms only if *all* initial members are wiped, they can reach each other, and
+//! none of them learns of the earlier cluster in time. That includes a wiped sole initial member
+//! whose cluster has since grown.
+//!
+//! Two safeguards limit the harm. A newly bootstrapped node stops if a member that joined the
+//! earlier cluster contacts it ([`StartState::Disputed`]). This safeguard ends after 10 minutes, or
+//! as soon as a member joins the new cluster, so that a stray node cannot stop a cluster that is in
+//! use. In addition, each cluster commits a random *cluster identity*, and nodes with different
+//! cluster identities reject each other's connections even if their cluster IDs, which are derived
+//! from the flags, are equal.
+//!
+//! [`StartState`] shows the main transitions of the state machine.
 //!
 //! # Moving to a new address
 //!

@@ -16,11 +16,13 @@ const MAGIC: &[u8; 8] = b"TRIMSTA1";
 /// The contents of the data directory when a process starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoundDirectory {
-    /// The identity of the node that owns the directory, or `None` if the directory is new.
+    /// The cluster ID, member ID and incarnation that the directory belongs to, or `None` if the
+    /// directory is new.
     pub origin: Option<Origin>,
     /// The startup record, or `None` if it is missing or unreadable.
     pub record: Option<StartRecord>,
-    /// True if `origin` and `record` belong to a removed member whose data has been quarantined.
+    /// True if `origin` and `record` belong to a removed member whose data has been moved out of
+    /// the data directory. This is unrelated to the quarantine of a damaged log.
     pub is_former: bool,
 }
 
@@ -39,7 +41,7 @@ impl FoundDirectory {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartRecord {
     /// The incarnation of the data directory that this record belongs to, or `None` if the
-    /// directory has no identity yet. A record that does not match its directory is ignored.
+    /// directory has no owner yet. A record that does not match its directory is ignored.
     pub incarnation: Option<Incarnation>,
     /// The durable state of the state machine.
     pub state: StartState,
@@ -85,7 +87,8 @@ pub enum StartState {
     /// have confirmed that it is new.
     Bootstrapping,
     /// The node has recently bootstrapped a cluster. It stops if a member of an earlier cluster
-    /// contacts it.
+    /// contacts it. It moves on to `Member` once a member joins, or after it has run for 10 minutes
+    /// without a restart.
     Bootstrapped,
     /// The node bootstrapped a cluster, and was then contacted by a member of an earlier cluster
     /// from the given address.

@@ -156,8 +156,10 @@ pub enum Input {
     /// The node has discovered that this replica lost promises that it made. The replica becomes
     /// non-voting (see [`Setup::non_voting`]), and steps down if it is a leader or a candidate.
     LoseVote,
-    /// This non-voting replica is about to become a voter again. It first persists a vote for the
-    /// current term, so that it cannot contradict a vote that it lost.
+    /// This non-voting replica is about to become a voter again. Under Raft, it first persists a
+    /// vote for the current term, so that it cannot contradict a vote that it lost. Under
+    /// Multi-Paxos and Zab, it has already written a promise to its leader, and this input does
+    /// nothing.
     PersistVote,
     /// Makes a non-voting replica (see [`Setup::non_voting`]) an ordinary voter again. The caller
     /// must have established that the data loss can no longer cause the replica to break a promise.
@@ -501,7 +503,8 @@ pub struct Status {
     pub transfer: Option<NodeId>,
     /// The first index in the in-memory log. If the log is empty, this is `last + 1`.
     pub first: Index,
-    /// The last index in the log.
+    /// The last index in the log. Under Multi-Paxos, this is the index up to which every slot is
+    /// either chosen or accepted under the promised ballot.
     pub last: Index,
     /// The commit index.
     pub commit: Index,

@@ -461,7 +461,9 @@ pub enum Note {
         /// The obstacle that blocks the move.
         obstacle: MoveObstacle,
     },
-    /// This node, as the metadata leader, has taken an automatic step to keep the cluster healthy.
+    /// This node, as the metadata leader, has taken an automatic step to keep the cluster healthy,
+    /// such as replacing a member. This is unrelated to the repair of a damaged log, whose end is
+    /// reported by [`Note::RepairFinished`].
     Repair(AutomaticStep),
     /// Another member was removed. The note includes the name because the metadata no longer has
     /// it.
@@ -815,7 +817,9 @@ pub enum Halt {
         /// The log index of the command.
         index: Index,
     },
-    /// This shard's checkpoints are missing, and its state cannot be rebuilt from the log.
+    /// This shard's checkpoints are missing, and its state cannot be rebuilt from the log. The node
+    /// only finds this out after it has booted, when the metadata assigns it the shard, and stops
+    /// instead of starting a log repair.
     MissingCheckpoints(GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     Version(Unsupported),

@@ -22,7 +22,8 @@ pub enum Trust {
     /// update this node's metadata.
     Announced,
     /// The peer claims to be a member, although this node is the only voter. It may exchange
-    /// leadership histories, which reveals whether this node's data directory was rolled back.
+    /// leadership histories (the index and ballot at which each recent leader's entries begin),
+    /// which reveal whether this node's data directory was rolled back.
     Outsider,
     /// The peer may only announce addresses.
     Unknown,

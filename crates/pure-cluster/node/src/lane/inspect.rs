@@ -93,8 +93,9 @@ impl Lane {
         }
     }
 
-    /// Runs the checks of [`Self::validate`] that cover checkpoints, the scrubber and value loads.
-    /// These checks do not scan any data, so they can run frequently while jobs are in progress.
+    /// Runs the checks of [`Self::validate`] that cover checkpoints, value loads and the scrubber
+    /// (the background task that rereads large values to find damage). These checks do not scan any
+    /// data, so they can run frequently while jobs are in progress.
     pub fn validate_jobs(&self) {
         for (group, replica) in self.host.groups.iter() {
             replica.checkpoints.validate(group);

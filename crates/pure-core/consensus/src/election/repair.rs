@@ -17,21 +17,72 @@
 //! [`LogRepair`]. The repair is complete when the replica is in a state that an ordinary follower
 //! with the lost promises could be in. This requires three conditions:
 //!
-//! 1. Every other voter has reported its term since the repair began, and the voters that still
-//!    have their promises form a quorum. A candidate persists its term before it requests votes, so
-//!    no lost promise can be above the highest reported term.
-//! 2. The replica follows the leader of that term or a later one. The terms of peers that are
-//!    themselves non-voting are ignored, because those peers are no longer campaigning.
-//! 3. The replica has that leader's log on disk, up to the last index in the leader's report. This
-//!    covers everything that was committed in earlier terms, and everything that the replica can
-//!    have acknowledged in the current one.
+//! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
+//!    (those that do not report themselves as non-voting) form a quorum without this replica.
+//! 2. The replica follows a leader whose term `T` is at least as high as the term that any intact
+//!    peer has reported.
+//! 3. The replica has durably stored that leader's log, up to the last index in the leader's
+//!    report. Under Zab, it has also accepted the leader's history.
 //!
-//! Zab elections compare the epoch in which a log was accepted before they compare entries. Under
-//! Zab, the third condition therefore also requires the replica to have accepted the leader's
-//! history, even if it already had all of the entries.
+//! The node then steps the replica with `Input::PersistVote` and, once its writes are durable, with
+//! `Input::RegainVote`. Under Raft, `PersistVote` records a vote for the leader unless the replica
+//! already has a vote in `T`. Under Multi-Paxos and Zab it does nothing, because the replica
+//! promised the leader's ballot when it began to follow.
 //!
-//! The node then steps the replica with `Input::PersistVote` and, once that vote is durable, with
-//! `Input::RegainVote`.
+//! # Why this is safe
+//!
+//! Here, a *term* is the round of a ballot: a Raft term, a Paxos round or a Zab epoch.
+//!
+//! *Votes.* A candidate persists its term before it requests votes, so an intact candidate reports
+//! at least the term of any vote that it received from this replica. A candidate that has lost its
+//! own log may report a lower term, but it is no longer campaigning. If it never won, the vote no
+//! longer matters. If it won, a quorum persisted its term, and that quorum overlaps the intact
+//! quorum of condition 1. A lost vote may therefore be above `T`, but not one that still matters.
+//!
+//! *Acknowledgements.* The leader has every entry that was committed before `T`, and every entry
+//! that it proposed in `T`. Condition 3 therefore restores every lost acknowledgement that still
+//! matters.
+//!
+//! What remains is a lost vote for a rival candidate in `T` itself, and the meaning of "the
+//! leader's log". Both depend on the protocol.
+//!
+//! ## Raft
+//!
+//! A term has at most one winner, so the rival cannot win even with the lost vote. The replica does
+//! not vote in `T` again, because it has recorded a vote for the leader.
+//!
+//! ## Multi-Paxos
+//!
+//! Ballots are ordered by round and then by node, so `(5, A)` and `(5, E)` could both complete
+//! phase 1. A report contains only the round, and would not reveal a lost promise to `(5, E)` while
+//! the replica follows the lower `(5, A)`. The repair relies on each round having a single owner: a
+//! proposer only uses rounds that equal its position among the voters, modulo the number of voters.
+//! A lost promise in round `T` was then made to the current leader.
+//!
+//! The `last` index in a leader's report includes slots that are accepted but not yet chosen. It
+//! covers the slots that the leader inherited in phase 1, and all that it has proposed since. The
+//! replica counts a slot only if the slot is durable, and is either chosen or accepted under the
+//! leader's ballot. It thus reports those slots in any later phase 1.
+//!
+//! ## Zab
+//!
+//! Two candidates can pick the same epoch, but a voter promises an epoch to only one of them, so
+//! only one can get a quorum. The leader already has that quorum, so a lost promise to its rival is
+//! harmless. Even an intact replica switches from the loser of an epoch to the winner.
+//!
+//! Elections compare the epoch in which a log was accepted before they compare entries. A replica
+//! that had all the entries but an old accepted epoch could lose that comparison to a log that is
+//! missing committed entries. This is why condition 3 requires it to accept the leader's history.
+//!
+//! # Known gaps
+//!
+//! The argument does not cover these two cases:
+//!
+//! - Under Multi-Paxos, two proposers that disagree about the voters during a membership change can
+//!   pick the same round. The repair can then finish under the lower ballot while the owner of the
+//!   higher one still counts the lost promise.
+//! - A peer that is polling the group before it discards a replica to free disk space reports
+//!   itself as non-voting, although it may still be a candidate. Condition 2 ignores its term.
 //!
 //! # Example
 //!
@@ -43,7 +94,7 @@
 //!        does not respond    n2 must wait, because it may have voted for n3 in any term
 //! ```
 //!
-//! The full safety argument is in `docs/decisions/0015-healing.md`.
+//! `docs/decisions/0015-healing.md` gives the argument for Raft in more detail.
 
 use crate::contract::Status;
 use crate::members::Members;
@@ -59,13 +110,17 @@ const UNANSWERED_POLLS_MAX: u32 = 10;
 pub struct LogReport {
     /// The ID of the request.
     pub ctx: u64,
-    /// The peer's current term.
+    /// The round of the peer's current ballot, without its owner: a Raft term, a Paxos round or a
+    /// Zab epoch.
     pub term: u64,
-    /// True if the peer has lost its own promises, in which case its term is not a reliable bound.
+    /// True if the peer may have lost its own promises, in which case its term is ignored. A node
+    /// also sets this while it polls its peers before discarding a replica.
     pub non_voting: bool,
     /// True if the peer is the leader of that term.
     pub leads: bool,
-    /// The last index in the peer's log.
+    /// The last index in the peer's log, whether or not it is committed. Under Multi-Paxos, every
+    /// slot up to this index is either chosen or accepted under the peer's promised ballot. For a
+    /// leader, that includes all slots that it has proposed.
     pub last: Index,
 }
 

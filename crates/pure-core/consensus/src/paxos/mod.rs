@@ -28,8 +28,13 @@
 //!    every entry that it has above the proposer's commit index, and the ballot under which it
 //!    accepted each one.
 //! 4. With complete promises from a quorum, the proposer becomes the leader. It adopts the entries
-//!    that are known to be chosen, proposes all other reported slots again under its own ballot,
-//!    and appends an [`Open`](crate::entry::EntryKind::Open) entry.
+//!    that are known to be chosen, proposes all other reported entries again under its own ballot,
+//!    and appends an [`Open`](crate::entry::EntryKind::Open) entry. The exception is a [stale
+//!    entry](#stale-entries), which it replaces with a no-op.
+//!
+//! An entry that is proposed again keeps its *original ballot*, the one under which it was first
+//! proposed ([`Entry::ballot`]). Only its *accepted ballot*, which each acceptor stores separately,
+//! changes. An index and an original ballot therefore identify an entry across leader changes.
 //!
 //! In step 4, the leader must not replace an entry that may already have been chosen. A chosen
 //! entry was accepted by a quorum, so at least one promise reports it, and every higher ballot has
@@ -49,10 +54,26 @@
 //! In slot 2, the higher ballot wins. Slot 3 is empty in both promises, so nothing can have been
 //! chosen there, and a no-op closes the gap.
 //!
-//! Slot 5 shows a rule that is not in the papers. The leader of ballot 2 started its own entries at
-//! slot 2, so its quorum did not report `e`, and `e` was never chosen. Classic Paxos would revive
-//! `e`. This implementation discards it, because a leader creates some entries from its own state.
-//! For example, `e` could expire a lease that the leader of ballot 2 has since renewed.
+//! ## Stale entries
+//!
+//! Slot 5 shows a rule that is not in the papers. An entry is *stale* if its highest reported
+//! accepted ballot is lower than the original ballot of an entry that is chosen or selected in an
+//! earlier slot. The new leader replaces a stale entry with a no-op, where classic Paxos would
+//! propose it again.
+//!
+//! No record says where a ballot started its own entries. The original ballots are enough, because
+//! a leader places its own entries after every slot that its quorum reported. In the example, `x`
+//! was first proposed under ballot 2 in slot 2, so the quorum of ballot 2 reported nothing in slot
+//! 5. Thus `e` was not chosen under ballot 1, and that quorum's promises ensure that it never can
+//! be. No-ops are ignored in this comparison, because they can precede inherited entries.
+//!
+//! Two things depend on this rule:
+//!
+//! - A leader creates some entries from its own state, and they must not take effect after a later
+//!   leader's entries. For example, `e` could expire a lease that the leader of ballot 2 has since
+//!   renewed.
+//! - The `node` crate retries a write once the log has moved on to a later ballot without it. If a
+//!   future leader could still revive the first attempt, the write would be applied twice.
 //!
 //! # Committing a write (phase 2)
 //!

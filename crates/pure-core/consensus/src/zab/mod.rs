@@ -69,6 +69,15 @@
 //!
 //! A follower that joins later goes through the same steps while the leader keeps serving.
 //!
+//! Until step 3, the leader rejects proposals with `NotLeader`, and no replica reports a serving
+//! leader. The `node` crate parks a client's write in the meantime, and proposes it once there is a
+//! leader, unless the request times out first.
+//!
+//! Zab itself appends no [`Open`](crate::entry::EntryKind::Open) entry, because it needs none to
+//! commit the inherited history. The `node` crate proposes one when the leader starts serving, if
+//! the epoch has no entry yet. Applying it settles the outcome of writes that were sent to earlier
+//! leaders.
+//!
 //! # Phase 3: broadcast
 //!
 //! 1. The leader appends a new entry to its log, and sends `Proposal` to the followers that are in
@@ -80,6 +89,14 @@
 //!
 //! Unlike Raft, the leader does not need to check an entry's epoch before committing it, because
 //! all inherited entries were committed in phase 2.
+//!
+//! # Non-voting replicas
+//!
+//! A replica that is under [repair](crate::repair) goes through synchronization like any late
+//! follower, but its responses count toward no quorum. It then receives `Inform` instead of
+//! `Proposal`, like a `ZooKeeper` observer. `Inform` carries only committed entries, so the repair
+//! cannot finish until the other voters have committed up to the last index that the leader
+//! reported.
 //!
 //! # Invariants
 //!

@@ -97,8 +97,10 @@ pub enum RecoverError {
 }
 
 impl RecoverError {
-    /// Describes the data that was lost, without advice on how to fix it. Returns `None` if the
-    /// data is merely inaccessible, in which case the log must not be quarantined.
+    /// Describes the data that was lost, without advice on how to fix it. A node with peers
+    /// responds to such a loss by quarantining and repairing its log. Returns `None` if the data
+    /// may be merely inaccessible, in which case the log must not be quarantined and the node
+    /// refuses to start.
     #[must_use]
     pub fn loss(&self) -> Option<String> {
         match self {

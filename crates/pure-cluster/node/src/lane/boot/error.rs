@@ -27,7 +27,8 @@ pub enum BootError {
     Identity(IdentityError),
     /// The encryption keys cannot be used.
     Keys(KeysError),
-    /// The WAL cannot be recovered.
+    /// The WAL cannot be recovered. If [`RecoverError::loss`] reports lost data, the node normally
+    /// starts a log repair instead, unless it is the only voter of the metadata group.
     Recover(RecoverError),
     /// A disk operation failed.
     Disk(DiskError),
@@ -52,7 +53,9 @@ pub enum BootError {
         /// The protocol's error.
         error: OpenError,
     },
-    /// A group's log has a gap, or contains an entry that this release cannot decode.
+    /// A group's log has a gap, or contains an entry that this release cannot decode. A gap
+    /// normally starts a log repair instead, unless the node is the only voter of the metadata
+    /// group.
     Log {
         /// The group.
         group: GroupId,

@@ -351,7 +351,7 @@ fn credentials(options: &ClientOptions) -> Result<Option<Credentials>, Failure> 
     let (name, password) = match (options.given("password"), user.split_once(':')) {
         (Some(password), _) => (user, password.to_owned()),
         (None, Some((name, password))) => (name, password.to_owned()),
-        (None, None) => (user, password::query("Password: ")?),
+        (None, None) => (user, password::prompt("Password: ")?),
     };
     Ok(Some(Credentials::User { name: name.to_owned(), password }))
 }

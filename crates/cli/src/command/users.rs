@@ -185,11 +185,11 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
         return password::read(&std::io::stdin());
     }
-    let password = password::query(&format!("Password of {name}: "))?;
+    let password = password::prompt(&format!("Password of {name}: "))?;
     if password.is_empty() {
         return Err(Failure::arguments("empty password"));
     }
-    let again = password::query(&format!("Type password of {name} again for confirmation: "))?;
+    let again = password::prompt(&format!("Type password of {name} again for confirmation: "))?;
     if password != again {
         return Err(Failure::arguments("given passwords are different"));
     }

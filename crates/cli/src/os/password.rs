@@ -5,7 +5,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, Stdin, Write};
 
 /// Prompts for a password. If stdin is not a terminal, reads a line from it instead.
-pub(crate) fn query(question: &str) -> Result<String, Failure> {
+pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
     let stdin = io::stdin();
     let Ok(shown) = tcgetattr(&stdin) else { return read(&stdin) };
     let _ = write!(io::stderr(), "{question}");

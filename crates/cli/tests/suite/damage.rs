@@ -82,7 +82,7 @@ const UNREADABLE: &str = "this member cannot read some large values";
 
 const SMALL_CHECKPOINTS: [&str; 2] = ["--with", "checkpoint-bytes=65536"];
 
-fn query(cluster: &Cluster, node: &str, words: &[&str]) -> Output {
+fn run_cli(cluster: &Cluster, node: &str, words: &[&str]) -> Output {
     run(&[&["--endpoints", &cluster.node(node).endpoint], words].concat())
 }
 
@@ -135,17 +135,17 @@ fn lose_values(cluster: &Cluster, node: &str) {
 fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &str) {
     let log = cluster.dir.join(format!("{node}.log"));
     wait_until(in_log, || fs::read_to_string(&log).unwrap_or_default().contains(in_log));
-    wait_until(in_events, || query(cluster, node, &["events"]).out.contains(in_events));
+    wait_until(in_events, || run_cli(cluster, node, &["events"]).out.contains(in_events));
 }
 
 fn wait_until_complete(cluster: &Cluster, node: &str) {
     let in_log = "large values are no longer missing";
     wait_until_reported(cluster, node, in_log, "are available again");
-    wait_until("it is healthy", || query(cluster, node, &["status"]).out.starts_with("healthy"));
-    let doctor = query(cluster, node, &["doctor"]).out;
+    wait_until("it is healthy", || run_cli(cluster, node, &["status"]).out.starts_with("healthy"));
+    let doctor = run_cli(cluster, node, &["doctor"]).out;
     assert!(!doctor.contains("--lost-keys"), "{doctor}");
     assert!(doctor.contains(&format!("{node} has detected a damaged checkpoint")), "{doctor}");
-    assert_eq!(query(cluster, node, &["doctor", "--lost-keys"]).ok(), "");
+    assert_eq!(run_cli(cluster, node, &["doctor", "--lost-keys"]).ok(), "");
 }
 
 /// Regression test: the member repaired its values silently, and was reported as healthy during the
@@ -165,7 +165,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     cluster.dev(&["start", "n1"]).ok();
     let mut status = String::new();
     wait_until("it answers", || {
-        status = query(&cluster, "n1", &["ctl", "endpoint", "status"]).out;
+        status = run_cli(&cluster, "n1", &["ctl", "endpoint", "status"]).out;
         !status.is_empty()
     });
     assert!(status.contains(UNREADABLE), "{status}");
@@ -178,7 +178,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     wait_until_complete(&cluster, "n1");
     for key in [&keys[0], &keys[139]] {
         let get = ["get", key, "--consistency", "s", "--print-value-only"];
-        assert_eq!(query(&cluster, "n1", &get).ok().trim(), large(key));
+        assert_eq!(run_cli(&cluster, "n1", &get).ok().trim(), large(key));
     }
 }
 
@@ -186,24 +186,24 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
 /// and deletes them.
 fn lose_list_and_delete(cluster: &Cluster, keyspace: &str, count: usize) {
     let endpoint = cluster.node("n1").endpoint;
-    let query = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
+    let run_cli = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
     let keys = Vec::from_iter((0..count).map(|it| format!("key{it:03}")));
     store(cluster, keyspace, &keys);
     cluster.dev(&["kill", "n1"]).ok();
     lose_values(cluster, "n1");
     cluster.dev(&["start", "n1"]).ok();
     let intact = ["--keyspace", keyspace, "put", "intact", &large("intact")];
-    wait_until("it serves", || query(&intact).code == Some(0));
+    wait_until("it serves", || run_cli(&intact).code == Some(0));
 
-    let status = query(&["status"]).out;
+    let status = run_cli(&["status"]).out;
     assert!(!status.starts_with("healthy") && status.contains(UNREADABLE), "{status}");
-    let doctor = query(&["doctor"]);
+    let doctor = run_cli(&["doctor"]);
     assert!(doctor.code == Some(5) && doctor.out.contains("--lost-keys"), "{doctor:?}");
-    let listed = query(&["doctor", "--lost-keys", "--command-timeout", "10s"]);
+    let listed = run_cli(&["doctor", "--lost-keys", "--command-timeout", "10s"]);
     assert_eq!(listed.code, Some(5), "{listed:?}");
     assert_eq!(listed.out, String::from_iter(keys.iter().map(|it| format!("{keyspace} {it}\n"))));
     for (keyspace, key) in listed.out.lines().filter_map(|it| it.split_once(' ')) {
-        query(&["--keyspace", keyspace, "del", key]).ok();
+        run_cli(&["--keyspace", keyspace, "del", key]).ok();
     }
 }
 
@@ -215,9 +215,9 @@ fn all_lost_keys_are_listed_and_the_suggested_fix_makes_a_single_node_healthy() 
     let cluster = Cluster::up_with("lost-keys", 1, &SMALL_CHECKPOINTS);
     // 600 keys span two pages of results.
     lose_list_and_delete(&cluster, "default", 600);
-    let get = query(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
+    let get = run_cli(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
     let get: serde_json::Value = serde_json::from_str(&get).expect("it is JSON");
-    query(&cluster, "n1", &["ctl", "compaction", &get["header"]["revision"].to_string()]).ok();
+    run_cli(&cluster, "n1", &["ctl", "compaction", &get["header"]["revision"].to_string()]).ok();
     wait_until_complete(&cluster, "n1");
 }
 
@@ -226,7 +226,7 @@ fn all_lost_keys_are_listed_and_the_suggested_fix_makes_a_single_node_healthy() 
 fn lost_keys_in_several_shards_are_listed_and_cleared_by_automatic_compaction() {
     let flags = [SMALL_CHECKPOINTS, ["--with", "auto-compaction-retention=1s"]].concat();
     let cluster = Cluster::up_with("lost-keys-of-shards", 1, &flags);
-    query(&cluster, "n1", &["keyspace", "create", "orders", "--shards", "2"]).ok();
+    run_cli(&cluster, "n1", &["keyspace", "create", "orders", "--shards", "2"]).ok();
     lose_list_and_delete(&cluster, "orders", 140);
     wait_until_complete(&cluster, "n1");
 }

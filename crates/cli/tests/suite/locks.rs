@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use std::fs::File;
 use std::process::Command;
 
-fn query(at: &str, words: &[&str]) -> Output {
+fn run_cli(at: &str, words: &[&str]) -> Output {
     let mut command = command();
     command.args(["--endpoints", at]).args(words).output().expect("the program runs").into()
 }
@@ -23,7 +23,7 @@ fn start_with(mut command: Command, at: &str, words: &[&str]) -> Running {
 
 /// Returns the number of clients that hold or wait for a lock.
 fn queued(at: &str, name: &str) -> usize {
-    query(at, &["get", "--prefix", &format!("{name}/"), "--keys-only"]).ok().lines().count() / 2
+    run_cli(at, &["get", "--prefix", &format!("{name}/"), "--keys-only"]).ok().lines().count() / 2
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn lock_runs_a_command_with_a_fencing_token_and_returns_its_exit_code() {
     let at = cluster.endpoints().join(",");
     let script = "test $ETCD_LOCK_REV = $TRIMARAN_FENCE && echo $ETCD_LOCK_KEY $TRIMARAN_FENCE";
     let fence = || -> i64 {
-        let out = query(&at, &["lock", "backup", "sh", "-c", script]).ok();
+        let out = run_cli(&at, &["lock", "backup", "sh", "-c", script]).ok();
         let (key, fence) = out.trim().split_once(' ').expect("a key and a number");
         assert!(key.starts_with("backup/"), "{key}");
         fence.parse().expect("a number")
@@ -40,11 +40,11 @@ fn lock_runs_a_command_with_a_fencing_token_and_returns_its_exit_code() {
     let first = fence();
     assert!(fence() > first, "whoever comes later has a higher number");
     assert_eq!(queued(&at, "backup"), 0, "nobody has it any more");
-    let output = query(&at, &["lock", "backup", "--", "sh", "-c", "exit 7"]);
+    let output = run_cli(&at, &["lock", "backup", "--", "sh", "-c", "exit 7"]);
     assert_eq!((output.code, output.err.as_str()), (Some(7), "Error: exit status 7\n"));
-    let output = query(&at, &["lock", "backup", "no-such-program"]);
+    let output = run_cli(&at, &["lock", "backup", "no-such-program"]);
     assert_eq!((output.code, queued(&at, "backup")), (Some(6), 0), "{output:?}");
-    assert_eq!(query(&at, &["lock"]).code, Some(128));
+    assert_eq!(run_cli(&at, &["lock"]).code, Some(128));
 }
 
 #[test]
@@ -83,8 +83,8 @@ fn command_gets_sigterm_when_its_lock_is_lost() {
         command.stderr(File::options().write(true).open(stderr).expect("a device"));
         let mut running = Running::start(command);
         assert_eq!(running.line(), "ready");
-        let leases = query(&at, &["ctl", "lease", "list"]).ok();
-        query(&at, &["ctl", "lease", "revoke", leases.lines().last().expect("a lease")]).ok();
+        let leases = run_cli(&at, &["ctl", "lease", "list"]).ok();
+        run_cli(&at, &["ctl", "lease", "revoke", leases.lines().last().expect("a lease")]).ok();
         assert_eq!(running.line(), "ending", "stderr is {stderr}");
         assert_eq!(running.wait(), Some(1));
     }
@@ -150,13 +150,13 @@ fn a_job_ends_when_its_key_is_deleted_or_its_lease_cannot_be_renewed() {
     let cluster = Cluster::up("lock-ends", 1);
     let at = cluster.endpoints().join(",");
     let (mut running, worker) = start_job(&at, "600", true);
-    query(&at, &["del", "--prefix", "job/"]).ok();
+    run_cli(&at, &["del", "--prefix", "job/"]).ok();
     wait_until("the worker has ended", || !lives(worker));
     assert_eq!(running.wait(), Some(1));
 
     let mut holds = start(&at, &["lock", "job", "--ttl", "600"]);
     assert!(holds.line().starts_with("job/"));
-    query(&at, &["del", "--prefix", "job/"]).ok();
+    run_cli(&at, &["del", "--prefix", "job/"]).ok();
     assert_eq!(holds.wait(), Some(1));
 
     let (_running, worker) = start_job(&at, "4", true);
@@ -181,7 +181,7 @@ fn elect_listener_sees_each_elected_leader() {
     assert!(second.line().starts_with("boss/"));
     assert!(listens.line().starts_with("boss/"));
     assert_eq!([second.line(), listens.line()], ["bert", "bert"]);
-    assert_eq!(query(&at, &["ctl", "elect", "boss"]).code, Some(128));
+    assert_eq!(run_cli(&at, &["ctl", "elect", "boss"]).code, Some(128));
 }
 
 #[test]
@@ -189,17 +189,17 @@ fn lock_and_elect_reject_a_name_that_spans_shards() {
     let cluster = Cluster::up("lock-shards", 1);
     let at = cluster.endpoints().join(",");
     for (name, more) in [("spread", &[][..]), ("together", &["--partition", "/"])] {
-        query(&at, &[&["keyspace", "create", name, "--shards", "4"], more].concat()).ok();
+        run_cli(&at, &[&["keyspace", "create", name, "--shards", "4"], more].concat()).ok();
     }
-    let lock = |keyspace| query(&at, &["--keyspace", keyspace, "lock", "job", "echo", "mine"]);
+    let lock = |keyspace| run_cli(&at, &["--keyspace", keyspace, "lock", "job", "echo", "mine"]);
     assert_eq!(lock("together").ok(), "mine\n");
-    let listen = query(&at, &["--keyspace", "spread", "elect", "--listen", "boss"]);
+    let listen = run_cli(&at, &["--keyspace", "spread", "elect", "--listen", "boss"]);
     for rejected in [lock("spread"), listen] {
         assert_eq!((rejected.code, rejected.out.as_str()), (Some(1), ""));
         assert!(rejected.err.contains("--partition /"), "{}", rejected.err);
     }
     assert_eq!(
-        query(&at, &["--keyspace", "spread", "get", "--prefix", ""]).ok(),
+        run_cli(&at, &["--keyspace", "spread", "get", "--prefix", ""]).ok(),
         "",
         "nobody queues"
     );

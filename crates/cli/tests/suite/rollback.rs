@@ -35,8 +35,8 @@ impl Servers {
         (0..3).for_each(|node| servers.await_owner(node, "nobody"));
         let mut leader = None;
         wait_until("all vote, and one leads", || {
-            let status = servers.query_all(&["status"]).out;
-            let listed = servers.query_all(&["member", "list", "-w=json"]).out;
+            let status = servers.run_cli_all(&["status"]).out;
+            let listed = servers.run_cli_all(&["member", "list", "-w=json"]).out;
             let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
             let leads = |node: &usize| listed["members"][node]["leads"] == "1";
             leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: can tolerate 1 "));
@@ -80,21 +80,21 @@ impl Servers {
         fs::read_to_string(self.dir(node).with_extension("log")).expect("a log")
     }
 
-    fn query(&self, node: usize, words: &[&str]) -> Output {
+    fn run_cli(&self, node: usize, words: &[&str]) -> Output {
         run(&[&["--endpoints", &self.url(node)], words].concat())
     }
 
-    fn query_all(&self, words: &[&str]) -> Output {
+    fn run_cli_all(&self, words: &[&str]) -> Output {
         run(&[&["--endpoints", &[0, 1, 2].map(|it| self.url(it)).join(",")], words].concat())
     }
 
     fn put(&self, node: usize, key: &str, value: &str) {
-        wait_until("a put succeeds", || self.query(node, &["put", key, value]).code == Some(0));
+        wait_until("a put succeeds", || self.run_cli(node, &["put", key, value]).code == Some(0));
     }
 
     fn await_owner(&self, node: usize, owner: &str) {
         wait_until(owner, || {
-            self.query(node, &["get", "owner"]).out == format!("owner\n{owner}\n")
+            self.run_cli(node, &["get", "owner"]).out == format!("owner\n{owner}\n")
         });
     }
 
@@ -164,9 +164,9 @@ fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
             servers.log(victim)
         );
         wait_until("status says so", || {
-            servers.query_all(&["status"]).out.contains("lost part of its log")
+            servers.run_cli_all(&["status"]).out.contains("lost part of its log")
         });
-        let read = servers.query(other, &["get", "owner", "--command-timeout", "3s"]);
+        let read = servers.run_cli(other, &["get", "owner", "--command-timeout", "3s"]);
         assert_ne!(read.code, Some(0), "{read:?}");
         servers.start(leader);
         wait_until("it is repaired", || {
@@ -228,7 +228,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
             servers.dir(leader).join("member/snap/db/node.diverged").exists()
         });
         for consistency in ["l", "s"] {
-            let read = servers.query(
+            let read = servers.run_cli(
                 leader,
                 &["get", "owner", "--consistency", consistency, "--command-timeout", "1s"],
             );
@@ -236,19 +236,19 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         }
         let stopped = format!("n{leader}: this member has stopped serving");
         wait_until("status says so", || {
-            let status = servers.query_all(&["status"]).out;
+            let status = servers.run_cli_all(&["status"]).out;
             status.starts_with("degraded: cannot tolerate another member failure")
                 && status.contains(&stopped)
         });
-        let doctor = servers.query_all(&["doctor"]).out;
-        println!("{}{doctor}", servers.query_all(&["status"]).out);
+        let doctor = servers.run_cli_all(&["doctor"]).out;
+        println!("{}{doctor}", servers.run_cli_all(&["status"]).out);
         assert!(
             doctor.contains(&stopped) && doctor.contains("keep the member's data directory"),
             "{doctor}"
         );
         assert!(!doctor.contains("member remove"), "{doctor}");
         assert!(!doctor.contains("cannot reach each other"), "{doctor}");
-        assert_eq!(servers.query_all(&["get", "owner"]).ok(), "owner\nbob\n");
+        assert_eq!(servers.run_cli_all(&["get", "owner"]).ok(), "owner\nbob\n");
 
         servers.stop(leader, Signal::TERM);
         let kept = servers.dir(leader);
@@ -273,7 +273,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
 #[ignore = "long"]
 fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
     let (mut servers, [leader, victim, _]) = Servers::up("damaged-checkpoint", "raft");
-    let doctor = |servers: &Servers| servers.query_all(&["doctor"]).out;
+    let doctor = |servers: &Servers| servers.run_cli_all(&["doctor"]).out;
     servers.flags = &["--checkpoint-bytes", "65536"];
     servers.stop(victim, Signal::TERM);
     servers.start(victim);

@@ -27,7 +27,7 @@ fn restart(cluster: &Cluster, node: &str) -> SlowDisk {
 
 /// Runs a command with long timeouts, so that a slow machine does not make members look
 /// unresponsive.
-fn query(cluster: &Cluster, words: &[&str]) -> Output {
+fn run_cli(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let long_timeout =
         ["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"];
@@ -56,19 +56,19 @@ fn round_trip_time_to_each_peer_is_exported_as_a_metric() {
 #[ignore = "needs seccomp notifications"]
 fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     let cluster = Cluster::up("stall", 3);
-    query(&cluster, &["status", "--wait"]).ok();
+    run_cli(&cluster, &["status", "--wait"]).ok();
     let leader = cluster.leader().name;
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
     let [one, two] = others.as_slice() else { panic!("three nodes: {others:?}") };
     let unresponsive = "the disk has not answered for ";
     let disks = [one, two].map(|node| restart(&cluster, &node.name));
-    query(&cluster, &["status", "--wait"]).ok();
+    run_cli(&cluster, &["status", "--wait"]).ok();
 
     disks[0].delay(FOREVER);
-    query(&cluster, &["put", "a", "b"]).ok();
+    run_cli(&cluster, &["put", "a", "b"]).ok();
     let mut output = String::new();
     wait_until("the node is no spare", || {
-        output = query(&cluster, &["status"]).ok();
+        output = run_cli(&cluster, &["status"]).ok();
         output.starts_with("degraded: cannot tolerate another member failure\n")
     });
     assert!(output.contains(&format!("  {}: {unresponsive}", one.name)), "{output}");
@@ -81,7 +81,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     wait_until("no write is possible", || {
         // A stall is only detected while an operation is waiting for the disk.
         run(&["--endpoints", &two.endpoint, "--command-timeout", "100ms", "put", "a", "c"]);
-        let Output { code, out, .. } = query(&cluster, &["status"]);
+        let Output { code, out, .. } = run_cli(&cluster, &["status"]);
         output = out;
         code == Some(5)
     });
@@ -91,7 +91,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
             .contains("  default: too many disks are stalled or unreadable to complete a write\n"),
         "{output}"
     );
-    let found = query(&cluster, &["doctor"]).out;
+    let found = run_cli(&cluster, &["doctor"]).out;
     assert!(found.contains(&format!("critical {}: {unresponsive}", two.name)), "{found}");
     let ready = page(&cluster.node(&leader).endpoint, "/readyz");
     assert!(
@@ -102,7 +102,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
     // The leader learns of the recovery from the next heartbeats.
     wait_until("every node is a spare again", || {
-        query(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
+        run_cli(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
     });
     for node in [one, two] {
         let log = cluster.dir.join(format!("{}.log", node.name));

@@ -84,8 +84,8 @@ pub struct Shard {
     pub holders: Vec<Holder>,
     /// The index of the metadata entry that last changed `nodes`.
     pub assigned: Index,
-    /// The index of the metadata entry that last confirmed a move, or `made` if there has been
-    /// none. Any node that was already a holder at this index has a complete replica.
+    /// The index of the metadata entry that last confirmed a move. It equals `made` until the
+    /// first move. Any node that was already a holder at this index has a complete replica.
     pub settled: Index,
     /// The preferred leader.
     pub leader: NodeId,

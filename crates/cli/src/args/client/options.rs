@@ -63,22 +63,26 @@ impl ClientOptions {
             };
             values.insert(name, value.unwrap_or_else(|| default.to_owned()));
         }
-        // The server also reads this variable, and a server's directory may not contain a client
-        // certificate.
         if let Some(dir) =
             environment.get("TRIMARAN_CERTS_DIR").filter(|_| args.tls.certs_dir.is_none())
         {
-            let files = [
-                ("cacert", "ca.crt".into()),
-                ("cert", format!("{user}.crt")),
-                ("key", format!("{user}.key")),
-            ];
-            for (name, file) in files {
-                let path = Path::new(&dir).join(file);
-                let value = values.entry(name).or_default();
-                if value.is_empty() && (name == "cacert" || path.exists()) {
-                    *value = path.display().to_string();
-                }
+            // Flags and variables for the individual files are more specific, so they win.
+            let is_unset = |name, flag: &Option<String>| {
+                resolve_option(flag.as_deref(), name, "ETCDCTL_", environment).is_none()
+            };
+            let path = |file: String| Path::new(&dir).join(file);
+            if is_unset("cacert", &cacert) {
+                values.insert("cacert", path("ca.crt".into()).display().to_string());
+            }
+            // The server reads this variable too, and its directory need not have a client
+            // certificate.
+            let pair =
+                [("cert", path(format!("{user}.crt"))), ("key", path(format!("{user}.key")))];
+            if is_unset("cert", &cert)
+                && is_unset("key", &key)
+                && pair.iter().all(|(_, path)| path.exists())
+            {
+                values.extend(pair.map(|(name, path)| (name, path.display().to_string())));
             }
         }
         // --endpoints and --user each have an alternative option. An explicit flag must also

@@ -244,6 +244,10 @@ pub(super) fn margin(
         Ok(0) => Err(Failure::arguments(
             "--bump-revision must be above 0 here, because clients may have seen later revisions",
         )),
+        // Writes since the first attempt have reduced the distance to the same target.
+        Ok(margin) if matches!(loss.bump_revision, Some(RevisionBump::To(_))) => {
+            Ok(margin.max(begun))
+        }
         Ok(margin) => Ok(margin),
     }
 }

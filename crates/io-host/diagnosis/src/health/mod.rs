@@ -259,11 +259,11 @@ impl ClusterHealth {
         let groups = || [METADATA, DEFAULT].into_iter().filter_map(|group| status.of(group));
         let awaits = |node: &&NodeHealth| {
             let id = node.member.id;
-            let is_missing_vote = |held: &Held| {
+            let cannot_vote = |held: &Held| {
                 !held.voters.is_empty() && !held.voters.contains(&id)
                     || held.joint.iter().any(|it| !it.members.contains(&id))
             };
-            !status.is_fully_joined(id) || node.votes() && groups().any(is_missing_vote)
+            !status.is_fully_joined(id) || node.votes() && groups().any(cannot_vote)
         };
         let mut removed = std::collections::BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
         removed.retain(|id| self.nodes.iter().all(|node| node.member.id != **id));

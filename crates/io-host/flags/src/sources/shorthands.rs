@@ -27,6 +27,10 @@ pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, St
         add_certificates(&mut values, dir.as_ref(), setting, is_offline)?;
     }
     let address = setting("address");
+    if address.is_some() && setting("zookeeper-config").is_some() {
+        return Err("--address cannot be combined with --zookeeper-config, because zoo.cfg defines the peer address\n  \
+            try: remove --address, and use --listen-client-urls to serve the etcd API".into());
+    }
     // `--certs-dir` alone implies localhost. Otherwise the default listeners would be used, and
     // they do not enable TLS.
     let Some(host) = address.as_deref().or(certs_dir.as_ref().map(|_| "localhost")) else {

@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// After this many consecutive refused connections, a peer is considered down and is dialled less
 /// often. When it restarts, its incoming connection ends the backoff.
-const REJECTIONS_MAX: u32 = 20;
+const REFUSED_DIALS_MAX: u32 = 20;
 const PAUSE_WHEN_DOWN: Duration = Duration::from_secs(1);
 
 /// A connection that lasts this long resets the backoff.
@@ -78,7 +78,7 @@ async fn maintain_connection(
 ) {
     let mut pause = PAUSE_MIN;
     let mut last_failure = String::new();
-    let mut rejections = 0_u32;
+    let mut refused_dials = 0_u32;
     loop {
         let began = Instant::now();
         let opened = open(peers, class, remote).await;
@@ -86,8 +86,8 @@ async fn maintain_connection(
             let is_unresolved = remote.urls.iter().any(|url| url.dns_failure().is_some());
             remote.unresolved.set((opened.is_err() && is_unresolved).into());
         }
-        let is_rejected = matches!(&opened, Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused);
-        rejections = if is_rejected { rejections.saturating_add(1) } else { 0 };
+        let is_refused = matches!(&opened, Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused);
+        refused_dials = if is_refused { refused_dials.saturating_add(1) } else { 0 };
         match opened {
             Ok(connection) => {
                 last_failure.clear();
@@ -102,7 +102,7 @@ async fn maintain_connection(
             }
         }
         pause = if began.elapsed() > GOOD_AFTER { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
-        if rejections >= REJECTIONS_MAX {
+        if refused_dials >= REFUSED_DIALS_MAX {
             pause = PAUSE_WHEN_DOWN;
         }
         tokio::select! {

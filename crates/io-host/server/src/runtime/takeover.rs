@@ -109,11 +109,11 @@ fn check_all(
 }
 
 fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), DirectoryError> {
-    let may_found = config.former_member().is_none()
+    let may_bootstrap = config.former_member().is_none()
         && config.server_file.as_ref().is_none_or(ServerFile::is_initial_member);
     // Any other node only serves data that it received from the initial members, which have checked
     // their own files.
-    if !may_found {
+    if !may_bootstrap {
         return Ok(());
     }
     let why = |step: &str| {

@@ -342,8 +342,8 @@ impl ReplicaHost {
     }
 
     /// Returns true unless this member is known to vote in every group in which it should. See
-    /// [`crate::event::KeyspaceStatus::is_missing_vote`].
-    pub(crate) fn is_missing_vote(&self) -> bool {
+    /// [`crate::event::KeyspaceStatus::cannot_vote`].
+    pub(crate) fn cannot_vote(&self) -> bool {
         base::mutant!(ReadyWithoutVote, self.ready_as.is_none(), false)
     }
 

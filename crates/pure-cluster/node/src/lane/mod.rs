@@ -447,7 +447,7 @@ impl Lane {
             true => replica.log.leader().is_some(),
             false => is_standby && self.default_leader.is_some(),
         };
-        !host.is_missing_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
+        !host.cannot_vote() && host.groups.iter().all(|(group, it)| is_led(group, it))
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {

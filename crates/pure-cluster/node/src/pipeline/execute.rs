@@ -426,7 +426,7 @@ pub(crate) fn status(
         diverged: divergence.map(Box::from),
         queues: Queues { requests, request_bytes, log_bytes, messages, ..replica.queues() },
         delays: host.delays,
-        is_missing_vote: host.is_missing_vote(),
+        cannot_vote: host.cannot_vote(),
     };
     if !host.groups.holds(group) {
         // A dormant replica may be empty or years out of date, so do not report its state.

@@ -286,8 +286,8 @@ pub struct Status {
     /// Whether the node is excluded from quorums because its data directory is new and it may have
     /// voted with a previous one.
     pub non_voting: bool,
-    /// See [`KeyspaceStatus::is_missing_vote`].
-    pub is_missing_vote: bool,
+    /// See [`KeyspaceStatus::cannot_vote`].
+    pub cannot_vote: bool,
     /// The cluster version and the progress of any upgrade.
     pub version: VersionStatus,
     /// The lane's queue lengths.
@@ -481,10 +481,10 @@ pub struct KeyspaceStatus {
     /// True unless this member is known to vote in all the groups it should, across all keyspaces.
     /// All readiness checks fail while this is set, because a rolling restart treats readiness as
     /// permission to stop the next member.
-    pub is_missing_vote: bool,
+    pub cannot_vote: bool,
     /// Whether this member has too little disk space to keep up with one of its groups, in any
     /// keyspace. This also makes the member unready.
-    pub is_missing_space: bool,
+    pub is_out_of_space: bool,
     /// The members that are known to be missing a vote or short of space, which may include this
     /// one.
     pub unready: Vec<NodeId>,

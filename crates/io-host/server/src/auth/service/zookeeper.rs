@@ -165,7 +165,7 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
     };
     let me = dispatcher.header().member_id;
     // ZooKeeper monitoring tools assume that every follower can vote.
-    let is_ready = !status.is_missing_vote && !status.is_missing_space;
+    let is_ready = !status.cannot_vote && !status.is_out_of_space;
     let leads = status.leader.filter(|_| is_ready).map(|leader| leader == me);
     let followers = status
         .followers

@@ -184,7 +184,7 @@ async fn respond(
     };
     // Without a leader, a restarted member cannot tell whether it can vote. Do not report it as
     // joining, because the missing leader is the real problem.
-    let joining = status.non_voting || status.is_missing_vote && status.leader.is_some();
+    let joining = status.non_voting || status.cannot_vote && status.leader.is_some();
     let own = own_report(dispatcher, held).await;
     let spare = status.spare.map(|it| wire::CopySize { disk: it.disk, memory: it.memory });
     Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, spare, ..own })

@@ -84,14 +84,14 @@ async fn lease_request(
     call: &Call,
     lease_request: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let (status, keys, header) = query(dispatcher, call, lease_request).await?;
+    let (status, keys, header) = execute(dispatcher, call, lease_request).await?;
     if status.ttl_s == 0 {
         Box::pin(check_not_elsewhere(dispatcher, call, &[lease_request.id])).await?;
     }
     Ok((status, keys, call.header(header)))
 }
 
-async fn query(
+async fn execute(
     dispatcher: &Dispatcher,
     call: &Call,
     lease_request: LeaseQuery,
@@ -136,7 +136,8 @@ async fn keyspace_of(dispatcher: &Dispatcher, call: &Call, id: i64) -> Option<St
     let default = (KeyspaceId::DEFAULT, "default".to_owned());
     let all = [default].into_iter().chain(all.into_iter().map(|it| (it.id, it.name)));
     for (keyspace, name) in all.filter(|it| it.0 != call.keyspace).take(SEARCHED_MAX) {
-        let found = query(dispatcher, &call.about(keyspace), LeaseQuery { id, renew: false }).await;
+        let found =
+            execute(dispatcher, &call.about(keyspace), LeaseQuery { id, renew: false }).await;
         if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
             return Some(name);
         }

@@ -181,7 +181,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     }
     // Check disk space first. A full replica may give up its vote to free space, in which case the
     // full disk is the root cause.
-    if status.is_missing_space && !excluded(word(AlarmKind::NoSpace)) {
+    if status.is_out_of_space && !excluded(word(AlarmKind::NoSpace)) {
         return Err(OUT_OF_SPACE.into());
     }
     check_vote(&status)?;
@@ -214,7 +214,7 @@ async fn in_time<T>(
 /// Fails if this member cannot vote yet. A rolling restart stops the next member as soon as this
 /// one is healthy, and then depends on its vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
-    if status.is_missing_vote { Err(NOT_VOTING.into()) } else { Ok(()) }
+    if status.cannot_vote { Err(NOT_VOTING.into()) } else { Ok(()) }
 }
 
 async fn check_corruption(probe: &Probe) -> Result<(), String> {

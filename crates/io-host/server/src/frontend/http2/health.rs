@@ -36,7 +36,7 @@ pub(super) async fn require_vote(dispatcher: &Dispatcher) -> Result<(), Status> 
     if status.disk_missing > 0 {
         return Err(Status::new(Code::Unavailable, OUT_OF_SPACE));
     }
-    if status.is_missing_vote { Err(Status::new(Code::Unavailable, NOT_VOTING)) } else { Ok(()) }
+    if status.cannot_vote { Err(Status::new(Code::Unavailable, NOT_VOTING)) } else { Ok(()) }
 }
 
 /// Returns the error that a closed cluster gives to a health check, after performing the same read

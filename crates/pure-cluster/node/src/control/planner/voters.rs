@@ -54,9 +54,9 @@ impl Planner {
         let has_missing_voter = self.has_missing_voter(view);
         let has_surplus = voters.len() > view.members.voters_max()
             || self.policy.has_surplus(voters.len(), view.metadata);
-        let is_missing_space =
+        let is_out_of_space =
             |id| view.host.disk.space.is_full_for(log.me, id, base::GroupId::DEFAULT);
-        let full = voters.iter().copied().find(|it| is_missing_space(it.id));
+        let full = voters.iter().copied().find(|it| is_out_of_space(it.id));
         let since = |id| self.full_since.filter(|it| it.0 == id).unwrap_or((id, view.now));
         self.full_since = full.map(|it| since(it.id));
         let timeout = view.host.election_timeout() * FULL_ELECTIONS;

@@ -153,8 +153,8 @@ fn keyspace_status(
         });
     }
     if let Some(status) = &mut all {
-        status.is_missing_vote = host.is_missing_vote();
-        status.is_missing_space = missing_bytes(host, now) > 0;
+        status.cannot_vote = host.cannot_vote();
+        status.is_out_of_space = missing_bytes(host, now) > 0;
         status.unready = unready_members(host, now);
         if let [shard] = groups[..] {
             status.groups = tolerance::with_cluster_groups(host, now, shard, status);
@@ -171,7 +171,7 @@ fn unready_members(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
         let changing = metadata.members().transitions().map(|(node, _)| node);
         unready.extend(changing.filter(|node| metadata.members().is_arriving(*node)));
     }
-    if host.is_missing_vote() {
+    if host.cannot_vote() {
         unready.insert(host.own.me);
     }
     unready.extend(members_without_space(host, now));

@@ -27,7 +27,7 @@ fn every_entry_point_reports_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
         assert_eq!(
-            (status.leader.is_some(), status.is_missing_vote, status.alarm),
+            (status.leader.is_some(), status.cannot_vote, status.alarm),
             (true, false, None)
         );
         assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");

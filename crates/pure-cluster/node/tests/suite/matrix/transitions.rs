@@ -300,7 +300,7 @@ fn a_change_that_misses_its_deadline_is_not_listed_and_can_be_repeated() {
     hasty.deadline = site.cluster.now + std::time::Duration::from_millis(100);
     assert_eq!(site.cluster.execute(0, hasty), UNDER_WAY);
     assert_eq!(listed(&mut site, 0, node).unwrap().role, Role::Learner);
-    assert!(site.cluster.status(at).is_missing_vote);
+    assert!(site.cluster.status(at).cannot_vote);
 
     complete(&mut site, 0, &MemberChange::Promote(node));
     assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), [2; 5]);

@@ -78,6 +78,6 @@ pub(crate) fn listed_as_voter(node: usize, former: Option<NodeId>) -> Probe {
 /// autopilot health.
 pub(super) fn healthy(node: usize, store: Store) -> Probe {
     let request = generate::request(store.keyspace(), Body::KeyspaceStatus);
-    let is_green = |response: &Response| matches!(response, Response::KeyspaceStatus(it) if it.leader.is_some() && !it.is_missing_vote);
+    let is_green = |response: &Response| matches!(response, Response::KeyspaceStatus(it) if it.leader.is_some() && !it.cannot_vote);
     Probe::new("the health probe passes", request, is_green).at(node)
 }

@@ -41,7 +41,7 @@ pub(super) fn query(
         let response = KeyspacesResponse {
             keyspaces: metadata.keyspaces().all().cloned().map(to_wire).collect(),
             drained: metadata.members().drained().map(|it| it.0).collect(),
-            joining: status.non_voting || status.is_missing_vote,
+            joining: status.non_voting || status.cannot_vote,
             metadata: replicas.next_if(|it| it.group == METADATA),
             held: replicas.collect(),
             ..KeyspacesResponse::default()

@@ -200,10 +200,7 @@ fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
         let has_recovered = operator.within(RECOVERY_TIMEOUTS, |it| {
             let status = it.status(node)?;
             let has_space = !status.disk_full && status.disk_missing == 0;
-            Ok(has_space
-                && !status.is_missing_vote
-                && is_caught_up(it, node)
-                && is_ready(it, node)?)
+            Ok(has_space && !status.cannot_vote && is_caught_up(it, node) && is_ready(it, node)?)
         })?;
         let what =
             format!("{} did not recover, although the data fits on its disk again", name(node));

@@ -150,7 +150,7 @@ impl<'a> LinearChecker<'a> {
         if let Operation::Write(command, number) = &requested.what {
             // A sequence number is consumed by a log entry, even if the command is rejected.
             let off_log = number.is_none_or(|it| self.replay.rejected.contains(&it))
-                && self.is_missing_space(command, response);
+                && self.is_out_of_space(command, response);
             return self.write(op, requested, response, floor, off_log);
         }
         let permission = |place: &usize| self.responds_at(*place, requested, response);
@@ -167,7 +167,7 @@ impl<'a> LinearChecker<'a> {
     }
 
     /// Returns true if the receiving node may have rejected the command for lack of space.
-    fn is_missing_space(&self, command: &Command, response: &Response) -> bool {
+    fn is_out_of_space(&self, command: &Command, response: &Response) -> bool {
         let rejected = matches!(response, etcd_result!(Err(KvError::NoSpace)));
         self.rules.quota && rejected && needs_space(command)
     }
@@ -205,7 +205,7 @@ impl<'a> LinearChecker<'a> {
         }
         if place <= floor {
             return Err(format!(
-                "the write is in a stale position: it is entry {place}, but entry {floor} had \
+                "the write was ordered too early: it is entry {place}, but entry {floor} had \
                  been observed before it was sent"
             ));
         }

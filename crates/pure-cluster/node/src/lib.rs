@@ -195,7 +195,7 @@
 //! rival in epoch `T` is harmless. The leader's history contains every committed entry. By
 //! accepting it, the replica also restores the accepted epoch that elections compare.
 //!
-//! [`consensus::repair`] has the details, and lists two known gaps in this argument.
+//! [`consensus::repair`] has the details.
 //!
 //! It would not be enough to poll a majority. Consider five nodes, where `A` leads term 4:
 //!

@@ -19,8 +19,8 @@
 //!
 //! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
 //!    (those that do not report themselves as non-voting) form a quorum without this replica.
-//! 2. The replica follows a leader whose term `T` is at least as high as the term that any intact
-//!    peer has reported.
+//! 2. The replica follows a leader whose term `T` is at least as high as the term that any peer
+//!    has reported.
 //! 3. The replica has durably stored that leader's log, up to the last index in the leader's
 //!    report. Under Zab, it has also accepted the leader's history.
 //!
@@ -53,11 +53,11 @@
 //!
 //! ## Multi-Paxos
 //!
-//! Ballots are ordered by round and then by node, so `(5, A)` and `(5, E)` could both complete
-//! phase 1. A report contains only the round, and would not reveal a lost promise to `(5, E)` while
-//! the replica follows the lower `(5, A)`. The repair relies on each round having a single owner: a
-//! proposer only uses rounds that equal its position among the voters, modulo the number of voters.
-//! A lost promise in round `T` was then made to the current leader.
+//! In the paper, `(5, A)` and `(5, E)` could both complete phase 1. A report contains only the
+//! round, and would not reveal a lost promise to `(5, E)` while the replica follows the lower
+//! `(5, A)`. Proposers normally use different rounds, but they can pick the same one while they
+//! disagree about the voters. An acceptor therefore promises each round to only one proposer, so a
+//! round has at most one winner, as in Raft.
 //!
 //! The `last` index in a leader's report includes slots that are accepted but not yet chosen. It
 //! covers the slots that the leader inherited in phase 1, and all that it has proposed since. The
@@ -73,16 +73,6 @@
 //! Elections compare the epoch in which a log was accepted before they compare entries. A replica
 //! that had all the entries but an old accepted epoch could lose that comparison to a log that is
 //! missing committed entries. This is why condition 3 requires it to accept the leader's history.
-//!
-//! # Known gaps
-//!
-//! The argument does not cover these two cases:
-//!
-//! - Under Multi-Paxos, two proposers that disagree about the voters during a membership change can
-//!   pick the same round. The repair can then finish under the lower ballot while the owner of the
-//!   higher one still counts the lost promise.
-//! - A peer that is polling the group before it discards a replica to free disk space reports
-//!   itself as non-voting, although it may still be a candidate. Condition 2 ignores its term.
 //!
 //! # Example
 //!
@@ -113,7 +103,7 @@ pub struct LogReport {
     /// The round of the peer's current ballot, without its owner: a Raft term, a Paxos round or a
     /// Zab epoch.
     pub term: u64,
-    /// True if the peer may have lost its own promises, in which case its term is ignored. A node
+    /// True if the peer may have lost its own promises, in which case it is not intact. A node
     /// also sets this while it polls its peers before discarding a replica.
     pub non_voting: bool,
     /// True if the peer is the leader of that term.
@@ -214,8 +204,9 @@ impl LogRepair {
             let voters = self.members.voters();
             voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))
         };
-        let voting = self.heard.values().filter(|report| !report.non_voting);
-        let newest = voting.map(|report| report.term).max().unwrap_or(u64::MAX);
+        // A peer that is about to discard a replica reports itself as non-voting, but it can still
+        // campaign, so every term counts.
+        let newest = self.heard.values().map(|report| report.term).max().unwrap_or(u64::MAX);
         let term = status.ballot.round;
         let leader = status.leader.and_then(|leader| self.heard.get(&leader));
         let leader = leader.filter(|report| report.leads && report.term == term);
@@ -312,6 +303,20 @@ mod tests {
         assert!(repair(&all).is_complete(&status(4, 7)));
         let again = LogReport { term: 6, ..leader(9) };
         assert!(!repair(&[(1, leader(7)), (3, report(3)), (1, again)]).is_complete(&status(6, 7)));
+    }
+
+    /// Regression test: a peer that is about to discard a replica reports itself as non-voting, but
+    /// may still be a candidate that holds the lost vote.
+    #[test]
+    fn the_term_of_a_non_voting_peer_counts() {
+        let mut repair =
+            LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let all = [leader, report(4), report(4), LogReport { non_voting: true, ..report(5) }];
+        for (from, report) in (1..).zip(all) {
+            repair.on_report(NodeId(from), report);
+        }
+        assert!(!repair.is_complete(&status(4, 7)));
     }
 
     #[test]

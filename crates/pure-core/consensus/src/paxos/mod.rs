@@ -220,6 +220,14 @@ impl Replica for Paxos {
             {
                 out.drop_message("sender does not own the ballot");
             }
+            // The paper would allow this promise. Log repair identifies a leader by its round, so a
+            // round must have at most one winner. The proposer times out and picks a later round.
+            Content::Prepare { .. }
+                if ballot > self.core.state.promised
+                    && ballot.round == self.core.state.promised.round =>
+            {
+                out.drop_message("round is promised to another proposer");
+            }
             Content::Prepare { from: first, .. } => self.on_prepare(now, from, ballot, first, out),
             Content::Accept { .. } | Content::Commit { .. } | Content::Learn { .. }
                 if ballot > self.core.state.promised =>

@@ -68,6 +68,23 @@ fn deliver_accept(world: &mut World, to: u64, index: u64) {
     world.deliver(flight);
 }
 
+/// Regression test: proposers that disagree about the voters can pick the same round, and both
+/// could win it. Log repair compares only rounds, so it could then miss a forgotten promise.
+#[test]
+fn an_acceptor_promises_each_round_to_only_one_proposer() {
+    let mut world = World::new(ProtocolKind::Paxos, 3, 7);
+    let mut prepare = |round, from| {
+        let ballot = Ballot::new(round, NodeId(from));
+        let content = Content::Prepare { from: Index(1), forced: true };
+        let message = ProtocolMessage::Paxos(Message { ballot, non_voting: false, content });
+        world.deliver(Flight { from: NodeId(from), to: NodeId(2), message });
+        world.replica(2).status().ballot == ballot
+    };
+    assert!(prepare(24, 1));
+    assert!(!prepare(24, 3), "the ballot is higher, but its round is already promised");
+    assert!(prepare(25, 3));
+}
+
 /// In Raft, n2 would not vote for a candidate with a shorter log, so n3 could not lead until it had
 /// caught up.
 #[test]

@@ -38,7 +38,7 @@ const fn paxos(name: &'static str) -> TargetedMutant {
 
 /// A mutant killed by the tests for members that restart with a wiped disk.
 const fn wiped(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/emptied.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/pure-cluster/node/tests/suite/wiped.rs", protocol: "" }
 }
 
 /// A mutant killed by the tests for delayed, dropped and dead connections.

@@ -163,8 +163,8 @@
 //!
 //! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
 //!    (those that do not report themselves as non-voting) form a quorum without this replica.
-//! 2. The replica follows a leader whose term `T` is at least as high as the term that any intact
-//!    peer has reported.
+//! 2. The replica follows a leader whose term `T` is at least as high as the term that any peer
+//!    has reported.
 //! 3. The replica has durably stored that leader's log, up to the last index in the leader's
 //!    report. Under Zab, it has also accepted the leader's history.
 //!
@@ -186,9 +186,9 @@
 //! its own log. Either way, the entry is at or before the last index that the leader reported, so
 //! the replica has stored it again.
 //!
-//! *Multi-Paxos.* `T` is only the round of a ballot. Rounds are assigned to the voters in rotation,
-//! so a forgotten promise in round `T` was made to the current leader, provided that the proposers
-//! agree on who the voters are. The leader's last index includes slots that are not chosen yet, and
+//! *Multi-Paxos.* `T` is only the round of a ballot. An acceptor promises each round to only one
+//! proposer, so a round has at most one winner, and a forgotten promise to a rival in round `T` is
+//! harmless. The leader's last index includes slots that are not chosen yet, and
 //! the replica must have accepted those under the leader's ballot.
 //!
 //! *Zab.* Only one candidate can get a quorum of promises for an epoch, so a forgotten promise to a
@@ -240,7 +240,8 @@
 //! therefore keeps it from voting in any group, until `trimaran recover shards` replaces that
 //! shard.
 //!
-//! Every other voter must also be reachable at least briefly. A permanently dead voter blocks the
+//! Every other voter must also be reachable at least briefly, and for longer if it reports a term
+//! above the leader's. A permanently dead voter blocks the
 //! repair until it is removed, for example with `trimaran member remove`. The removal itself needs
 //! a quorum without the dead voter and the node under repair. A group of three has no such quorum,
 //! and needs `trimaran recover`.

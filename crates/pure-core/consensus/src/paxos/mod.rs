@@ -221,12 +221,14 @@ impl Replica for Paxos {
                 out.drop_message("sender does not own the ballot");
             }
             // The paper would allow this promise. Log repair identifies a leader by its round, so a
-            // round must have at most one winner. The proposer times out and picks a later round.
+            // round must have at most one winner. The rejection makes the proposer pick a later round.
             Content::Prepare { .. }
                 if ballot > self.core.state.promised
                     && ballot.round == self.core.state.promised.round =>
             {
-                out.drop_message("round is promised to another proposer");
+                if !self.core.is_promising() {
+                    self.core.send(from, Content::Nack, Lsn::ZERO, out);
+                }
             }
             Content::Prepare { from: first, .. } => self.on_prepare(now, from, ballot, first, out),
             Content::Accept { .. } | Content::Commit { .. } | Content::Learn { .. }
@@ -315,11 +317,16 @@ impl Paxos {
         }
     }
 
-    /// Steps down because an acceptor has promised a higher ballot and will no longer accept this
-    /// one. The replica gives the owner of that ballot time to win before it campaigns again.
+    /// Steps down because an acceptor has promised a higher ballot, or has promised this round to
+    /// another proposer. The replica gives that proposer time to win before it campaigns again.
     fn on_nack(&mut self, now: Time, promised: Ballot, out: &mut Outbox) {
         let proposes = matches!(self.role, Role::Proposer(_) | Role::Leader(_));
-        if !proposes || promised <= self.core.state.promised {
+        let own = self.core.state.promised;
+        // A leader has already won its round, so a promise to a lower rival does not affect it.
+        let has_rival = matches!(self.role, Role::Proposer(_))
+            && promised.round == own.round
+            && promised != own;
+        if !(proposes && promised > own || has_rival) {
             return out.drop_message("stale rejection");
         }
         self.step_back(now, out);

@@ -85,6 +85,36 @@ fn an_acceptor_promises_each_round_to_only_one_proposer() {
     assert!(prepare(25, 3));
 }
 
+/// A proposer otherwise repeats its ballot forever, although a needed acceptor will never promise it.
+#[test]
+fn a_proposer_whose_round_is_taken_wins_a_later_one() {
+    let mut world = World::new(ProtocolKind::Paxos, 3, 7);
+    world.turn(3, Input::Campaign);
+    let is_prepare = |flight: &Flight| matches!(&flight.message, ProtocolMessage::Paxos(it) if matches!(it.content, Content::Prepare { .. }));
+    while !world.net.iter().any(is_prepare) {
+        let flight = world.net.remove(0);
+        world.deliver(flight);
+    }
+    let round = ballot(&mut world, 3).round;
+    let content = Content::Prepare { from: Index(1), forced: true };
+    let rival = Message { ballot: Ballot::new(round, NodeId(1)), non_voting: false, content };
+    world.deliver(Flight {
+        from: NodeId(1),
+        to: NodeId(2),
+        message: ProtocolMessage::Paxos(rival),
+    });
+    world.crash(1, 0);
+    for _ in 0..10 {
+        world.settle_without(&[1]);
+        if world.replica(3).status().leads {
+            return assert!(ballot(&mut world, 3).round > round);
+        }
+        world.now += Duration::from_secs(3);
+        world.turn(3, Input::Timeout);
+    }
+    panic!("n3 was never elected");
+}
+
 /// In Raft, n2 would not vote for a candidate with a shorter log, so n3 could not lead until it had
 /// caught up.
 #[test]

@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(settle(Some(1_400), 2_900, 1_300), None);
         let says =
             |found: Option<String>, what: &str| assert!(found.is_some_and(|it| it.contains(what)));
-        says(settle(Some(1_401), 2_900, 1_300), "after 401 percent");
+        says(settle(Some(1_401), 2_900, 1_300), "after 401%");
         says(settle(None, 2_900, 1_300), "never");
         says(settle(Some(1_400), 2_900, 1_401), "a new leader was elected");
         says(settle(Some(1_400), 2_700, 1_300), "stopped accepting writes");

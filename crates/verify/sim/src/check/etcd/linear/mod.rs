@@ -205,7 +205,7 @@ impl<'a> LinearChecker<'a> {
         }
         if place <= floor {
             return Err(format!(
-                "the write was ordered too early: it is entry {place}, but entry {floor} had \
+                "stale write: it is entry {place}, but entry {floor} had \
                  been observed before it was sent"
             ));
         }

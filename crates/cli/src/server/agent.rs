@@ -308,7 +308,9 @@ impl Process {
     async fn join(&self, address: &str) -> Result<(), String> {
         let joined = self.agent.join(self.options.server_url(address)).await;
         joined.map_err(|why| {
-            format!("{why}. The address must belong to a server, not a client agent")
+            format!(
+                "failed to join: {why}. The address must belong to a server, not a client agent"
+            )
         })
     }
 

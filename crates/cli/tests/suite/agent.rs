@@ -382,7 +382,7 @@ fn an_empty_file_is_quarantined_unless_it_holds_the_node_id() {
         agent.write("data/learned", content);
         agent.start();
         agent.stop(Signal::TERM);
-        assert_eq!(agent.log().matches("was emptied").count(), 2);
+        assert_eq!(agent.log().matches("is empty or zeroed").count(), 2);
         assert_eq!(fs::read_to_string(agent.path("data/registry.emptied")).unwrap(), content);
     }
     agent.write("data/node-id", "");

@@ -304,7 +304,7 @@ fn revoking_a_chain_does_not_revoke_its_ca_or_a_serial_number_of_another_ca() {
     assert_eq!(entries(), 3);
 
     fs::write(dir.join("app.crt"), "").expect("room for a file");
-    assert!(certs(&dir, &["revoke", "app"]).err.contains("there is no certificate"));
+    assert!(certs(&dir, &["revoke", "app"]).err.contains("no PEM certificate found"));
     certs(&dir, &["client", "app", "--yes"]).ok();
 }
 

@@ -87,7 +87,7 @@ fn non_agent_commands_point_to_the_consul_binary() {
     assert!(consul(&dir, "validate -quiet good.hcl bad.hcl").err.contains("bad.hcl:1"));
     let rejection = consul(&dir, "kv get a");
     assert!(
-        rejection.code == Some(4) && rejection.err.contains("`kv` with Consul's own"),
+        rejection.code == Some(4) && rejection.err.contains("`kv` with the original Consul binary"),
         "{rejection:?}"
     );
 }

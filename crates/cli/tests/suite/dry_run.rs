@@ -215,7 +215,7 @@ fn the_log_the_dry_run_and_cluster_doctor_give_the_same_warning() {
         why,
         &format!("127.0.0.1:{port} is in use"),
         "data is in use",
-        "try: TRIMARAN_ENCRYPTION_KEY_FILE",
+        "try: rename it to TRIMARAN_ENCRYPTION_KEY_FILE",
         "ignored: ETCD_SERVICE_HOST",
     ] {
         assert!(found.contains(part), "{part}: {found}");

@@ -86,7 +86,7 @@ fn deregister_contacts_or_names_the_agent_that_owns_the_instance() {
     wait_until("it is in the catalog", || site.run("service show web").out.contains("h1"));
 
     let rejected = site.run("service deregister web --node h1");
-    assert!(rejected.err.contains(r#"belongs to the agent of "h1" at 127.0.0.1"#), "{rejected:?}");
+    assert!(rejected.err.contains(r#"belongs to the agent on "h1" at 127.0.0.1"#), "{rejected:?}");
     assert!(site.run("service deregister web").err.contains(r#""n1" has no instance"#));
     assert!(site.run("service show web").ok().contains("h1"));
     run_at(&format!("{},{at}", site.at), "", "service deregister web --node H1").ok();

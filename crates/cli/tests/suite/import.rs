@@ -120,7 +120,8 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     command.args(schedule).args(["--every=1s", "--endpoints", &endpoints]);
     let mut running = Running::start(command);
     assert!(
-        running.line().ends_with("deleted 0 older") && running.line().ends_with("deleted 1 older")
+        running.line().ends_with("old backups deleted: 0")
+            && running.line().ends_with("old backups deleted: 1")
     );
     assert!(run(&schedule).err.contains("another schedule"));
     assert!(!dir.join(old).exists() && others.iter().all(|name| dir.join(name).exists()));

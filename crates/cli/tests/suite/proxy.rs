@@ -2,7 +2,7 @@
 
 use crate::as_etcd::words;
 use crate::certificates::{N1, authority, call, files, serving};
-use crate::harness::http::page;
+use crate::harness::http::{Request, page};
 use crate::harness::proxy::proxy;
 use crate::harness::{Cluster, Running, command, directory, ports, run, send, text, wait_until};
 use proto::client::{MaintenanceClient, WatchClient};
@@ -171,7 +171,9 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
     let series = r#"grpc_server_handled_total{grpc_type="unary",grpc_service="etcdserverpb.Maintenance",grpc_method="Status",grpc_code="OK"} "#;
     wait_until("it listens", || TcpStream::connect(&new).is_ok());
     wait_until("it is found", || {
-        let metrics = page(&new, "/metrics");
+        // A member that is still joining closes its connections when it begins to serve.
+        let response = Request::new("GET /metrics").send(&new).and_then(std::io::read_to_string);
+        let metrics = response.unwrap_or_default();
         metrics.lines().any(|it| it.strip_prefix(series).is_some_and(|count| count != "0"))
     });
     wait_until("it is removed", || call(&new, "member remove n1").code == Some(0));

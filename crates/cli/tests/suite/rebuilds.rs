@@ -112,7 +112,7 @@ fn zookeeper_and_consul_locks_survive_a_protocol_change() {
 
     cli(&all, "keyspace set zookeeper --protocol zab").ok();
     cli(&all, "keyspace set consul --protocol paxos").ok();
-    fails(cli(&all, "keyspace set consul --shards 2 --dry-run"), "consul has one shard");
+    fails(cli(&all, "keyspace set consul --shards 2 --dry-run"), "consul must have a single shard");
 
     assert_eq!(http(&format!("PUT /v1/kv/lock?acquire={second}")).body.trim(), "false");
     let mut rival = zookeeper::Client::connect(port, 0, None);
@@ -217,10 +217,10 @@ fn a_long_lock_delay_requires_confirmation_affects_health_and_can_be_lifted() {
     let lease = grant(30 * 24 * 3_600);
     cli(&at, &format!("snapshot save {long}")).ok();
     fails(restore(&short, "--yes"), "--lock-delay 720h");
-    assert!(plan.out.contains("for 10m.") && !plan.err.contains("--lock-delay"), "{plan:?}");
+    assert!(plan.out.contains("For 10m,") && !plan.err.contains("--lock-delay"), "{plan:?}");
     cli(&at, &format!("--keyspace orders ctl lease revoke {lease}")).ok();
     fails(restore(&long, "--yes"), "--lock-delay 720h");
-    assert!(restore(&long, "--dry-run").ok().contains("for 720h."));
+    assert!(restore(&long, "--dry-run").ok().contains("For 720h,"));
 
     restore(&long, "--yes --lock-delay 720h").ok();
     let put = format!("--keyspace orders put k v --lease {}", grant(600));

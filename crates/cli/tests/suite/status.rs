@@ -264,7 +264,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let left = cluster.dir.join("n3");
     let data = directory("status-split-new");
     let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
-    let recovered = run(&[&["recover quorum", text(&left)][..], &into].concat());
+    let recovered = run(&[&["recover", "quorum", text(&left)][..], &into].concat());
     assert!(recovered.code == Some(0) && recovered.err.contains("second cluster"), "{recovered:?}");
     let mut server = command();
     server.args(["server", "--data-dir", text(&data), "--listen-peer-urls", peer]);

@@ -293,7 +293,7 @@ fn a_node_that_starts_empty_warns_about_jobs_that_copy_its_directory() {
     let machine = Machine::new("zookeeper-jobs");
     machine.empty();
     let line = machine.flags("doctor -- trimaran server --zookeeper-config zoo.cfg");
-    let warns = || trimaran(&machine.dir, &line).out.contains("jobs that copy");
+    let warns = || trimaran(&machine.dir, &line).out.contains("usable backup");
     assert!(warns());
     drop(machine.start());
     assert!(!warns());

@@ -68,7 +68,7 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     fleet.wait_until_whole();
     report(&fleet, "repaired");
     let events = fleet.output(&["events", "--limit", "0"]).ok();
-    for step in ["n3 has been down for", "replaces n3 as a voter", "removed n3,"] {
+    for step in ["n3 has been down for", " as a voter: ", "removed n3,"] {
         assert!(events.contains(step), "{step}: {events}");
     }
     assert!(fleet.output(&["doctor"]).out.contains("add members in another zone"));

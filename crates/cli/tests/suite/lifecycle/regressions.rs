@@ -124,7 +124,7 @@ fn a_removal_names_the_new_member_that_died_during_its_copy() {
         let removal = format!("member remove {}", etcd::member_id(&fleet, 1, 3));
         let error = fleet.retry("etcdctl gets an answer", || {
             let error = etcdctl(&url, &removal).expect_err("it is blocked");
-            if error.contains("under way") && !error.contains("copying") {
+            if error.contains("under way") && error.contains("stopped responding") {
                 Ok(error)
             } else {
                 Err(error)

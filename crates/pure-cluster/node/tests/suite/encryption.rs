@@ -226,7 +226,7 @@ fn a_new_data_key_is_rejected_if_the_disk_has_no_space_for_the_copies() {
     let rotation = Rotation { master: key(2), renews_data_key: true };
     cluster.step(0, Event::RotateKeys(rotation.into()));
     let state = lane(&cluster, 0).encryption();
-    assert!(state.failure.is_some_and(|it| it.contains("free")) && !state.is_rotating);
+    assert!(state.failure.is_some_and(|it| it.contains("disk space")) && !state.is_rotating);
 }
 
 #[test]

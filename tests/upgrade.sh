@@ -404,7 +404,7 @@ scene_hashing() {
   bootstrap
   for n in 1 2 3; do restart $n "$new"; done
   expect ok "" "$new" keyspace create before --shards 2 --partition /
-  roll_back 1
+  restart 1 "$old"
   fill before
   restart 1 "$new"
   expect ok "cluster version 3" "$new" upgrade finish

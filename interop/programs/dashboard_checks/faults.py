@@ -112,7 +112,7 @@ def two_cuts(target: Target, tab: Tab) -> None:
         tab.sees("Cut off", state("n3"))
         tab.click("Cut off n2")
         tab.sees("Cut off: n1, n2, n3")
-        tab.sees("No ", ".health")
+        tab.sees("Unknown", ".health")
         act(tab, "Heal network", "trimaran dev heal")
         tab.sees("Healthy", ".top")
 
@@ -127,7 +127,8 @@ def dead_node(target: Target, tab: Tab) -> None:
             for name in ("n2", "n3"):
                 tab.click(f"Kill {name}")
                 tab.sees("Down", state(name))
-            own.sees("No quorum", ".top")
+            # The last member cannot tell two stopped peers from a network partition.
+            own.sees("Unknown", ".top")
             own.click("Refresh")
             own.sees("May be stale", ".foot")
         with step("when its node dies, a page keeps its data and shows its age"):

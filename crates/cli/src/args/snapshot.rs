@@ -155,7 +155,8 @@ pub(crate) struct RestoreArgs {
     /// Token that distinguishes clusters restored from the same file [default: etcd-cluster]
     #[arg(long, value_name = "TEXT")]
     pub(crate) initial_cluster_token: Option<String>,
-    /// Peer URLs of this member [default: its entry in --initial-cluster, or http://localhost:2380]
+    /// Peer URLs of this member; our own commands first look for them in --initial-cluster
+    /// [default: http://localhost:2380]
     #[arg(long, value_name = "URL,…")]
     pub(crate) initial_advertise_peer_urls: Option<String>,
     /// Consensus protocol: raft, paxos or zab [default: raft]
@@ -176,9 +177,9 @@ pub(crate) struct RestoreArgs {
     /// clock for `recover cluster`, otherwise 0]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
-    /// Accepted because the etcd tools require it with --bump-revision. Bumping the revision always
-    /// discards the history.
-    #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
+    /// Discard the history; the etcd tools require this with --bump-revision, and our own commands
+    /// imply it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
     pub(crate) mark_compacted: Option<bool>,
     /// Accept an etcd file without a valid SHA-256 hash, such as a copy of member/snap/db; for
     /// ZooKeeper, skip the digest check

@@ -159,6 +159,10 @@ async fn query(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
     for endpoint in endpoints {
         let client = Client::new([endpoint]).ok()?;
         let status = client.send(StatusRequest {}).await.ok()?.response;
+        // A new etcd member reports this storage version until it has upgraded its schema.
+        if status.storage_version == "3.5.0" {
+            return None;
+        }
         let header = status.header?;
         cluster_id = header.cluster_id;
         let all = client.send(MemberListRequest { linearizable: true }).await.ok()?.members;

@@ -68,9 +68,12 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     fleet.wait_until_whole();
     report(&fleet, "repaired");
     let events = fleet.output(&["events", "--limit", "0"]).ok();
-    for step in ["n3 has been down for", " as a voter: ", "removed n3,"] {
+    for step in ["n3 has been down for", "removed n3,"] {
         assert!(events.contains(step), "{step}: {events}");
     }
+    // Any of the members in that zone may have been its voter.
+    let is_replacement = |line: &str| line.contains(" as a voter: ") && line.ends_with(" is down");
+    assert!(events.lines().any(is_replacement), "{events}");
     assert!(fleet.output(&["doctor"]).out.contains("add members in another zone"));
 
     while fleet.servers.len() > 5 {

@@ -195,6 +195,8 @@ fn wait(cluster: &mut Cluster) {
 pub(crate) fn at_version_1() -> Cluster {
     let mut cluster = Cluster::with(load_all("0.1"), |name, seed| BootOptions {
         supported: Supported { oldest: Version::V1, newest: Version::V2 },
+        // A node that joins has no directory from which to learn the protocol.
+        protocol: Some(ProtocolKind::Raft),
         ..stored_options(name, seed)
     });
     wait(&mut cluster);

@@ -77,7 +77,8 @@ pub enum Content {
         /// The accepted entries in this part, in index order.
         slots: Vec<Accepted>,
     },
-    /// Rejects a request because the sender has promised a higher ballot.
+    /// Rejects a request because the sender has promised a higher ballot, or has promised the same
+    /// round to another proposer.
     Nack,
     /// Requests that the receiver accept these entries, unless it has promised a higher ballot
     /// (phase 2a).

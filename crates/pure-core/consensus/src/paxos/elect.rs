@@ -156,7 +156,7 @@ impl Paxos {
         }
     }
 
-    /// Steps down because another replica has a higher ballot.
+    /// Steps down because another replica has a competing ballot.
     pub(super) fn step_back(&mut self, now: Time, out: &mut Outbox) {
         self.follow(now, None, out);
         let soon = now + self.core.retry_timeout();

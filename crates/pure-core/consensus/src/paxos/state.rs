@@ -67,7 +67,7 @@ pub(super) struct Canvasser {
     pub(super) deadline: Time,
 }
 
-/// A replica that is collecting promises in phase 1. It keeps its ballot until it sees a higher
+/// A replica that is collecting promises in phase 1. It keeps its ballot until it sees a rival
 /// one, on the assumption that a missing promise is still being synced or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Proposer {

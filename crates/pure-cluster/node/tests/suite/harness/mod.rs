@@ -223,7 +223,7 @@ impl Cluster {
     /// Starts a single-node cluster on an existing disk.
     pub(crate) fn alone(disk: MemoryDisk) -> Self {
         let mut cluster = Self::of(vec![disk], options);
-        let options = BootOptions { members: Vec::new(), ..options("a", 1) };
+        let options = BootOptions { members: Vec::new(), protocol: None, ..options("a", 1) };
         cluster.boot(0, &options);
         cluster
     }

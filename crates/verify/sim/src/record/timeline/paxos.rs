@@ -34,7 +34,7 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
                 ),
             )
         }
-        Content::Nack => (EventKind::Other, "nack: already promised a higher ballot".into()),
+        Content::Nack => (EventKind::Other, "nack: already promised another ballot".into()),
         Content::Accept { prev, commit, entries } => {
             let what = match (entries.first(), entries.last()) {
                 (Some(first), Some(last)) if first.index == last.index => {

@@ -107,9 +107,15 @@ const SETTINGS: &[Setting] = &[
         protecting: "--encryption-key-file=master.key",
         is_in_effect: |it| {
             it.as_administrator("put key a-confidential-value").ok();
-            let mut grep = std::process::Command::new("grep");
-            grep.current_dir(&it.home);
-            output(grep, &["-rq", "-Dskip", "a-confidential-value", "data"]).code == Some(1)
+            // grep exits with 2 if the member deletes a file during the scan, which proves nothing.
+            let mut code = None;
+            crate::harness::wait_until("the data directory is scanned", || {
+                let mut grep = std::process::Command::new("grep");
+                grep.current_dir(&it.home);
+                code = output(grep, &["-rq", "-Dskip", "a-confidential-value", "data"]).code;
+                code != Some(2)
+            });
+            code == Some(1)
         },
         rejections: &[],
     },

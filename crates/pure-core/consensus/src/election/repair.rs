@@ -18,7 +18,8 @@
 //! with the lost promises could be in. This requires three conditions:
 //!
 //! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
-//!    (those that do not report themselves as non-voting) form a quorum without this replica.
+//!    (those that do not report themselves as non-voting) form a quorum without this replica. That
+//!    quorum must have been polled after every non-voting peer reported.
 //! 2. The replica follows a leader whose term `T` is at least as high as the term that any peer
 //!    has reported.
 //! 3. The replica has durably stored that leader's log, up to the last index in the leader's
@@ -36,8 +37,10 @@
 //! *Votes.* A candidate persists its term before it requests votes, so an intact candidate reports
 //! at least the term of any vote that it received from this replica. A candidate that has lost its
 //! own log may report a lower term, but it is no longer campaigning. If it never won, the vote no
-//! longer matters. If it won, a quorum persisted its term, and that quorum overlaps the intact
-//! quorum of condition 1. A lost vote may therefore be above `T`, but not one that still matters.
+//! longer matters. If it won, a quorum had persisted its term by the time it reported. That quorum
+//! overlaps the intact quorum of condition 1, which was polled afterwards. (An earlier poll would
+//! not do, because the candidate could have won and lost its log since.) A lost vote may therefore
+//! be above `T`, but not one that still matters.
 //!
 //! *Acknowledgements.* The leader has every entry that was committed before `T`, and every entry
 //! that it proposed in `T`. Condition 3 therefore restores every lost acknowledgement that still
@@ -58,7 +61,8 @@
 //! `(5, A)`. Proposers normally use different rounds, but they can pick the same one while they
 //! disagree about the voters. An acceptor therefore promises each round to only one proposer, so a
 //! round has at most one winner, as in Raft. Acceptors that still run release 0.2 do not follow
-//! this rule.
+//! this rule. Until they are upgraded, a repair that coincides with a membership change and two
+//! rival proposers is not blocked, and can lose a committed entry.
 //!
 //! The `last` index in a leader's report includes slots that are accepted but not yet chosen. It
 //! covers the slots that the leader inherited in phase 1, and all that it has proposed since. The
@@ -127,8 +131,8 @@ impl LogReport {
 /// Tracks the progress of a non-voting replica's repair.
 #[derive(Clone, Debug)]
 pub struct LogRepair {
-    /// The request ID for this repair. Responses to requests from before a restart have a different
-    /// ID and are ignored.
+    /// The ID of the current polls. It changes when a peer turns out to be non-voting. Responses to
+    /// earlier polls, including those from before a restart, are ignored.
     ctx: u64,
     me: NodeId,
     members: Members,
@@ -175,19 +179,28 @@ impl LogRepair {
         });
     }
 
-    /// Records a peer's report. Only the first report from the leader of each term is kept. That
-    /// report already covers everything that this replica can have acknowledged, and the repair
-    /// might never catch up with a log that keeps growing.
-    pub fn on_report(&mut self, from: NodeId, report: LogReport) {
-        let before = self.heard.get(&from);
-        let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
+    /// Records a peer's report.
+    ///
+    /// Only the first `last` index from the leader of each term is kept. It already covers
+    /// everything that this replica can have acknowledged, and the repair might never catch up with
+    /// a log that keeps growing.
+    pub fn on_report(&mut self, from: NodeId, mut report: LogReport) {
         if report.ctx != self.ctx {
             return;
         }
-        self.unanswered.insert(from, 0);
-        if !known {
-            self.heard.insert(from, report);
+        let before = self.heard.get(&from).copied();
+        if let Some(first) = before.filter(|it| report.leads && it.leads && it.term == report.term)
+        {
+            report.last = first.last;
         }
+        // This peer may have won an election and forgotten it since the others reported, so they
+        // have to be polled again.
+        let was_known_non_voting = before.is_some_and(|it| it.non_voting && it.term <= report.term);
+        if report.non_voting && !was_known_non_voting {
+            self.ctx = self.ctx.wrapping_add(1);
+        }
+        self.unanswered.insert(from, 0);
+        self.heard.insert(from, report);
     }
 
     /// Returns true if the repair is complete. Once this has returned true, it always does.
@@ -199,8 +212,8 @@ impl LogRepair {
 
     fn is_caught_up(&self, status: &Status) -> bool {
         // A quorum that excludes this replica still intersects every past election quorum.
-        let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
-        let enough = self.members.is_quorum(is_voting);
+        let is_intact = |report: &LogReport| !report.non_voting && report.ctx == self.ctx;
+        let enough = self.members.is_quorum(|id| self.heard.get(&id).is_some_and(is_intact));
         let all = {
             let voters = self.members.voters();
             voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))
@@ -272,8 +285,10 @@ mod tests {
         let other = LogReport { ctx: 8, ..report(3) };
         assert!(!is_complete(&[(1, leader), (3, other)], 4, 7), "the report predates the restart");
         let non_voting = LogReport { non_voting: true, ..report(3) };
+        let again =
+            [(1, LogReport { ctx: 10, ..leader }), (3, LogReport { ctx: 10, ..non_voting })];
         assert!(
-            !is_complete(&[(1, leader), (3, non_voting)], 4, 7),
+            !is_complete(&[(3, non_voting), again[0], again[1]], 4, 7),
             "two of three replicas lost data"
         );
     }
@@ -314,9 +329,30 @@ mod tests {
             LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
         let leader = LogReport { leads: true, last: Index(7), ..report(4) };
         let all = [leader, report(4), report(4), LogReport { non_voting: true, ..report(5) }];
+        for (from, report) in (1..=4).cycle().zip(all.repeat(2)) {
+            repair.on_report(NodeId(from), LogReport { ctx: repair.ctx(), ..report });
+        }
+        assert!(!repair.is_complete(&status(4, 7)));
+    }
+
+    /// Regression test: n4 received this replica's lost vote for term 5. After n3 had reported term
+    /// 4, n4 won with n3's vote and then lost its own log. The repair completed in term 4, although
+    /// n3 could later overwrite what that term committed.
+    #[test]
+    fn reports_from_before_a_peer_lost_its_log_do_not_count_towards_the_quorum() {
+        let mut repair =
+            LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let all = [leader, report(4), report(4), LogReport { non_voting: true, ..report(0) }];
         for (from, report) in (1..).zip(all) {
             repair.on_report(NodeId(from), report);
         }
+        assert!(!repair.is_complete(&status(4, 7)));
+        // A delayed duplicate of n3's first response is no better than the original.
+        for (from, report) in (1..).zip([leader, report(4)]) {
+            repair.on_report(NodeId(from), LogReport { ctx: repair.ctx(), ..report });
+        }
+        repair.on_report(NodeId(3), report(4));
         assert!(!repair.is_complete(&status(4, 7)));
     }
 
@@ -324,11 +360,15 @@ mod tests {
     fn repair_in_a_group_of_five_tolerates_one_other_non_voting_replica() {
         let mut repair =
             LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
-        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
-        let all = [leader, report(1), report(4), LogReport { non_voting: true, ..report(0) }];
-        for (from, report) in (1..).zip(all) {
+        let leader = |last| LogReport { leads: true, last: Index(last), ..report(4) };
+        let non_voting = LogReport { non_voting: true, ..report(0) };
+        // The second poll is needed because the first one revealed a non-voting peer.
+        for last in [7, 9] {
             assert!(!repair.is_complete(&status(4, 7)));
-            repair.on_report(NodeId(from), report);
+            let ctx = repair.ctx();
+            for (from, report) in (1..).zip([leader(last), report(1), report(4), non_voting]) {
+                repair.on_report(NodeId(from), LogReport { ctx, ..report });
+            }
         }
         assert!(repair.is_complete(&status(4, 7)));
         assert!(repair.is_complete(&status(9, 0)), "a completed repair should stay complete");

@@ -106,9 +106,11 @@ impl Search<'_> {
     /// Returns true if the node's repair would be complete if all other nodes responded now.
     fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
         let mut repair = LogRepair::new(0, node.id, Members::new(voters()));
-        for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
+        // The nodes are polled twice, because a non-voting peer invalidates the first poll.
+        let numbers = state.nodes.iter().chain(state.nodes.iter());
+        for other in numbers.map(|number| self.kernel.nodes.get(*number)) {
             if other.id != node.id {
-                repair.on_report(other.id, LogReport::new(0, &other.replica.status()));
+                repair.on_report(other.id, LogReport::new(repair.ctx(), &other.replica.status()));
             }
         }
         repair.is_complete(&node.replica.status())

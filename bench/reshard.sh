@@ -12,7 +12,7 @@ cd "$(mktemp -d)"
 trap '"$program" dev --dir cluster stop > /dev/null; rm -r "$PWD"' EXIT
 
 "$program" dev --dir cluster -d --direct --ports auto > /dev/null
-TRIMARAN_ENDPOINTS=$("$program" dev --dir cluster ps | awk '/running/ { print $4 }' | paste -sd,)
+TRIMARAN_ENDPOINTS=$("$program" dev --dir cluster list | awk '/running/ { print $4 }' | paste -sd,)
 export TRIMARAN_ENDPOINTS
 "$program" keyspace create large --shards 4
 "$program" --keyspace large bench get --keys "$keys" --val-size 256 --clients 256 --seconds 1 > /dev/null

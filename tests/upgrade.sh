@@ -114,7 +114,7 @@ check_writes() {
 
 # Writes enough metadata to make every node checkpoint it.
 checkpoint_metadata() {
-  for _ in $(seq 60); do expect ok created "$new" role add "$RANDOM-$RANDOM-$(printf '%0100d' 0)"; done
+  for _ in $(seq 60); do expect ok created "$new" auth role add "$RANDOM-$RANDOM-$(printf '%0100d' 0)"; done
 }
 
 # change_members PROGRAM AT: performs every kind of membership change. New nodes run PROGRAM, and requests are sent to
@@ -323,7 +323,7 @@ scene_values() {
   for n in 1 2; do restart $n "$new"; done
   put_values 21 40
   eventually .reserve ls -A "$dir/n1/member/snap/db"
-  expect ok "" "$new" --endpoints "$host.1:2379" --command-timeout 50s defrag
+  expect ok "" "$new" --endpoints "$host.1:2379" --command-timeout 50s ctl defrag
 
   # A node of each release catches up from a leader that runs the other release.
   lead 1
@@ -416,7 +416,7 @@ scene_hashing() {
   expect ok "" "$new" recover keyspace before --from "$dir/backup" --as copy
   [ "$(used_shards before) $(used_shards copy) $(used_shards after)" = "1 1 3" ] || fail "the hashing has changed"
   for n in $(seq 24); do expect ok kept "$old" --keyspace after get "/$n/total"; done
-  expect fails "" "$old" snapshot save "$dir/unreadable"
+  expect fails damaged "$old" --endpoints "$host.1:2379" snapshot save "$dir/unreadable"
 }
 
 (($#)) || set -- rolling old_leads new_leads wiped moved mixed_bootstrap restore values closed hashing

@@ -11,7 +11,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   ulimits: {nofile: 65536, core: 0}
   healthcheck:
-    test: [CMD, trimaran, endpoint, health]
+    test: [CMD, trimaran, ctl, endpoint, health]
     interval: 5s
     start_period: 1m
 

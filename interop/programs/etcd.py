@@ -176,7 +176,8 @@ def move_both_ways(lab: Lab, real: Path, source: Single) -> None:
         check(contents(Single(lab, "back", real).restore(second).serve()) == expected, "the contents differ")
     with step("etcd's data directory is rejected while etcd runs, and imported once it has stopped"):
         stopped = Single(lab, "stopped", lab.bin)
-        rejected = subprocess.run([lab.trimaran, "import", source.data, f"--data-dir={stopped.data}"], capture_output=True)
+        command = [lab.trimaran, "snapshot", "import", source.data, f"--data-dir={stopped.data}"]
+        rejected = subprocess.run(command, capture_output=True)
         check(rejected.returncode == 1, f"it was not rejected: {rejected}")
         assert source.process
         source.process.stop()
@@ -232,7 +233,7 @@ def import_of_three(lab: Lab, real: Path) -> None:
     for member in members:
         assert member.process
         member.process.stop()
-    alone = [lab.trimaran, "import", members[0].data, f"--data-dir={lab.directory / 'alone'}"]
+    alone = [lab.trimaran, "snapshot", "import", members[0].data, f"--data-dir={lab.directory / 'alone'}"]
     rejected = subprocess.run(alone, capture_output=True, text=True)
     check("from a cluster of 3 members" in rejected.stderr and rejected.returncode == 1, f"it was not rejected: {rejected}")
 

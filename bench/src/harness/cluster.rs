@@ -225,7 +225,7 @@ impl Cluster {
 
     /// Returns a member's status and whether it is the leader.
     fn status(&self, node: &Node) -> Option<(Status, bool)> {
-        let json = client(&self.trimaran, &node.endpoint, "endpoint status -w json").ok()?;
+        let json = client(&self.trimaran, &node.endpoint, "ctl endpoint status -w json").ok()?;
         let json: Value = serde_json::from_str(&json).ok()?;
         let field = |path: &str| json.pointer(&format!("/0/Status/{path}"))?.as_u64();
         let leader = field("leader").unwrap_or(0);

@@ -18,7 +18,7 @@ pub(crate) fn with_compactions<T>(
     thread::scope(|scope| {
         let compactor = scope.spawn(move || -> Result {
             while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                cluster.client(&format!("compaction {}", cluster.revision()?))?;
+                cluster.client(&format!("ctl compaction {}", cluster.revision()?))?;
             }
             Ok(())
         });

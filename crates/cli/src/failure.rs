@@ -153,7 +153,8 @@ impl From<client::Error> for Failure {
             client::Error::Unreachable { has_tls_failure: true, .. } => Self::connection(format!(
                 "{text}\n  \
                  try: pass --cacert FILE to verify the server, and --cert FILE and --key FILE \
-                 if it requires a client certificate"
+                 if it requires a client certificate. If you used `trimaran certs`, create one \
+                 with `trimaran certs client root` and pass --certs-dir DIR"
             )),
             client::Error::Unreachable { .. } => Self::connection(format!(
                 "{text}\n  \

@@ -104,12 +104,12 @@ def edit(target: Target, tab: Tab) -> None:
         tab.sees("Conflict")
         tab.click("Discard my edit")
         check(target.get("app/colour") == b"mine", "the key was replaced")
-        lease = target.cli("lease", "grant", "600").split()[1]
+        lease = target.cli("ctl", "lease", "grant", "600").split()[1]
         target.cli("put", "app/leased", "1", "--lease", lease)
         begin_edit(tab, "app/leased", "2")
         tab.click("Save")
         tab.sees("2", ".value")
-        check("app/leased" in target.cli("lease", "timetolive", lease, "--keys"), "the key lost its lease")
+        check("app/leased" in target.cli("ctl", "lease", "timetolive", lease, "--keys"), "the key lost its lease")
     with step("a write whose response is lost is reported as unknown, and is safe to retry"):
         begin_edit(tab, "app/a", "once")
         tab.page.route("**/kv/txn", lambda route: (route.fetch(), route.abort())[1], times=1)
@@ -131,7 +131,7 @@ def history(target: Target, tab: Tab) -> None:
         tab.click("Show older versions")
         tab.sees("Version 1", ".history")
         revision = json.loads(target.cli("get", "app/json", "-w", "json"))["header"]["revision"]
-        target.cli("compaction", str(revision - 1))
+        target.cli("ctl", "compaction", str(revision - 1))
         tab.page.reload()
         tab.click("History")
         tab.sees("Older versions were compacted")

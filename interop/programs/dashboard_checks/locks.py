@@ -29,7 +29,7 @@ def test(lab: Lab, chromium: Browser) -> None:
             tab.sees(re.compile(rf"Fencing token\s+{fence}\s+Time left\s+\d+ s\s+of 10 s"), LOCK)
             check(target.shell(tab.copy_command(LOCK)).split()[0].endswith(queue[0]), "the command differs")
         with step("an election shows the value of its leader"):
-            target.background("elect", "scheduler", "host-1")
+            target.background("ctl", "elect", "scheduler", "host-1")
             tab.sees(re.compile(r"Election\s+Leader\s+host-1"))
         with step("a revocation shows the keys first, and the next waiter gets the lock"):
             tab.click(f"Revoke {queue[0]:0>16}")

@@ -108,7 +108,7 @@ def fill(target: Target) -> None:
     for _ in range(3):
         target.background("lock", "backup", "--ttl", "30")
     for host in ("10.0.4.17:8443", "10.0.4.23:8443"):
-        target.background("elect", "scheduler", host)
+        target.background("ctl", "elect", "scheduler", host)
 
 
 def data_views(target: Target, tab: Tab, album: Album) -> None:

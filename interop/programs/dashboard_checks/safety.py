@@ -38,13 +38,13 @@ def test(lab: Lab, chromium: Browser) -> None:
 
 
 def add_user(target: Target) -> None:
-    lease = target.cli("lease", "grant", "600").split()[1]
+    lease = target.cli("ctl", "lease", "grant", "600").split()[1]
     for line in (
-        "role add orders",
-        "role grant-permission orders readwrite orders/ --prefix",
-        "role grant-permission orders read prices/ --prefix",
-        "user add shop:battery-staple",
-        "user grant-role shop orders",
+        "auth role add orders",
+        "auth role grant-permission orders readwrite orders/ --prefix",
+        "auth role grant-permission orders read prices/ --prefix",
+        "auth user add shop:battery-staple",
+        "auth user grant-role shop orders",
         "put orders/1 open",
         "put prices/tea 3",
         f"put orders/lock/{lease.lstrip('0')} x --lease {lease}",
@@ -94,8 +94,8 @@ def expiry(lab: Lab, chromium: Browser) -> None:
                 # Using a token extends its lifetime, and checking it would count as a use. Wait for a lease to expire
                 # instead.
                 tab.set_hidden(True)
-                lease = target.cli("lease", "grant", "8").split()[1]
-                tab.until("the token's end", lambda: "expired" in target.cli("lease", "timetolive", lease))
+                lease = target.cli("ctl", "lease", "grant", "8").split()[1]
+                tab.until("the token's end", lambda: "expired" in target.cli("ctl", "lease", "timetolive", lease))
                 tab.set_hidden(False)
                 tab.sees("Your session has expired")
                 tab.log_in("root", clusters.ROOT_PASSWORD)
@@ -131,7 +131,7 @@ def put_request(key: str) -> str:
 def read_only(lab: Lab, chromium: Browser) -> None:
     with clusters.node(lab, "read-only", "--ui=read-only") as (target, _), Tab(chromium, target.url) as tab:
         with step("a read-only page has no edit controls, and the node rejects writes from it"):
-            lease = target.cli("lease", "grant", "600").split()[1]
+            lease = target.cli("ctl", "lease", "grant", "600").split()[1]
             target.cli("put", "a/b", "shown", "--lease", lease)
             tab.go("keys", prefix="a/", key="a/b")
             tab.sees("shown", ".value")

@@ -167,7 +167,7 @@ def move(lab: Lab, tools: Path) -> None:
         contents, old = Contents(plane), lab.directory / "etcd-data"
         plane.stop_members()
         shutil.copytree(max((node.data for node in plane.nodes), key=lambda data: revision_of(lab, data)), old)
-        plane.replace_data(lab.trimaran, "import", old, "--data-dir", DATA)
+        plane.replace_data(lab.trimaran, "snapshot", "import", old, "--data-dir", DATA)
         contents.check_on(lab.bin)
     with step("Kubernetes keeps working on Trimaran, even when the leader is killed"):
         plane.start_kubernetes()
@@ -180,7 +180,7 @@ def move(lab: Lab, tools: Path) -> None:
         plane.api.wait_for_pods("kill-n3", 40)
         check_controllers(plane, "back-on-etcd")
     with step("import of etcd's snapshot keeps keys, history and leases"):
-        move_by_snapshot(plane, lab.bin, lab.trimaran, "import", lab.directory / "move.db", "--data-dir", DATA)
+        move_by_snapshot(plane, lab.bin, lab.trimaran, "snapshot", "import", lab.directory / "move.db", "--data-dir", DATA)
     lab.kill_all()
 
 

@@ -80,13 +80,13 @@ class Machine(Member):
 
     def import_data(self) -> str:
         """Imports the ZooKeeper data and returns the ID of the new cluster."""
-        output = run(self.lab.trimaran, "import", "--zookeeper-config", self.configuration)
+        output = run(self.lab.trimaran, "snapshot", "import", "--zookeeper-config", self.configuration)
         self.is_imported = True
-        return output.split()[-1]
+        return output.split("of the new cluster ")[1].split(",")[0]
 
     def export_data(self) -> str:
         """Exports the data to ZooKeeper and returns the hash of the snapshot."""
-        output = run(self.lab.trimaran, "export", "--zookeeper-config", self.configuration)
+        output = run(self.lab.trimaran, "snapshot", "export", "--zookeeper-config", self.configuration)
         self.is_imported = False
         return output.split()[-1]
 
@@ -183,7 +183,7 @@ def move(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka, requ
 
 
 def check_standalone(lab: Lab, backup: Path, stop: Stop) -> None:
-    run(lab.trimaran, "export", backup, "--into", lab.directory / "exported")
+    run(lab.trimaran, "snapshot", "export", backup, "--into", lab.directory / "exported")
     server, port = start_real_zookeeper(lab, "exported", "-Dznode.container.checkIntervalMs=500")
     stop.compare(port)
     session = Administrator(port)

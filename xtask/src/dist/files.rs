@@ -69,14 +69,16 @@ fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
         .replacen("\ntrimaran \\- ", &format!("\n{name} \\- "), 1)
         // help2man turns the three bytes of `…` into question marks.
         .replace("???", "...");
+    let path = prefix.join(format!("share/man/man1/{name}.1"));
+    // Most `ctl` commands have no examples.
+    let Some((_, examples)) = help.split_once("\nExamples:\n") else { return write(&path, &page) };
     // Format the examples ourselves, since help2man would reflow them into paragraphs.
     let (page, _) = page
         .split_once(".SH EXAMPLES")
         .ok_or(format!("the help for {name} has no examples section"))?;
-    let (_, examples) = help.split_once("\nExamples:\n").unwrap_or_default();
     let examples = examples.replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq");
     let page = format!("{page}.SH EXAMPLES\n.nf\n{examples}.fi\n");
-    write(&prefix.join(format!("share/man/man1/{name}.1")), &page)
+    write(&path, &page)
 }
 
 pub(super) fn archive(release: &Release, prefix: &Path) -> Result<PathBuf> {

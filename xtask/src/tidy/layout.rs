@@ -99,6 +99,7 @@ mod tests {
             count(&[("a/src/b.rs", &format!("#[cfg(test)]\nmod t {{\n{}}}", lines(900)))]),
             0
         );
+        assert_eq!(count(&[("a/src/b.rs", &"// why\n".repeat(900))]), 0);
         assert_eq!(count(&[("run.log", &lines(300_000))]), 1);
     }
 

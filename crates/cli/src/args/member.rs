@@ -67,7 +67,7 @@ pub(crate) enum MemberChangeCommand {
     ///
     /// To replace a member that has failed permanently, remove it and start a new one with
     /// `trimaran server --join`. If only its disk was lost, restart it with --join and the same
-    /// name and address, and it takes over its old membership.
+    /// name and address, and it replaces the old member under a new ID.
     Remove(MemberArgs),
     /// Change the peer URLs of a member
     ///

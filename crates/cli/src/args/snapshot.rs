@@ -155,7 +155,7 @@ pub(crate) struct RestoreArgs {
     /// Token that distinguishes clusters restored from the same file [default: etcd-cluster]
     #[arg(long, value_name = "TEXT")]
     pub(crate) initial_cluster_token: Option<String>,
-    /// Peer URLs of this member; our own commands first look for them in --initial-cluster
+    /// Peer URLs of this member; Trimaran commands first look for them in --initial-cluster
     /// [default: http://localhost:2380]
     #[arg(long, value_name = "URL,…")]
     pub(crate) initial_advertise_peer_urls: Option<String>,
@@ -177,7 +177,7 @@ pub(crate) struct RestoreArgs {
     /// clock for `recover cluster`, otherwise 0]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
-    /// Discard the history; the etcd tools require this with --bump-revision, and our own commands
+    /// Discard the history; the etcd tools require this with --bump-revision, and Trimaran commands
     /// imply it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
     pub(crate) mark_compacted: Option<bool>,

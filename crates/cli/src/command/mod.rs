@@ -162,6 +162,7 @@ async fn recover(command: &RecoverCommand, context: &ClientContext) -> Result<()
 
 async fn ctl(command: &CtlCommand, context: &ClientContext, stdin: Stdin) -> Result<(), Failure> {
     match command {
+        CtlCommand::Key(KeyCommand::Get(args)) => kv::get::run_ctl(args, context).await,
         CtlCommand::Key(command) => key(command, context, stdin).await,
         CtlCommand::Txn(args) => kv::txn::run(args, context, stdin).await,
         CtlCommand::Lease(command) => kv::lease::run(command, context).await,

@@ -50,7 +50,7 @@ impl RevertCounts {
 /// Returns the width of the undo column, which fits the large revisions produced by a clock-based
 /// revision bump.
 const fn undo_width(has_shards: bool) -> usize {
-    if has_shards { 41 } else { 29 }
+    if has_shards { 33 } else { 29 }
 }
 
 impl Printer {
@@ -79,8 +79,8 @@ impl Printer {
                 .line();
         }
         let width = undo_width(shard.is_some());
-        let selector = shard.map(|it| format!("--shard {it} ")).unwrap_or_default();
-        let undo = format!("{selector}--to-revision {}", revision - 1);
+        let selector = shard.map(|it| format!("{it}:")).unwrap_or_default();
+        let undo = format!("--to-revision {selector}{}", revision - 1);
         let shard = shard.map(|it| format!("{it:<7}")).unwrap_or_default();
         let key = self.key_text(first_key);
         format!(

@@ -15,6 +15,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     };
     let endpoints: Vec<&str> =
         config.advertise_client_urls.iter().map(|url| url.trim_start_matches("http://")).collect();
+    let endpoints = endpoints.join(",");
     let secured = secured(config);
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
@@ -32,14 +33,14 @@ pub(crate) fn of(config: &ServerConfig) -> String {
          Clients    {}\n  \
          {keyspaces}{zookeeper}{consul}Peers      {}\n  \
          {dashboard}Data       {}\n  \
-         etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
+         Status     trimaran status --endpoints {endpoints}\n  \
+         etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={endpoints}\n  \
          {secured}   Ctrl-C to stop\n",
         env!("CARGO_PKG_VERSION"),
         config.name,
         config.advertise_client_urls.join(", "),
         config.initial_advertise_peer_urls.join(", "),
         config.data_dir.display(),
-        endpoints.join(","),
     )
 }
 

@@ -106,7 +106,8 @@ fn keys_deleted_by_a_lease_revocation_are_logged() {
 #[test]
 fn the_target_of_a_rejected_change_is_logged() {
     let node = Audited::start("audit-target", &[]);
-    for words in ["ctl user add mallory:pw", "ctl compaction 17", "ctl user get root", "defrag"] {
+    for words in ["ctl user add mallory:pw", "ctl compaction 17", "ctl user get root", "ctl defrag"]
+    {
         assert_ne!(node.call("ann", words).code, Some(0), "{words}");
     }
     // The denied write comes after forty permitted ones.

@@ -98,6 +98,13 @@ fn a_secure_cluster_needs_six_flags_and_activate_ends_every_maintenance_mode() {
     let at_first =
         format!("--endpoints {}:2379 --cacert certs/ca.crt --user root:secret get k", site.ip(1));
     assert_ne!(output(site.binary(), &words(&at_first)).code, Some(0), "a certificate is required");
+    let with_variable = |flags: &str| {
+        let mut client = site.binary();
+        client.env("TRIMARAN_CERTS_DIR", "certs");
+        output(client, &words(&format!("--endpoints {}:2379 get k{flags}", site.ip(1))))
+    };
+    with_variable("").ok();
+    assert!(with_variable(" --cacert missing.crt").err.contains("missing.crt"), "flags win");
     let _fourth = site.start(4, "data", &format!("--join {}:2379", site.ip(1)));
     wait_until("it has joined", || site.call("member list").out.contains("\nn4 "));
     site.call("status --wait").ok();
@@ -135,6 +142,7 @@ fn restoring_one_backup_twice_never_reuses_a_revision() {
         let line = format!("recover cluster backup.snap {}", site.initial_cluster());
         let plan = output(site.binary(), &words(&line));
         assert_eq!(plan.code, Some(1), "nothing is restored yet: {plan:?}");
+        assert!(plan.err.starts_with("Nothing has been restored yet."), "{plan:?}");
         for (line, number) in plan.out.lines().filter(|it| !it.starts_with('#')).zip(1..) {
             run_in_shell(&site.dir, &format!("{line} --data-dir {data}/n{number}"));
         }
@@ -220,6 +228,31 @@ fn doctor_reports_a_shard_with_most_of_the_keys() {
 }
 
 #[test]
+fn a_partition_rule_that_puts_all_keys_in_one_shard_is_reported() {
+    let cluster = Cluster::up("one-partition", 1);
+    call(&cluster, "keyspace create orders").ok();
+    for order in 0..20 {
+        call(&cluster, &format!("--keyspace orders put /orders/{order}/total 1")).ok();
+    }
+    assert_eq!(call(&cluster, "--keyspace orders get --prefix / --count-only").ok(), "20\n");
+    assert_eq!(call(&cluster, "ctl get --prefix / --count-only").code, Some(128));
+    let warns = |flags: &str| {
+        let Output { out, err, code } = call(&cluster, &format!("keyspace set orders {flags}"));
+        assert_eq!(code, Some(0), "{out}{err}");
+        (out + &err).contains("every key starts with \"/orders/\"")
+    };
+    assert!(!warns("--shards 2 --dry-run"));
+    assert!(!warns("--shards 2 --partition /:2 --dry-run"));
+    assert!(warns("--shards 2 --partition / --yes"));
+    wait_until("doctor reports the skew", || {
+        call(&cluster, "doctor").out.contains("has 20 of the keyspace's 20 keys")
+    });
+    assert!(warns("--shards 3 --dry-run"));
+    call(&cluster, "--keyspace orders put /users/1/name x").ok();
+    assert!(!warns("--shards 3 --dry-run"));
+}
+
+#[test]
 fn a_renamed_command_still_works_and_prints_one_notice() {
     let cluster = Cluster::up("old-spellings", 1);
     let old = call(&cluster, "node ls");
@@ -254,8 +287,11 @@ fn dev_accepts_leader_wherever_it_takes_a_node() {
         ["n1  ", "n2  ", "n3  "].iter().all(|name| logs.lines().any(|it| it.starts_with(name))),
         "{logs}"
     );
+    assert!(logs.contains(" INFO  leader changed group=") && !logs.contains("\"msg\""), "{logs}");
     for _ in 0..2 {
         assert_eq!(cluster.dev(&["demo"]).ok().matches("\ndemo  ").count(), 12);
     }
+    let logs = cluster.dev(&["logs"]).ok();
+    assert!(logs.lines().any(|it| it.contains("group=demo/") && it.contains("leader=n")), "{logs}");
     wait_until("the leader is cut off", || cluster.dev(&["partition", "leader"]).code == Some(0));
 }

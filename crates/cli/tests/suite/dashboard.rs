@@ -136,6 +136,7 @@ fn each_protocol_reports_why_its_leader_changed() {
             run(&[
                 "--endpoints",
                 &leader.endpoint,
+                "ctl",
                 "move-leader",
                 other["id"].as_str().expect("an id"),
             ])
@@ -153,7 +154,7 @@ fn only_the_dev_dashboard_has_fault_controls_and_it_outlives_its_nodes() {
     let node = cluster.node("n1").endpoint;
     assert_eq!(call(&node, "dev", None, json!(["kill", "n1"])).0, 404);
     for words in
-        [json!(["rm"]), json!(["kill", "--dir", "x"]), json!(["on", "n1", "lock"]), json!({})]
+        [json!(["remove"]), json!(["kill", "--dir", "x"]), json!(["on", "n1", "lock"]), json!({})]
     {
         assert_eq!(call(&page, "dev", None, words).0, 400);
     }

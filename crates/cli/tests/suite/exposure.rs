@@ -149,7 +149,7 @@ fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_forward_its_rejections() 
     let (_proxy, proxied) = proxy(&[format!("--endpoints={}", server.at)]);
     let large = format!("put k {}", "v".repeat(50_000));
     for at in [&server.at, &proxied] {
-        for line in ["get k", "put k v", &large, "watch k", "ctl lease grant 9", "defrag"] {
+        for line in ["get k", "put k v", &large, "watch k", "ctl lease grant 9", "ctl defrag"] {
             let rejected = as_stranger(at, line);
             assert!(rejected.err.contains("the cluster is closed"), "{line:.20}: {rejected:?}");
         }

@@ -101,12 +101,12 @@ fn json_gateway_enforces_authentication_and_permissions() {
     let cluster = Cluster::up("gateway-rights", 1);
     let (endpoints, _proxy) = both(&cluster);
     for line in [
-        "user add root:secret",
-        "user grant-role root root",
-        "user add app:word",
-        "role add reader",
-        "role grant-permission reader read k",
-        "user grant-role app reader",
+        "auth user add root:secret",
+        "auth user grant-role root root",
+        "auth user add app:word",
+        "auth role add reader",
+        "auth role grant-permission reader read k",
+        "auth user grant-role app reader",
         "auth enable",
     ] {
         run(&["--endpoints", &endpoints[0]].into_iter().chain(line.split(' ')).collect::<Vec<_>>())

@@ -193,7 +193,7 @@ fn lock_and_elect_reject_a_name_that_spans_shards() {
     }
     let lock = |keyspace| run_cli(&at, &["--keyspace", keyspace, "lock", "job", "echo", "mine"]);
     assert_eq!(lock("together").ok(), "mine\n");
-    let listen = run_cli(&at, &["--keyspace", "spread", "elect", "--listen", "boss"]);
+    let listen = run_cli(&at, &["--keyspace", "spread", "ctl", "elect", "--listen", "boss"]);
     for rejected in [lock("spread"), listen] {
         assert_eq!((rejected.code, rejected.out.as_str()), (Some(1), ""));
         assert!(rejected.err.contains("--partition /"), "{}", rejected.err);

@@ -78,7 +78,8 @@ terminal n4 'trimaran get there; trimaran --dial-timeout 60s status --wait'
     ));
     assert!(output.contains("there\nyes\nhealthy: can tolerate 1 member failure\n"), "{output}");
     for number in 1..=4 {
-        assert!(output.contains(&format!("10.0.0.{number}:2379")), "{output}");
+        let row = output.lines().find(|line| line.starts_with(&format!("n{number} ")));
+        assert!(row.is_some_and(|it| it.contains(&format!("10.0.0.{number}:2379"))), "{output}");
     }
 }
 

@@ -189,7 +189,7 @@ fn compacted_keys_are_recovered_from_a_restored_keyspace() {
     let store = Store::start("revert-restored", &[]);
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka 1; put kb 1; put kc 1; snapshot save {backup}"));
-    store.script("del ka; put kb bad; put kc 2; compaction 7");
+    store.script("del ka; put kb bad; put kc 2; ctl compaction 7");
     store.script(&format!("recover keyspace default --from {backup} --as before"));
     store.expect(
         "recover keys k --prefix --from-keyspace before --to-revision 2",
@@ -300,7 +300,7 @@ fn a_copy_that_no_longer_has_the_backup_revision_is_rejected() {
     store.script("--keyspace before del kb");
     let deleted = store.call("--keyspace before del other -w json").ok();
     let revision = &serde_json::from_str::<Value>(&deleted).unwrap()["header"]["revision"];
-    store.script(&format!("--keyspace before compaction {revision} --physical"));
+    store.script(&format!("--keyspace before ctl compaction {revision} --physical"));
     for source in ["before", "empty"] {
         let revert = format!("recover keys k --prefix --from-keyspace {source} --through 5 --yes");
         store.expect(&revert, 1, "was not restored from a backup");
@@ -364,7 +364,7 @@ fn a_copy_older_than_the_last_good_revision_is_reported_as_incomplete() {
 fn a_copy_that_contains_the_mistake_is_rejected() {
     let store = Store::start("revert-late", &[]);
     let backup = store.dir.join("backup").display().to_string();
-    store.script(&format!("put ka good; put ka bad; snapshot save {backup}; compaction 3"));
+    store.script(&format!("put ka good; put ka bad; snapshot save {backup}; ctl compaction 3"));
     store.script(&format!("recover keyspace default --from {backup} --as late"));
     for revisions in ["--to-revision 2 --through 3", "--through 3"] {
         let revert = format!("recover keys ka --from-keyspace late {revisions} --yes");
@@ -377,7 +377,7 @@ fn a_copy_that_contains_the_mistake_is_rejected() {
 
 #[test]
 #[ignore = "long"]
-fn shards_are_reverted_one_by_one_through_a_proxy() {
+fn shards_are_reverted_separately_or_together_through_a_proxy() {
     let mut store = Store::start("revert-shards", &[]);
     store.script("keyspace create orders --shards 3 --partition /");
     let (_proxy, url) = proxy(&[format!("--endpoints={}", store.at), "--keyspace=orders".into()]);
@@ -386,8 +386,8 @@ fn shards_are_reverted_one_by_one_through_a_proxy() {
         store.script(&format!("put k{number}/a 1; put k{number}/b 1"));
     }
     let before = store.pairs();
-    store.expect("recover keys k --prefix --to-revision 2", 128, "--shard NUMBER");
-    store.expect("recover keys k --prefix --shard 3", 128, "no such shard");
+    store.expect("recover keys k --prefix --to-revision 2", 128, "one for each shard");
+    store.expect("recover keys k --prefix --shard 3", 128, "no shard 3");
     for range in ["k --prefix", "k1/ --prefix", "k2/a"] {
         store.script(&format!("del {range} --each-shard"));
         for line in store.call(&format!("recover keys {range} --limit 1 -w json")).ok().lines() {
@@ -399,6 +399,19 @@ fn shards_are_reverted_one_by_one_through_a_proxy() {
         }
         assert_eq!(store.pairs(), before, "{range}");
     }
+
+    store.script("del k --prefix --each-shard");
+    let listed = store.call("recover keys k --prefix");
+    let (_, revisions) = listed.err.trim_end().split_once("add --to-revision ").unwrap();
+    let revert = format!("recover keys k --prefix --yes --to-revision {revisions}");
+    // An invalid revision for the last shard must not leave the other shards reverted.
+    store.expect(&format!("{revert}000"), 128, "is in the future");
+    store.expect(&format!("{revert} --through 99"), 128, "the same shards");
+    store.expect(&format!("{revert} --shard 0"), 128, "cannot be combined");
+    assert_eq!(store.pairs(), "");
+    store.expect(&revert, 0, "16 keys reverted");
+    store.expect(&revert, 0, "0 keys reverted");
+    assert_eq!(store.pairs(), before);
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn status_never_reports_no_quorum_while_members_join() {
         while !joins.is_finished() || moves {
             let output = run(&["--endpoints", &endpoints, "status"]);
             assert!(!output.out.starts_with("no quorum"), "{output:?}");
-            assert!(!output.out.contains("unsafe"), "{output:?}");
+            assert!(!output.out.contains("trimaran recover"), "{output:?}");
             let orders = output.out.lines().find(|line| line.starts_with("orders"));
             moves = orders.and_then(|row| row.split_whitespace().nth(4)) != Some("0");
         }

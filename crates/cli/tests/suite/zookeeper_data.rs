@@ -137,11 +137,7 @@ fn restore_keeps_the_tree_and_a_revision_bump_admits_newer_zxids() {
     drop(node);
 
     let bump = "--bump-revision 1000 --mark-compacted";
-    trimaran(
-        &dir,
-        &format!("recover cluster --bump-revision=0 backup.snap --data-dir bumped {bump}"),
-    )
-    .ok();
+    trimaran(&dir, &format!("recover cluster backup.snap --data-dir bumped {bump}")).ok();
     let _node = start("bumped");
     assert_eq!(Client::connect(port, old.zxid, Some(&old.session)).session[..8], [0; 8]);
     let mut new = Client::connect(port, old.zxid, None);

@@ -48,7 +48,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A single invalid or unsupported setting.
+/// A single invalid or rejected setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The location of the problem.

@@ -92,7 +92,7 @@ impl Sources {
     /// merged. This call performs blocking I/O.
     ///
     /// # Errors
-    /// Fails if a file cannot be read, or if a setting is malformed, unknown or unsupported.
+    /// Fails if a file cannot be read, or if a setting is malformed, unknown or rejected.
     pub fn load(&self) -> Result<Config, Error> {
         let mut files = Files::default();
         for path in &self.paths {

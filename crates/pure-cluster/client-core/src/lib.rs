@@ -8,7 +8,7 @@
 //!
 //! [`Members`], [`Login`] and [`Writers`] hold the state that is shared across a client. Each
 //! activity is a state machine that borrows this state for the duration of one `step`: a [`Call`],
-//! a [`Discovery`], a [`IdempotentWrite`], a [`ResumingWatch`] or a [`Renewal`]. If a state machine
+//! a [`Discovery`], an [`IdempotentWrite`], a [`ResumingWatch`] or a [`Renewal`]. If a state machine
 //! has a `deadline`, the driver must deliver a tick at that time.
 #![cfg_attr(not(test), no_std)]
 

@@ -47,7 +47,7 @@ struct WriterPool {
     unnumbered_until: Time,
 }
 
-/// The next call for the driver of a [`IdempotentWrite`] to make.
+/// The next call for the driver of an [`IdempotentWrite`] to make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteAction {
     /// Send [`no_op_write`] with this number. If the state machine finishes after this call, the

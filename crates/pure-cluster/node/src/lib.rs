@@ -162,7 +162,8 @@
 //! The conditions in step 4 are:
 //!
 //! 1. *Every* other voter has reported its term since the repair began, and the *intact* voters
-//!    (those that do not report themselves as non-voting) form a quorum without this replica.
+//!    (those that do not report themselves as non-voting) form a quorum without this replica. That
+//!    quorum must have been polled after every non-voting peer reported.
 //! 2. The replica follows a leader whose term `T` is at least as high as the term that any peer
 //!    has reported.
 //! 3. The replica has durably stored that leader's log, up to the last index in the leader's
@@ -176,9 +177,9 @@
 //! *Votes.* A candidate persists its term before it requests votes. Any candidate that this replica
 //! voted for has therefore reported that term or a later one, so no forgotten vote that still
 //! matters is for a term above `T`. (A candidate that has lost its own log is no longer
-//! campaigning. If it won, its term is known to a quorum, which overlaps the quorum that
-//! responded.) The replica is now in term `T` and has voted for the winner, so it can never cast a
-//! conflicting vote or accept entries from an older leader.
+//! campaigning. If it won, its term is known to a quorum, which overlaps the quorum that was
+//! polled afterwards.) The replica is now in term `T` and has voted for the winner, so it
+//! can never cast a conflicting vote or accept entries from an older leader.
 //!
 //! *Acknowledgements.* Suppose that an entry was committed with this replica's acknowledgement. If
 //! that happened before term `T`, the leader of `T` has the entry, by Leader Completeness (Raft,
@@ -202,7 +203,7 @@
 //! ```text
 //! 1. E campaigns in term 5, receives R's vote, and becomes unreachable.
 //! 2. R's log is damaged, and R forgets that vote.
-//! 3. R polls A, B and C, which all report term 4. R starts voting again.
+//! 3. R polls A, B and D, which all report term 4. R starts voting again.
 //! 4. A commits an entry with acknowledgements from B and R.
 //! 5. E returns, and wins term 5 with D's vote, its own, and R's old one.
 //!    E does not have the committed entry.

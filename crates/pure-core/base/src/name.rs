@@ -10,8 +10,9 @@ impl KeyspaceId {
     /// The `default` keyspace, which exists in every cluster.
     pub const DEFAULT: Self = Self(1);
 
-    /// Returns the ID of the keyspace with this name. The ID is a hash of the name, so no lookup is
-    /// needed. Its top bit is set, so it never collides with a group ID.
+    /// Returns the ID of the keyspace with this name, without any lookup. `default` has a fixed ID.
+    /// Any other ID is a hash of the name with the top bit set, so it never collides with a group
+    /// ID.
     #[must_use]
     pub fn named(name: &str) -> Self {
         match name {

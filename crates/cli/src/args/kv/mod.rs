@@ -1,11 +1,13 @@
 //! Defines the arguments of the key, lease, lock and election commands, which follow etcdctl's.
 
 pub(crate) mod key_range;
+mod revisions;
 
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use flags::Program;
 use flags::value;
 use key_range::RangeFlags;
+pub(crate) use revisions::Revisions;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -93,7 +95,7 @@ pub(crate) struct GetArgs {
     /// Print only the values (requires -w simple)
     #[arg(long)]
     pub(crate) print_value_only: bool,
-    /// Print only the number of keys (requires -w fields)
+    /// Print only the number of keys (`ctl get` also requires -w fields)
     #[arg(long)]
     pub(crate) count_only: bool,
     /// Sort order: ASCEND or DESCEND
@@ -134,12 +136,14 @@ pub(crate) struct RevertArgs {
     pub(crate) words: Vec<OsString>,
     #[command(flatten)]
     pub(crate) reach: RangeFlags,
-    /// Last good revision of the keyspace being repaired
-    #[arg(long, value_name = "REVISION", group = "source", value_parser = value_parser!(i64).range(1..))]
-    pub(crate) to_revision: Option<i64>,
-    /// Last revision to undo [default: the first change to the range after --to-revision]
+    /// Last good revision of the keyspace being repaired. Each shard has its own revisions, so for
+    /// several shards pass SHARD:REVISION,…
+    #[arg(long, value_name = "REVISION", group = "source")]
+    pub(crate) to_revision: Option<Revisions>,
+    /// Last revision to undo, in the same form [default: the first change to the range after
+    /// --to-revision]
     #[arg(long, value_name = "REVISION", requires = "source")]
-    pub(crate) through: Option<i64>,
+    pub(crate) through: Option<Revisions>,
     /// Read the correct values from this keyspace, created with `recover keyspace --as`; without a
     /// revision, only missing keys are restored
     #[arg(long, value_name = "NAME", group = "source")]

@@ -199,7 +199,10 @@ pub(super) fn describe_loss(
         "All leases and sessions in the keyspace will expire, which deletes their keys and \
          ephemeral znodes."
             .into(),
-        format!("For {delay}, no locks will be granted and no keys can be attached to a lease."),
+        format!(
+            "For {delay}, no locks will be granted and no keys can be attached to a lease. \
+             `status` and `doctor` report this as a problem until the delay ends."
+        ),
     ];
     if !config::is_sharded(name) {
         lines.push(

@@ -12,6 +12,7 @@ use crate::output::write;
 use crate::print;
 use base::limits::GROUPS_MAX;
 use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
+use client::wire::RangeRequest;
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::size::{counted, size};
 
@@ -36,7 +37,11 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
         let old = status.keyspace(name).ok_or_else(|| unknown(name))?;
         if let Some(order) = order(args, &status, old)? {
             let risk = risk(old, &order.shape);
-            if !confirm_plan(&describe(&status, old, &order.shape, risk), risk, consent)? {
+            let mut lines = describe(&status, old, &order.shape, risk);
+            if status.keys(old) > 1 {
+                lines.extend(single_partition_warning(&order.shape, context).await);
+            }
+            if !confirm_plan(&lines, risk, consent)? {
                 return check_space(&order, &status, context).await;
             }
             if let Some(higher) = quota.take_if(|it| *it == 0 || Some(*it) > status.quota(old)) {
@@ -96,6 +101,44 @@ fn order(
         )));
     }
     Ok(Some(order))
+}
+
+/// Returns a warning if the new partition rule would put all existing keys in one shard. This is
+/// only advice, so nothing is returned if the keys cannot be read.
+async fn single_partition_warning(
+    shape: &CreateKeyspaceRequest,
+    context: &ClientContext,
+) -> Option<String> {
+    let rule = shape.partition.filter(|_| shape.shards > 1)?;
+    let partition = placement::partition::Partition {
+        delimiter: rule.delimiter.try_into().ok()?,
+        depth: rule.depth.try_into().ok()?,
+        skips_leading_delimiter: rule.skips_leading_delimiter,
+    };
+    let client = context.client.in_keyspace(&shape.name).ok()?;
+    let first_key_from = async |key: Vec<u8>| {
+        let request = RangeRequest {
+            key: key.into(),
+            range_end: vec![0].into(),
+            limit: 1,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        Some(client.send(request).await.ok()?.kvs.into_iter().next().map(|it| it.key))
+    };
+    let first = first_key_from(vec![0]).await??;
+    let end = client::prefix_end(partition.part(&first));
+    let prefix = partition.common(&first, &end)?;
+    if first_key_from(end.clone()).await?.is_some() {
+        return None;
+    }
+    Some(format!(
+        "Warning: every key starts with \"{}\", so they would all be stored in one shard. To \
+         spread them, use --partition '{}:{}'.",
+        prefix.escape_ascii(),
+        partition.delimiter.escape_ascii(),
+        rule.depth + 1
+    ))
 }
 
 /// Describes the guarantee that clients would lose with the new layout, if any.

@@ -280,3 +280,27 @@ fn past(args: &RecoverKeyspaceArgs, saved: &SavedKeyspace) -> Result<Option<Past
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resumed_rebuild_keeps_the_margin_that_it_began_with() {
+        let mut status = ClusterStatus::default();
+        status.rebuild = Some(Rebuild {
+            stage: Stage::Uploading.into(),
+            plan: Some(RebuildPlan { margin: 900, ..RebuildPlan::default() }),
+            highest_revision: 150,
+            ..Rebuild::default()
+        });
+        let margin_for = |bump_revision| {
+            let loss = LossArgs { bump_revision, lock_delay: None };
+            margin(&loss, &status, None, &RebuildPlan::default()).ok()
+        };
+        assert_eq!(margin_for(None), Some(900));
+        // The first attempt began at revision 100, and 50 writes have happened since.
+        assert_eq!(margin_for(Some(RevisionBump::To(1_000))), Some(900));
+        assert_eq!(margin_for(Some(RevisionBump::To(2_000))), Some(1_850));
+    }
+}

@@ -19,9 +19,6 @@ pub(crate) async fn run(args: &GetArgs, context: &ClientContext) -> Result<(), F
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
         ));
     }
-    if args.count_only && printer.format != Lines::Fields {
-        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
-    }
     if args.print_value_only && printer.format != Lines::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
@@ -31,7 +28,18 @@ pub(crate) async fn run(args: &GetArgs, context: &ClientContext) -> Result<(), F
     context.limits.check_response(&response)?;
     let served = levels.is_reported.then_some(&served);
     note_served(printer, served);
+    if args.count_only && printer.format == Lines::Simple {
+        return write(format!("{}\n", response.count));
+    }
     write(printer.range(&response, served, args.print_value_only))
+}
+
+/// Implements `ctl get`. Like etcdctl, it only prints a count in the `fields` format.
+pub(crate) async fn run_ctl(args: &GetArgs, context: &ClientContext) -> Result<(), Failure> {
+    if args.count_only && !args.keys_only && context.printer()?.format != Lines::Fields {
+        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
+    }
+    run(args, context).await
 }
 
 /// Builds the request.

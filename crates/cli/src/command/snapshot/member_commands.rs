@@ -6,7 +6,7 @@
 
 use crate::args::RestoreArgs;
 use crate::failure::Failure;
-use crate::output::write;
+use crate::output::{note, write};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub(super) fn listed_members(initial_cluster: &str) -> Vec<(&str, Vec<&str>)> {
     members
 }
 
-/// Prints the commands. Always returns an error, because nothing has been restored and a script
+/// Prints the commands. Always exits with code 1, because nothing has been restored and a script
 /// must not go on to start the member.
 pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
     if let Some(file) = args.words.first().map(Path::new) {
@@ -42,11 +42,11 @@ pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
         text = format!("# On each member:\n{line} --bump-revision {bump}\n");
     }
     write(text)?;
-    Err(Failure::error(
-        "nothing has been restored yet, because all members must start at the same revision\n  \
-         try: run the commands above. Do not reuse them for a later restore; generate new ones \
-         instead",
-    ))
+    note!(
+        "Nothing has been restored yet. Next, run each command above on its member, so that they \
+         all start at the same revision. For a later restore, generate new commands."
+    );
+    Err(Failure::reported())
 }
 
 /// Returns this process's command line, without credentials or member-specific flags.

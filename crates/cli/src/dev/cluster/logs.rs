@@ -3,6 +3,7 @@
 use super::state::ClusterDir;
 use crate::failure::Failure;
 use crate::output::write;
+use serde_json::{Map, Value};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -34,11 +35,13 @@ pub(crate) async fn print(
                 read_lines(&path, offset).map_err(|why| Failure::file("read", &path, &why))?;
             let skipped = text.lines().count().saturating_sub(lines_max);
             for line in text.lines().skip(skipped) {
-                lines.push(format!("{}  {line}\n", member.node.name));
+                let (timestamp, text) = readable(line).unwrap_or((String::new(), line.to_owned()));
+                lines.push((timestamp, format!("{}  {text}\n", member.node.name)));
             }
         }
-        lines.sort_by(|a, b| timestamp(a).cmp(&timestamp(b)));
-        write(lines.concat())?;
+        // Timestamps sort chronologically as strings.
+        lines.sort_by(|(a, _), (b, _)| a.cmp(b));
+        write(String::from_iter(lines.into_iter().map(|(_, line)| line)))?;
         if !follow {
             return Ok(());
         }
@@ -47,9 +50,21 @@ pub(crate) async fn print(
     }
 }
 
-/// Extracts the timestamp from a JSON log line. Timestamps sort chronologically as strings.
-fn timestamp(line: &str) -> Option<&str> {
-    line.split_once("\"ts\":\"")?.1.split('"').next()
+/// Formats a JSON log line for a terminal, and returns it with its full timestamp. Returns `None`
+/// for other output, such as the startup banner.
+fn readable(line: &str) -> Option<(String, String)> {
+    let mut fields: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let mut take = |name| Some(fields.remove(name)?.as_str()?.to_owned());
+    let (timestamp, level, message) = (take("ts")?, take("level")?, take("msg")?);
+    fields.remove("caller");
+    // The time of day in UTC, with milliseconds.
+    let time = timestamp.get(11..23)?;
+    let mut text = format!("{time} {:<5} {message}", level.to_uppercase());
+    for (name, value) in &fields {
+        let word = value.as_str().filter(|it| !it.is_empty() && !it.contains(char::is_whitespace));
+        text += &word.map_or_else(|| format!(" {name}={value}"), |word| format!(" {name}={word}"));
+    }
+    Some((timestamp, text))
 }
 
 /// Reads the complete lines after `offset`, and advances `offset` past them.

@@ -62,8 +62,8 @@ async fn send(
     mut request: Request<RequestBody>,
 ) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
     request.headers_mut().insert(HOST, HeaderValue::from_str(&node.client())?);
-    // The `Via` header stops the node from authenticating the request as root based on the `dev`
-    // client certificate.
+    // The `trimaran-via` header stops the node from authenticating the request as root based on
+    // the `dev` client certificate.
     request.headers_mut().insert(VIA, HeaderValue::from_static("dev"));
     let security = node.transport().map_err(|failure| failure.words())?.security;
     let socket =

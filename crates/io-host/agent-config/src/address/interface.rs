@@ -28,7 +28,7 @@ pub struct Interface {
     pub address: IpAddr,
     /// The length of the network prefix, in bits.
     pub prefix_len: u8,
-    /// Whether the interface is up.
+    /// Whether the interface is operationally up.
     pub is_up: bool,
     /// Whether the default IPv4 route uses this interface.
     pub is_default: bool,

@@ -918,7 +918,7 @@ mod tests {
     fn hint_never_suggests_unsafe_recovery() {
         for up in 0..=3 {
             let hint = ClusterHealth::new(nodes(3, up), "raft", None).hint.unwrap_or_default();
-            assert!(!hint.contains("unsafe"), "{hint}");
+            assert!(!hint.contains("recover"), "{hint}");
         }
         assert_eq!(ClusterHealth::new(nodes(3, 1), "raft", None).hint, Some("start n2, n3".into()));
     }

@@ -131,7 +131,17 @@ fn add_certificates(
 
 #[cfg(test)]
 mod tests {
-    use super::endpoints;
+    use super::{endpoints, expand};
+
+    #[test]
+    fn address_is_rejected_next_to_a_zoo_cfg() {
+        let setting = |name: &str| match name {
+            "address" => Some("10.0.0.1".to_owned()),
+            "zookeeper-config" => Some("zoo.cfg".to_owned()),
+            _ => None,
+        };
+        assert!(expand(&setting, false).unwrap_err().contains("cannot be combined"));
+    }
 
     #[test]
     fn address_is_always_advertised_but_only_bound_if_it_is_an_ip() {

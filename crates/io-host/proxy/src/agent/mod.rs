@@ -260,7 +260,7 @@ impl HostAgent {
         let context = Context {
             settings: Arc::clone(&self.settings),
             node: self.node.clone(),
-            // One `Via` entry was added by the agent itself.
+            // The agent itself added one `trimaran-via` header.
             is_remote: !ingress::network::is_own_address(client.from)
                 || head.headers.get_all(ingress::forwarded::VIA).iter().count() > 1,
             secret: Some(secret.clone()),

@@ -5,6 +5,7 @@ pub(crate) mod calls;
 
 pub(crate) mod events;
 mod links;
+pub(crate) mod notes;
 pub(crate) mod other_cluster;
 mod queues;
 mod recent;

@@ -84,6 +84,10 @@ impl PeerAcceptor {
             Err(HandshakeError::ClosedEarly) => {
                 debug!(%from, "peer connection closed before the handshake")
             }
+            // Connections can wait in the backlog of a starting node until the peer gives up.
+            Err(HandshakeError::Io(why)) if why.kind() == std::io::ErrorKind::BrokenPipe => {
+                debug!(%from, "peer connection closed during the handshake")
+            }
             Err(why) => {
                 if let HandshakeError::Rejected(LinkRejection::OtherIdentity) = why {
                     self.peers.counted.other_cluster.record(self.peers.identity.cluster, from.ip());

@@ -10,9 +10,7 @@ use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
-use crate::metrics::events::{
-    describe_alarm, describe_obstacle, describe_reason, describe_repair, list, name_cause,
-};
+use crate::metrics::notes::{self, Names};
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
@@ -20,8 +18,8 @@ use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::EncryptionStatus;
 use node::event::{
-    Action, ClientInput, ClientOutput, ConnectionId, Event, Events, Failover, Halt, Note,
-    RequestError, Response, WatchEvent,
+    Action, ClientInput, ClientOutput, ConnectionId, Event, Events, Halt, Note, RequestError,
+    Response, WatchEvent,
 };
 use node::job::Job;
 use node::lane::Lane;
@@ -32,12 +30,7 @@ use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
-use tracing::{debug, error, info, warn};
-
-/// The message that is logged when a quorum contradicts this node's committed entries, and again on
-/// every later start.
-pub(crate) const DIVERGED: &str = "this member has stopped serving because it has committed writes that the other members do \
-     not have; keep its data directory and run `trimaran doctor`";
+use tracing::{info, warn};
 
 /// The lane is considered to be under load when more than this is in flight.
 const IDLE_REQUESTS_MAX: usize = 4;
@@ -267,7 +260,7 @@ impl Driver {
             self.node_view.on_leader(base::KeyspaceId::DEFAULT, leader.is_some());
         }
         self.node_view.events.note(note);
-        Self::log_note(note);
+        notes::log(note, Names(self.lane.metadata()));
         match note {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
             Note::KeyspaceLeader { keyspace, has_leader } => {
@@ -325,148 +318,6 @@ impl Driver {
     fn log_connection(&self, peer: NodeId) {
         if *self.ready.borrow() {
             info!(%peer, "established TCP streaming connection with remote peer");
-        }
-    }
-
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
-    fn log_note(note: &Note) {
-        match note {
-            Note::Lead { group, term, leader: Some(leader) } => {
-                info!(%group, term, %leader, "leader changed");
-            }
-            Note::Lead { group, term, leader: None } => info!(%group, term, "no known leader"),
-            Note::AwaitsVoters { group, voters, names } => {
-                let voters = list(voters);
-                let names = names.join(",");
-                warn!(%group, voters, names, "group has no leader; waiting for voters");
-            }
-            Note::Failover(Failover { group, term, from, cause, outage, .. }) => {
-                info!(%group, term, %from, cause = name_cause(*cause), ?outage, "leader failover completed");
-            }
-            Note::DefaultLeader(_) | Note::KeyspaceLeader { .. } | Note::Encryption(_) => {}
-            Note::MoveStalled { group, obstacle } => {
-                warn!(%group, %obstacle, "shard move is blocked")
-            }
-            Note::VersionRaised(version) => info!(%version, "cluster version upgraded"),
-            Note::MemberRemoved { node, name } => info!(%node, name, "member removed"),
-            Note::RemovedMemberActive { node, urls } => warn!(
-                %node,
-                urls = urls.join(","),
-                "ignoring messages from a removed member; stop it and revoke its certificate"
-            ),
-            Note::Repair(step) => {
-                let (code, step) = describe_repair(*step);
-                info!(code, step, "automatic cluster repair");
-            }
-            Note::RemovedWithoutDrain { node } => {
-                warn!(%node, "removing unreachable member without moving its replicas first");
-            }
-            Note::Members { group, members } => info!(%group, %members, "membership changed"),
-            Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
-            Note::Suspected { peer, unresponsive_for } => {
-                info!(%peer, silent_for = ?unresponsive_for, "peer is suspected to have failed");
-            }
-            Note::FalseAlarm { peer, unresponsive_for } => {
-                info!(%peer, silent_for = ?unresponsive_for, "suspected peer is alive; increasing its failure timeout");
-            }
-            Note::Assigned { group, from, to, leader, why } => {
-                let from = list(from);
-                let to = list(to);
-                let why = describe_reason(*why);
-                info!(%group, from, to, %leader, why, "reassigned shard");
-            }
-            Note::Dropped { from, why } => debug!(%from, why, "dropped message"),
-            Note::Checkpoint { group, index, chunks, bytes } => {
-                info!(%group, %index, chunks, bytes, "wrote checkpoint");
-            }
-            Note::Behind { group, index, bytes, from } => {
-                info!(%group, %index, bytes, %from, "too far behind the leader's log; fetching a checkpoint");
-            }
-            Note::Installed { group, index, bytes } => {
-                info!(%group, %index, bytes, "installed checkpoint");
-            }
-            Note::Unreadable { group, why } => {
-                warn!(%group, why, "failed to install checkpoint; it may have been written by a newer release");
-            }
-            Note::DiskFull { why } => {
-                warn!(%why, "disk is full; this member cannot store new entries until space is freed");
-            }
-            Note::Alarm { group, keyspace, kind, out_of_memory } => {
-                let why = describe_alarm(*kind, *out_of_memory);
-                warn!(%group, keyspace, why, "shard is rejecting writes; run `trimaran doctor` for a suggested fix");
-            }
-            Note::AlarmEnded { group } => info!(%group, "shard is accepting writes again"),
-            Note::CopyRejected { group, is_reserved: true, .. } => {
-                warn!(%group, "shard copy is waiting for space that is reserved for a rebuild");
-            }
-            Note::CopyRejected { group, shortfall, .. } => {
-                warn!(%group, "shard copy needs {}", shortfall.describe("this member"));
-            }
-            Note::ReplicaDiscarded { group } => warn!(
-                %group,
-                "discarded an outdated replica to free space for a new copy; the replica cannot \
-                 vote until it has caught up"
-            ),
-            Note::DiskHasSpace => info!("disk has free space again"),
-            Note::DiskStalled { unresponsive_for } => {
-                warn!(
-                    silent_for = ?unresponsive_for,
-                    "disk is unresponsive; this member cannot persist writes until it recovers"
-                );
-            }
-            Note::DiskStallEnded { lasted } => info!(?lasted, "disk is responding again"),
-            Note::Lagging { peer } => {
-                warn!(%peer, "follower is more than 5 s behind; check its network and disk")
-            }
-            Note::NonVoting => warn!(
-                "this member lost its previous disk and cannot vote; waiting for a quorum of \
-                 the other members to replace it under a new ID"
-            ),
-            Note::NotReplaced(obstacle) => {
-                warn!(why = describe_obstacle(*obstacle), "this member cannot be replaced yet");
-            }
-            Note::RolledBack { why, .. } => warn!(
-                why,
-                "this member lost part of its log; it cannot vote or count towards a quorum \
-                 until the log is repaired from peers"
-            ),
-            Note::Contradicted { group, peer, index } => {
-                warn!(%group, %peer, %index, "peer has committed entries that conflict with this member's log");
-            }
-            Note::Diverged { why } => error!(why, "{DIVERGED}"),
-            Note::CheckpointDamaged { file } => {
-                warn!(file, "checkpoint is damaged; writing a new one")
-            }
-            Note::ValuesMissing { group } => {
-                error!(%group, "large values are missing from disk; fetching them from peers")
-            }
-            Note::ValuesComplete { group } => {
-                warn!(%group, "large values are no longer missing; check the disk")
-            }
-            Note::ValueUnreadable { group, value } => {
-                error!(%group, value, "failed to read a large value from disk or from any peer; run `trimaran \
-                     doctor --lost-keys` to list the affected keys")
-            }
-            Note::ValuesDamaged { file, is_repaired: true } => {
-                warn!(file, "repaired a damaged value chunk from its second copy")
-            }
-            Note::ValuesDamaged { file, is_repaired: false } => {
-                error!(
-                    file,
-                    "all copies of a value chunk are damaged; relocating its values and \
-                     fetching the damaged ones from peers"
-                );
-            }
-            Note::ValueCopiesWritten { files } => {
-                info!(files, "wrote missing copies of large values")
-            }
-            Note::Rebuild { keyspace, stage } => info!(keyspace, "keyspace {stage}"),
-            Note::RepairFinished => {
-                info!("repaired the log from peers; this member can vote again")
-            }
-            Note::Left => info!("this member no longer leads any group"),
-            // Test containers for etcd wait for this message or this field.
-            Note::Ready => info!(status = "SERVING", "ready to serve client requests"),
         }
     }
 }

@@ -21,8 +21,7 @@ use alloc::format;
 use alloc::string::String;
 use base::GroupId;
 
-/// The era in which every new group starts. An era is a part of a group's log that uses one
-/// protocol and one set of members.
+/// The era in which every new group starts. It is currently the only one (see [`base::Era`]).
 pub const FIRST_ERA: base::Era = base::Era(1);
 
 /// Returns the name of a group for use in error messages.

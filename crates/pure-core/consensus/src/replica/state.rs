@@ -151,7 +151,7 @@ impl<S: ProtocolState> Core<S> {
     }
 
     /// Checks whether this replica may campaign, and returns the reason if not. A non-voting
-    /// replica never may, because a candidate counts its own vote.
+    /// replica never campaigns, because a candidate counts its own vote.
     pub(crate) fn check_eligible(&self) -> Result<(), &'static str> {
         if self.non_voting {
             return Err("this replica is non-voting");

@@ -14,8 +14,8 @@ const IDENTITY_FILES: [&str; 4] =
 /// watching for an earlier cluster with the same ID.
 pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 
-/// The name of the file that records how far the ZooKeeper data went when it was imported into this
-/// directory.
+/// The name of the file that records the last zxid and epoch of the ZooKeeper data that was
+/// imported into this directory.
 pub const IMPORTED_FILE: &str = "node.imported";
 
 /// Returns true if `name` is a file that a node creates.

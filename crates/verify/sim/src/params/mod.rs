@@ -254,7 +254,7 @@ pub struct Params {
     pub encryption: Encryption,
     /// The maximum drift of a node's clock from simulated time, in parts per 1,000.
     pub clocks: u64,
-    /// The keyspace quota in bytes, or `None` for no small quota.
+    /// The keyspace quota in bytes, or `None` if the run does not test the quota.
     pub quota: Option<u64>,
     /// How long history is retained before automatic compaction, or `None` to disable automatic
     /// compaction.

@@ -1,6 +1,6 @@
 //! Tests that the cluster converges under partial network partitions that never heal.
-//! `TRIMARAN_SEEDS=from..to` chooses other seeds, `TRIMARAN_PROTOCOL=zab` whom; a
-//! table is printed.
+//! Set `TRIMARAN_SEEDS=from..to` to select other seeds, and `TRIMARAN_PROTOCOL=zab` to select the
+//! protocol. The results are printed as a table.
 
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;

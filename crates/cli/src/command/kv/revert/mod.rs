@@ -6,6 +6,7 @@ mod scan;
 mod writer;
 
 use crate::args::RevertArgs;
+use crate::args::Revisions;
 use crate::args::key_range::KeyRange;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
@@ -34,10 +35,51 @@ struct ShardRange {
     /// The shard number, or `None` if this is the whole range.
     number: Option<usize>,
     range: RangeAt,
+    /// The value of `--to-revision` for this shard.
+    last_good: Option<i64>,
+    /// The value of `--through` for this shard.
+    through: Option<i64>,
 }
 
-/// The source of the correct values for a revert.
-#[derive(Clone, Copy, PartialEq, Eq)]
+impl ShardRange {
+    fn new(number: Option<usize>, range: RangeAt, args: &RevertArgs) -> Self {
+        let last_good = args.to_revision.as_ref().and_then(|it| it.of(number));
+        let through = args.through.as_ref().and_then(|it| it.of(number));
+        Self { number, range, last_good, through }
+    }
+
+    /// Returns the range as of `--to-revision`.
+    fn at_last_good(&self) -> RangeAt {
+        RangeAt { revision: self.last_good.unwrap_or(self.range.revision), ..self.range.clone() }
+    }
+
+    /// Returns text such as " in shard 2" for a message, or nothing if this is the whole range.
+    fn location(&self) -> String {
+        self.number.map(|it| format!(" in shard {it}")).unwrap_or_default()
+    }
+
+    /// Rejects revisions that are in the future or in the wrong order.
+    fn check_revisions(&self) -> Result<(), Failure> {
+        let (newest, location) = (self.range.revision, self.location());
+        let start = self.last_good.unwrap_or(0);
+        if start > newest {
+            return Err(Failure::arguments(format!(
+                "--to-revision {start} is in the future: the keyspace's latest \
+                 revision{location} is {newest}"
+            )));
+        }
+        if self.through.is_some_and(|through| through <= start || through > newest) {
+            return Err(Failure::arguments(format!(
+                "--through must be greater than {start} and no greater than the latest \
+                 revision{location}, {newest}"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// The source of the correct values for a revert, from most to least reliable.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     /// The keyspace's own history.
     History,
@@ -54,16 +96,20 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     if args.to_revision.is_none() && args.from_keyspace.is_none() {
         return list(args, &shards, printer).await;
     }
-    if shards.len() > 1 && args.to_revision.or(args.through).is_some() {
+    let has_revision = args.to_revision.is_some() || args.through.is_some();
+    if shards.len() > 1 && has_revision && selected_shards(args)?.is_none() {
         return Err(Failure::arguments(
             "the range spans multiple shards, and each shard has its own revisions\n  \
-             try: omit the revision to list them, then run the command with --shard NUMBER for \
-             each shard",
+             try: omit the revision to list them, then pass one for each shard, as in \
+             --to-revision 0:41,2:17",
         ));
+    }
+    for shard in &shards {
+        shard.check_revisions()?;
     }
     let sources = match &args.from_keyspace {
         Some(name) => restored_ranges(args, name, context).await?,
-        None => shards.iter().map(|it| last_good(args, &it.range)).collect::<Result<_, _>>()?,
+        None => shards.iter().map(ShardRange::at_last_good).collect(),
     };
     if sources.len() != shards.len() {
         return Err(Failure::error(
@@ -71,14 +117,21 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
              try: run the command again",
         ));
     }
-    let mut writer = RevertWriter::new(&context.client, printer, args.yes);
-    let mut is_history_complete = true;
+    // Check the source of every shard before the first write, so that a bad one changes nothing.
+    let mut plans = Vec::new();
     let mut source = Source::History;
     for (now, mut before) in shards.iter().zip(sources) {
-        let mut mistake = Mistake::new(args.to_revision, last_revision(args, &now.range).await?);
+        let mistake = Mistake::new(now.last_good, last_revision(now).await?);
         if args.from_keyspace.is_some() {
-            (before, source) = choose_source(args, &mistake, before, &now.range).await?;
+            let chosen;
+            (before, chosen) = choose_source(&mistake, before, now).await?;
+            source = source.max(chosen);
         }
+        plans.push((now, before, mistake));
+    }
+    let mut writer = RevertWriter::new(&context.client, printer, args.yes);
+    let mut is_history_complete = true;
+    for (now, before, mut mistake) in plans {
         let has_history =
             mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
         if is_history_complete && !has_history {
@@ -113,13 +166,12 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
 
 /// Chooses between the restored `copy` and the keyspace's own history, and rejects a copy that is provably too new.
 async fn choose_source(
-    args: &RevertArgs,
     mistake: &Mistake,
     copy: RangeAt,
-    now: &RangeAt,
+    now: &ShardRange,
 ) -> Result<(RangeAt, Source), Failure> {
-    if args.to_revision.is_some() {
-        let own = last_good(args, now)?;
+    if now.last_good.is_some() {
+        let own = now.at_last_good();
         if own.is_retained().await? {
             note!("Revision {} is still in the history, so the copy is not needed.", own.revision);
             return Ok((own, Source::History));
@@ -137,7 +189,7 @@ async fn choose_source(
              `recover keyspace --to-revision`"
         )));
     }
-    if args.to_revision.is_none() {
+    if now.last_good.is_none() {
         return Ok((copy, Source::Copy));
     }
     note!("Warning: {UNVERIFIED}.");
@@ -182,27 +234,42 @@ fn conclude(
     Ok(())
 }
 
-/// Splits the range by shard, keeping only the shard selected with `--shard` if there is one.
+/// Returns the shards that the flags select, or `None` if they select the whole range.
+fn selected_shards(args: &RevertArgs) -> Result<Option<Vec<usize>>, Failure> {
+    let [last_good, through] =
+        [&args.to_revision, &args.through].map(|it| it.as_ref().map(Revisions::shards));
+    if last_good.is_some() && through.is_some() && last_good != through {
+        return Err(Failure::arguments("--to-revision and --through must list the same shards"));
+    }
+    match (last_good.or(through).flatten(), args.shard) {
+        (Some(_), Some(_)) => {
+            Err(Failure::arguments("--shard cannot be combined with SHARD:REVISION"))
+        }
+        (listed, shard) => Ok(listed.or(shard.map(|it| vec![it]))),
+    }
+}
+
+/// Splits the range by shard, keeping only the selected shards.
 async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, Failure> {
     let KeyRange { key, end } = KeyRange::of(&args.words, args.reach, "revert")?;
     let whole = RangeAt { client: client.clone(), key: key.into(), end: end.into(), revision: 0 };
-    if args.shard.is_none() {
+    let selected = selected_shards(args)?;
+    if selected.is_none() {
         let range = whole.clone().newest().await?;
         if range.revision != REVISION_OF_SEVERAL {
-            return Ok(vec![ShardRange { number: None, range }]);
+            return Ok(vec![ShardRange::new(None, range, args)]);
         }
     }
+    let clients = client.shard_clients().await?;
     let mut shards = Vec::new();
-    for (number, client) in client.shard_clients().await?.into_iter().enumerate() {
-        if args.shard.is_none_or(|only| only == number) {
-            let range = RangeAt { client, ..whole.clone() }.newest().await?;
-            shards.push(ShardRange { number: Some(number), range });
-        }
-    }
-    if shards.is_empty() {
-        return Err(Failure::arguments(
-            "the keyspace has no such shard\n  try: trimaran shard list",
-        ));
+    for number in selected.unwrap_or_else(|| (0..clients.len()).collect()) {
+        let Some(client) = clients.get(number).cloned() else {
+            return Err(Failure::arguments(format!(
+                "the keyspace has no shard {number}\n  try: trimaran shard list"
+            )));
+        };
+        let range = RangeAt { client, ..whole.clone() }.newest().await?;
+        shards.push(ShardRange::new(Some(number), range, args));
     }
     Ok(shards)
 }
@@ -218,7 +285,7 @@ async fn restored_ranges(
     context: &ClientContext,
 ) -> Result<Vec<RangeAt>, Failure> {
     let mut ranges = Vec::new();
-    for ShardRange { number, range } in source_shards(args, name, context).await? {
+    for ShardRange { number, range, .. } in source_shards(args, name, context).await? {
         // If the range is within one partition, its shard number is unknown. Any shard will do,
         // because a restore gives all shards the same revision. If only the range's own shard was
         // compacted, the first read at that revision will fail.
@@ -283,15 +350,25 @@ async fn source_shards(
 async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Result<(), Failure> {
     write(printer.revisions_head(shards.iter().any(|it| it.number.is_some())))?;
     let mut compactions = Vec::new();
+    let mut latest_changes = Vec::new();
     for shard in shards {
         let recent = history::recent(&shard.range, args.limit.into(), args.min_keys).await?;
         for summary in &recent.revisions {
             write(printer.revision(shard.number, summary))?;
         }
-        if let Some(compacted) = recent.compacted {
-            let of = shard.number.map(|it| format!(" in shard {it}")).unwrap_or_default();
-            compactions.push(format!("{compacted}{of}"));
+        if let (Some(number), Some(latest)) = (shard.number, recent.revisions.back()) {
+            latest_changes.push(format!("{number}:{}", latest.revision - 1));
         }
+        if let Some(compacted) = recent.compacted {
+            compactions.push(format!("{compacted}{}", shard.location()));
+        }
+    }
+    if latest_changes.len() > 1 {
+        note!(
+            "Shards can be reverted together. To preview undoing the last change listed for each \
+             shard, add --to-revision {}",
+            latest_changes.join(",")
+        );
     }
     if !compactions.is_empty() {
         note!(
@@ -303,35 +380,16 @@ async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Res
     Ok(())
 }
 
-/// Returns the range as of `--to-revision`.
-fn last_good(args: &RevertArgs, now: &RangeAt) -> Result<RangeAt, Failure> {
-    let newest = now.revision;
-    let revision = args.to_revision.unwrap_or(newest);
-    if revision > newest {
-        return Err(Failure::arguments(format!(
-            "--to-revision {revision} is in the future: the keyspace's latest revision is {newest}"
-        )));
-    }
-    Ok(RangeAt { revision, ..now.clone() })
-}
-
 /// Returns the last revision of the mistake, or 0 if it is unknown. Later writes do not affect the
 /// result, so the preview, the revert and any reruns all undo the same changes.
-async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure> {
-    let start = if args.to_revision.is_some() { last_good(args, now)?.revision } else { 0 };
-    let through = match args.through {
-        Some(through) if through <= start || through > now.revision => {
-            return Err(Failure::arguments(format!(
-                "--through must be greater than {start} and no greater than the latest revision, {}",
-                now.revision
-            )));
-        }
-        Some(through) => through,
-        None if args.to_revision.is_none() => return Ok(0),
-        None => history::first_change(start, now).await?,
+async fn last_revision(shard: &ShardRange) -> Result<i64, Failure> {
+    let through = match (shard.through, shard.last_good) {
+        (Some(through), _) => through,
+        (None, Some(start)) => history::first_change(start, &shard.range).await?,
+        (None, None) => return Ok(0),
     };
-    note!("Changes after revision {through} are kept.");
-    if args.to_revision.is_none() {
+    note!("Changes after revision {through}{} are kept.", shard.location());
+    if shard.last_good.is_none() {
         note!(
             "All changes from the backup up to that revision will be undone. To keep changes \
              made before the mistake, pass the last good revision with --to-revision."

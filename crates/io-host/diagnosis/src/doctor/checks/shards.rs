@@ -129,8 +129,9 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
             let impact = "puts with a lease, ephemeral znode creation and Consul lock acquisition are \
                  rejected";
             let hint = format!(
-                "wait for the delay to expire, or stop all clients that previously held a lock \
-                 and run: trimaran keyspace allow-locks {name}"
+                "none is needed: this delay protects earlier lock holders and ends automatically. \
+                 To end it now, stop all clients that held a lock and run: trimaran keyspace \
+                 allow-locks {name}"
             );
             found.push(Severity::Critical.finding(problem, impact, hint));
         }
@@ -295,8 +296,10 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
 }
 
 /// A shard is skewed if it has at least `SKEWED_KEYS_MIN` keys and `SKEWED_FACTOR` times the
-/// average of the other shards.
+/// average of the other shards. If the other shards are empty, `ONLY_SHARD_KEYS_MIN` keys are
+/// enough, so that a poor partition rule is noticed while it is still cheap to change.
 const SKEWED_KEYS_MIN: u64 = 1_000;
+const ONLY_SHARD_KEYS_MIN: u64 = 20;
 const SKEWED_FACTOR: u64 = 4;
 
 /// Reports the largest shard of each keyspace if it stores a disproportionate share of keys.
@@ -310,7 +313,8 @@ pub(super) fn skewed(cluster: &ClusterFacts) -> Found {
         let all: u64 = keys.iter().sum();
         let (most, number) = keys.into_iter().zip(0..).max()?;
         let others = (all - most).checked_div(shards.len() as u64 - 1)?;
-        if most < SKEWED_KEYS_MIN.max(SKEWED_FACTOR * others) {
+        let keys_min = if most == all { ONLY_SHARD_KEYS_MIN } else { SKEWED_KEYS_MIN };
+        if most < keys_min.max(SKEWED_FACTOR * others) {
             return None;
         }
         let partition = partition.unwrap_or_default();

@@ -141,9 +141,9 @@ fn outcome(
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
-        // The new server waits on its own until the member is no longer listed.
+        // Respond right away. The new server itself waits until the member is no longer listed.
         MemberChange::Evict(_) => true,
-        // The retiring node waits on its own until it halts.
+        // Respond right away. The retiring node itself waits until it halts.
         MemberChange::Retire { .. } => true,
         // These changes do not affect any quorum.
         MemberChange::Add { .. }

@@ -1,5 +1,5 @@
-//! Rolls a node's disk back to an older snapshot, in situations where the system guarantees to
-//! survive that.
+//! Rolls a node's disk back to an older snapshot, but only in situations where the system is
+//! guaranteed to survive the rollback.
 
 use super::Faults;
 use crate::hardware::disk::Crash;

@@ -1,4 +1,4 @@
-"""Measures put throughput on three nodes while two attackers send the largest allowed certificate chains.
+"""Measures put throughput on three nodes while two callers send the largest allowed certificate chains.
 
 Usage: chains.py TRIMARAN [SECONDS]
 

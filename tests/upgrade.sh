@@ -404,6 +404,7 @@ scene_hashing() {
   bootstrap
   for n in 1 2 3; do restart $n "$new"; done
   expect ok "" "$new" keyspace create before --shards 2 --partition /
+  # `roll_back` expects that no member supports a newer version, but n2 and n3 still run the new release.
   restart 1 "$old"
   fill before
   restart 1 "$new"
@@ -414,7 +415,7 @@ scene_hashing() {
   expect ok "" "$old" keyspace set after --shards 3
   expect ok "" "$new" snapshot save "$dir/backup"
   expect ok "" "$new" recover keyspace before --from "$dir/backup" --as copy
-  [ "$(used_shards before) $(used_shards copy) $(used_shards after)" = "1 1 3" ] || fail "the hashing has changed"
+  [ "$(used_shards before) $(used_shards copy) $(used_shards after)" = "1 1 3" ] || fail "the hashing scheme changed"
   for n in $(seq 24); do expect ok kept "$old" --keyspace after get "/$n/total"; done
   expect fails "" "$old" snapshot save "$dir/unreadable"
 }

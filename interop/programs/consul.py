@@ -46,7 +46,7 @@ def test(lab: harness.Lab, only: str | None) -> None:
             lab.kill_all()
     for name in PARTS_WITH_HOSTS:
         if only in (None, name):
-            # Install dependencies first, since the virtual machines have no internet access.
+            # Install dependencies first, since the simulated machines have no internet access.
             if name == "patroni":
                 failover.install(lab)
             machines.run_part(lab, name)

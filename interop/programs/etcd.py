@@ -75,7 +75,7 @@ class Single(Member):
     def serve(self) -> Single:
         self.start()
         while not self._is_ready():
-            check(self.is_running(), f"{self.name} ended")
+            check(self.is_running(), f"{self.name} exited")
             time.sleep(0.01)
         return self
 

@@ -102,8 +102,7 @@ def faults_of_flag(ours: Path, path: list[str], flag: Flag, help_text: str) -> I
 
 
 def faults_of_variables(ours: Path, real: Path, flags: list[Flag]) -> Iterator[str]:
-    """Compares the client option values printed by `--debug`, which reveal defaults and environment variable handling.
-    """
+    """Compares the client option values printed by `--debug`, which show the effect of defaults and variables."""
 
     def listed(programs: Path, **variables: str) -> set[str]:
         # Both tools print the list and then reject the invalid format.

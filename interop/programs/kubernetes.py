@@ -39,7 +39,7 @@ def main() -> None:
     arguments = parse_arguments()
     tools = harness.real_etcd()
     if "MACHINES" not in os.environ:
-        # Install dependencies first, since the virtual machines have no internet access.
+        # Install dependencies first, since the simulated machines have no internet access.
         harness.apt_install({"iproute2": "/usr/sbin/ip", "curl": "curl"})
         node.install()
         machines = harness.ROOT / "tests" / "machines.sh"

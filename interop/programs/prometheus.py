@@ -90,7 +90,7 @@ class Prometheus:
         wait_for(f"{name} for {expected}", lambda: self.alerts(name) == expected)
 
     def wait_for_resolution(self, *names: str) -> None:
-        wait_for(f"the end of {names}", lambda: not any(self.alerts(it) | self.alerts(it, "pending") for it in names))
+        wait_for(f"{names} to resolve", lambda: not any(self.alerts(it) | self.alerts(it, "pending") for it in names))
 
 
 def expressions(document: Any) -> list[str]:

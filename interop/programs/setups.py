@@ -49,7 +49,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def test(lab: harness.Lab, only: str | None) -> None:
-    # The virtual machines have no internet access, so the outer run installs everything.
+    # The simulated machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     ensemble.install(lab)
     program(lab, "consul")

@@ -31,7 +31,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
-    # The virtual machines have no internet access, so the outer run installs everything.
+    # The simulated machines have no internet access, so the outer run installs everything.
     harness.apt_install(PACKAGES)
     clients.install(lab)
     if only and machines.exist():

@@ -81,8 +81,7 @@ class Database(patroni.Server):
         wait_for(f"commits on {self.name}", lambda: len(self.commits) >= count + 3)
 
     def wait_for_renewal(self) -> None:
-        """Returns right after a session renewal. A primary that is partitioned at this point keeps writing the longest.
-        """
+        """Returns right after a session renewal, when a partitioned primary would keep writing the longest."""
         renewals = lambda: self.process.output().count("PUT /v1/session/renew/") if self.process else 0
         before = renewals()
         wait_for("a renewal", lambda: renewals() > before)
@@ -98,8 +97,7 @@ def wait_for_roles(servers: Servers, primary: Database, replica: Database) -> No
 
 
 def fail_over(old: Database, new: Database) -> None:
-    """Waits until `new` takes over from `old`, which has lost its store, and checks that their writes do not overlap.
-    """
+    """Waits until `new` replaces `old`, which has lost its store, and checks that their writes do not overlap."""
     known = len(new.commits)
     new.wait_for_commits()
     wait_for(f"{old.name} to be a replica", lambda: old.sql("SELECT pg_is_in_recovery()") == "t")

@@ -85,7 +85,7 @@ def wait_for_new_holders(ours: Contest, theirs: Contest) -> None:
 def wait_for_loss(contest: Contest) -> None:
     wait_for("the old holder to stop", lambda: not contest.holder.process.is_running())
     check("Lock lost" in contest.holder.process.output(), f"the old holder printed:\n{contest.holder.process.output()}")
-    check(contest.waiter.process.is_running(), f"the new holder ended:\n{contest.waiter.process.output()}")
+    check(contest.waiter.process.is_running(), f"the new holder exited:\n{contest.waiter.process.output()}")
 
 
 def pause(servers: Servers, host: Host, contest: Contest) -> None:
@@ -132,7 +132,7 @@ def test(servers: Servers) -> None:
     with step("consul lock, host frozen until serfHealth fails: the job keeps its lock"):
         ours, theirs = contests("frozen", frozen)
         pause(servers, frozen.host, ours)
-    with step("consul lock, host frozen: the lock is released no sooner than in Consul; the old job ends at the thaw"):
+    with step("consul lock, host paused: the lock is released no sooner than in Consul; the old job exits on resume"):
         freeze(frozen, ours, theirs)
     with step("consul lock, host cut off: the lock is released no sooner than in Consul, after the old job has ended"):
         cut_off(isolated, *contests("cut-off", isolated))

@@ -48,7 +48,7 @@ class Agent:
         self.process, self.starts = self.cluster.lab.start(self.name, self.command), self.starts + 1
         listens = lambda: self.process.output().count(" is listening on ") == self.starts
         wait_for(f"the agent of {self.name}", lambda: listens() or not self.is_running())
-        check(self.is_running(), f"the agent of {self.name} ended:\n{self.process.output()}")
+        check(self.is_running(), f"the agent on {self.name} exited:\n{self.process.output()}")
 
 
 class Servers:

@@ -7,7 +7,6 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-import harness
 from harness import Lab, check, run, wait_for
 
 from .api import Api
@@ -51,7 +50,9 @@ def configure_first(node: Node, **cluster: object) -> None:
 
 
 class ControlPlane:
-    """A control plane. `store` is the directory with the `etcd` command for the manifests; `tools` has the real etcd.
+    """A control plane.
+
+    `store` is the directory that contains the `etcd` command used by the manifests. `tools` contains the real etcd.
     """
 
     def __init__(self, lab: Lab, store: Path, tools: Path) -> None:
@@ -92,8 +93,9 @@ class ControlPlane:
         self._register(node)
 
     def _register(self, node: Node) -> None:
-        """Creates the Node and the member's mirror Pod, as a kubelet would. kubeadm uses these Pods to find the
-        members.
+        """Creates the Node and the member's mirror Pod, as a kubelet would.
+
+        kubeadm uses these Pods to find the members.
         """
         self.api.call("POST", "/api/v1/nodes", {"metadata": {"name": node.name}})
         kubectl = [PROGRAMS / "kubectl", f"--kubeconfig={self.first.etc}/super-admin.conf", "--cache-dir=/run/kubectl"]

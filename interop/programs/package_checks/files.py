@@ -121,7 +121,7 @@ def deb(lab: Lab, packages: Path) -> None:
         check(server.stop() == 0 and SETTINGS.exists() and not PROGRAM.exists(), "wrong files are left")
     with step("a purge disables the unit and deletes the settings, but keeps the data and says so"):
         output, _ = dpkg.run("--purge", "trimaran")
-        check(f"{DATA} is kept" in output, output)
+        check(f"{DATA} was not removed" in output, output)
         check(not SETTINGS.parent.exists() and not ENABLED.is_symlink(), "the settings or the symlink were not removed")
         dpkg.run("--install", package)
         server = start_unit(lab)

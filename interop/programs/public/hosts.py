@@ -245,8 +245,7 @@ class Host:
             self.path(place).write_text(text)
 
     def rejects(self, *mistakes: Mistake) -> None:
-        """Applies each mistake in turn, and checks that the dry runs and the server fail with an error that names it.
-        """
+        """Applies each mistake in turn, and checks that both the dry runs and the server fail and report it."""
         with step(f"the dry run and the server on {self.name} both reject {len(mistakes)} invalid configurations"):
             for mistake in mistakes:
                 correct = self._read(mistake.place)

@@ -89,7 +89,9 @@ class Listings:
 
 
 class Etcd:
-    """An etcdctl client, with one process per watch and lock. Writes use the `login` password, the rest a certificate.
+    """An etcdctl client, with one process per watch and lock.
+
+    Writes authenticate with the password in `login`. All other requests use a certificate.
     """
 
     def __init__(self, lab: Lab, name: str, flags: list[str], login: str) -> None:

@@ -72,7 +72,10 @@ def _fetch(cluster: Cluster, node: Node, group: int) -> Replica:
 
 
 def agreed(cluster: Cluster, group: int) -> Replica:
-    """Returns the state that all replicas agree on. Retries while their log positions differ, but not their states."""
+    """Returns the state that all replicas agree on.
+
+    Retries while their log positions differ. Fails immediately if their states differ at the same position.
+    """
 
     def at_one_index() -> list[Replica]:
         with ThreadPoolExecutor() as pool:

@@ -1,4 +1,6 @@
-"""Two clients in one keyspace write, watch each other and contend for a lock. One also holds a second lock throughout.
+"""Two clients in one keyspace write, watch each other and contend for a lock.
+
+One of them also holds a second lock throughout the test.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from functools import partial
 from harness import check, wait_for
 
 from . import history
-from .clients import Client, retry_call, repeat
+from .clients import Client, repeat, retry_call
 from .history import Hold
 
 PAUSE_SECONDS = 2.0
@@ -84,7 +86,9 @@ class Lock:
 
 
 class Workload:
-    """A workload, which starts out paused. Sessions, watches, the long-held lock and its rival stay active when paused.
+    """A workload, which starts out paused.
+
+    Sessions, watches, the long-held lock and its rival stay active during a pause.
     """
 
     def __init__(self, keyspace: str, first: Client, second: Client) -> None:

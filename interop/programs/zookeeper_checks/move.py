@@ -201,7 +201,7 @@ def move_back(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka)
         stop = Stop(machines, cluster, LATER_REQUESTS)
         run(lab.trimaran, "--endpoints", machines[0].url, "snapshot", "save", backup)
         for machine in machines:
-            check(machine.process and machine.process.stop() == 0, "Trimaran did not end cleanly")
+            check(machine.process and machine.process.stop() == 0, "Trimaran did not stop cleanly")
         # ZooKeeper exits with 3 if it finds a log file among the snapshots, and our README file looks like one. Once
         # that file is removed, it fails on the fence file instead.
         check_fails(machines[0].zookeeper(), "exited with 3")

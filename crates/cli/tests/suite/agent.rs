@@ -186,7 +186,7 @@ fn a_restart_keeps_services_statuses_and_sessions() {
     let mut agent = Agent::up("agent-restart", &server.at);
     agent.put(REGISTER, r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
     agent.put("agent/check/pass/service:web?note=fine", "");
-    wait_until("it passes", || server.get("health/service/web?passing") != json!([]));
+    wait_until("the check passes", || server.get("health/service/web?passing") != json!([]));
     let session = agent.put("session/create", r#"{"Checks":["serfHealth","service:web"]}"#);
     agent.put(&format!("kv/lock?acquire={}", session["ID"].as_str().unwrap()), "");
     let id = agent.get("agent/self")["Config"]["NodeID"].clone();
@@ -262,11 +262,15 @@ fn killing_any_server_does_not_affect_a_host() {
             assert_eq!(agent.count_instances("web"), 1);
             node_check(&at, &server.name)["Status"] == "critical"
         });
-        wait_until("its service has failed with it", || agent.count_instances("db") == 2);
+        wait_until("the service fails along with its node", || agent.count_instances("db") == 2);
         cluster.dev(&["start", &server.name]).ok();
-        wait_until("it is back", || agent.count_instances("db") == 3);
+        wait_until("the service instance is back", || agent.count_instances("db") == 3);
     }
-    assert_eq!(agent.get("health/service/web"), before, "the indexes show any change");
+    assert_eq!(
+        agent.get("health/service/web"),
+        before,
+        "the service and its indexes should be unchanged"
+    );
     assert_eq!(lock_holder(&at), session);
 }
 
@@ -351,7 +355,7 @@ fn a_damaged_file_in_the_data_directory_is_reported_and_left_unchanged() {
     agent.put("agent/check/pass/service:web", "");
     agent.stop(Signal::TERM);
     let mode = fs::metadata(agent.path("data/registry")).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "it has the secrets of tokens");
+    assert_eq!(mode & 0o777, 0o600, "the registry contains token secrets");
 
     for name in ["data/registry", "data/node-id"] {
         let path = agent.path(name);
@@ -448,7 +452,7 @@ fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
     _ = fs::remove_file(agent.path("data/statuses"));
     agent.start();
     agent.wait_until_heard();
-    wait_until("both have run", || {
+    wait_until("both checks have run", || {
         let checks = agent.get("agent/checks");
         let rejection = checks["forwarded"]["Output"].as_str().unwrap();
         checks["own"]["Status"] == "passing" && rejection.contains("may not reach 127.0.0.1")
@@ -494,8 +498,8 @@ fn without_servers_dns_serves_cached_responses_and_fails_for_other_names() {
     assert_eq!(code(&agent, "absent"), NXDOMAIN);
 
     drop(server);
-    wait_until("the answer is too old for one", || code(&strict, "web") == SERVFAIL);
-    wait_until("the other knows that it is alone", || !agent.is_heard());
+    wait_until("the strict agent rejects its stale response", || code(&strict, "web") == SERVFAIL);
+    wait_until("the other agent detects the disconnection", || !agent.is_heard());
     assert_eq!([agent.count_instances("web"), agent.count_instances("web")], [1, 1]);
     assert_eq!([code(&agent, "absent"), code(&agent, "unasked")], [NXDOMAIN, SERVFAIL]);
 }
@@ -541,7 +545,11 @@ fn heartbeats_require_a_token_with_node_write_permission() {
     agent.put(&format!("agent/token/agent?token={management}"), &body);
     agent.wait_until_heard();
     assert_eq!(listed()["Node"]["Node"], "h1");
-    assert_eq!(agent.get("catalog/nodes"), json!([]), "no caller gets the agent's own rights");
+    assert_eq!(
+        agent.get("catalog/nodes"),
+        json!([]),
+        "callers must not get the agent's permissions"
+    );
     assert!(!agent.log().contains(&own) && !agent.log().contains(&weak));
 }
 
@@ -576,7 +584,7 @@ fn requests_fall_back_to_the_default_token_and_services_keep_their_own_token() {
     let service = json!({ "Node": "h1", "ServiceID": "db" });
     server.put(&format!("catalog/deregister?token={management}"), &service);
     agent.start();
-    wait_until("it is back", || {
+    wait_until("the service is back in the catalog", || {
         server.get(&format!("catalog/service/db?token={management}")) != json!([])
     });
 }
@@ -596,14 +604,14 @@ fn the_agent_stops_accepting_a_deleted_token() {
     let register = format!("{REGISTER}?token={token}");
     agent.put(&register, WEB);
     let listed = || server.get(&format!("catalog/service/web?token={management}"))[0].clone();
-    wait_until("it is in the catalog", || !listed().is_null());
+    wait_until("the service is in the catalog", || !listed().is_null());
 
     let delete = format!("DELETE /v1/acl/token/{}?token={management}", accessor.as_str().unwrap());
     served(&server.at, &delete, "").json();
-    wait_until("the agent refuses it", || {
+    wait_until("the agent rejects the registration", || {
         agent.call(&format!("PUT /v1/{register}"), r#"{"Name":"web","Port":81}"#).status == 403
     });
-    assert_eq!(listed()["ServicePort"], 80, "the servers have refused it at once");
+    assert_eq!(listed()["ServicePort"], 80, "the servers should have rejected the update");
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
             format!("name: a\n{urls}\nlog-outputs: [a.log]\nlog-level: {level}\n"),
         )
     };
-    configure("warn").expect("it is written");
+    configure("warn").expect("write config");
     // Unix socket paths have a short length limit.
     let socket = std::env::temp_dir().join(format!("trimaran-notify-{}", std::process::id()));
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
@@ -115,15 +115,15 @@ fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
     ["READY=1", "WATCHDOG=1", "WATCHDOG=1"].into_iter().for_each(expect);
     logged(&dir.join("a.log"), "ignored when --config-file is set");
     assert!(dir.join("a.etcd").exists());
-    fs::rename(dir.join("a.log"), dir.join("a.log.1")).expect("it is rotated");
-    configure("info").expect("it is written");
+    fs::rename(dir.join("a.log"), dir.join("a.log.1")).expect("rotate log");
+    configure("info").expect("write config");
     send(server.pid(), Signal::HUP);
     ["RELOADING=1", "READY=1"].into_iter().for_each(expect);
     logged(&dir.join("a.log"), r#""log_level":"info""#);
     send(server.pid(), Signal::TERM);
     expect("STOPPING=1");
     assert_eq!(server.wait(), Some(0));
-    fs::remove_file(socket).expect("it goes");
+    fs::remove_file(socket).expect("remove file");
 }
 
 #[test]

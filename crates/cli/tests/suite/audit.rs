@@ -28,7 +28,7 @@ impl Audited {
         let flag = format!("--audit-log={}", text(&file));
         let (server, at) = alone(&dir, "node", &[&[flag.as_str()], flags].concat());
         let node = Self { _server: server, at, file };
-        wait_until("it serves", || node.call("root", "get k").code == Some(0));
+        wait_until("the server accepts requests", || node.call("root", "get k").code == Some(0));
         for words in [
             "ctl user add root:pw",
             "ctl user add ann:pw",
@@ -114,7 +114,7 @@ fn the_target_of_a_rejected_change_is_logged() {
     Runtime::new().expect("a runtime").block_on(async {
         let client = client::Client::builder([&node.at]).user("ann", "pw").build();
         let client = client.expect("an address");
-        client.send(puts(keys)).await.expect_err("it is refused");
+        client.send(puts(keys)).await.expect_err("request should be rejected");
     });
     let log = node.flushed("marker");
     for target in ["AddUser mallory", "Compact 17", "ReadUsers root", "Defragment", "\"secret\""] {

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 /// Runs `program` against `endpoint` with the arguments `words`.
 fn output(mut program: Command, endpoint: &str, words: &[&str]) -> Output {
     program.args(["--endpoints", endpoint]).args(words);
-    program.output().expect("the program runs").into()
+    program.output().expect("run command").into()
 }
 
 fn ours(endpoint: &str, words: &[&str]) -> Output {
@@ -61,7 +61,7 @@ fn member(file: &Path, home: &Path, name: &str, all: &str, peer: &str) -> (Runni
 }
 
 fn reads(endpoint: &str, words: &[&str], out: &str) {
-    wait_until("it is read back", || ours(endpoint, words).out == out);
+    wait_until("the value can be read back", || ours(endpoint, words).out == out);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
         (&[&whole[..200], &[whole[200] ^ 1], &whole[201..]].concat(), "is damaged"),
         (&[7; 1000], "not a Trimaran or etcd snapshot"),
     ] {
-        fs::write(&file, bytes).expect("it is written");
+        fs::write(&file, bytes).expect("write file");
         rejected(part);
         let output = status(&[]);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
@@ -161,12 +161,12 @@ fn member_without_a_quorum_saves_a_backup_marked_partial() {
     // A node persists its commit index with the next log entry, so write a few more entries.
     for key in ["next", "last"] {
         ours(&first, &["put", key, "x"]).ok();
-        wait_until("it is everywhere", || here(key).out == "x\n");
+        wait_until("the key is replicated", || here(key).out == "x\n");
     }
     cluster.pids().into_iter().for_each(|pid| send(pid, Signal::KILL));
-    wait_until("all are gone", || cluster.pids().is_empty());
+    wait_until("all nodes exit", || cluster.pids().is_empty());
     cluster.dev(&["start", "n3"]).ok();
-    wait_until("it answers", || here("greeting").code == Some(0));
+    wait_until("the server responds", || here("greeting").code == Some(0));
     assert_eq!((here("greeting").out, here("answer").out), ("hello again\n".into(), "42\n".into()));
 
     let home = home("backup-survivor-home");
@@ -192,8 +192,8 @@ fn just_restarted_follower_serves_a_complete_backup() {
     let (cluster, _) = filled("backup-started", 3);
     let leader = cluster.leader().name;
     let follower = cluster.ps().into_iter().find(|node| node.name != leader).expect("a follower");
-    send(follower.pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.node(&follower.name).pid.is_none());
+    send(follower.pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.node(&follower.name).pid.is_none());
     ours(&cluster.leader().endpoint, &["put", "late", "x"]).ok();
     let home = home("backup-started-home");
     let file = home.join("backup.snap");
@@ -201,10 +201,10 @@ fn just_restarted_follower_serves_a_complete_backup() {
         let starting = scope.spawn(|| cluster.dev(&["start", &follower.name]));
         // Use the first successful response.
         let save = || ours(&follower.endpoint, &["snapshot", "save", text(&file)]);
-        wait_until("it answers", || save().code == Some(0));
+        wait_until("the server responds", || save().code == Some(0));
         starting.join()
     });
-    starting.expect("it was started").ok();
+    starting.expect("start node").ok();
     let status = run(&["snapshot", "status", text(&file)]).ok();
     assert!(status.contains(", 5, 3, "), "{status}");
 }
@@ -224,7 +224,7 @@ fn interrupted_restore_can_be_retried() {
         .write(true)
         .open(&slow)
         .and_then(|it| it.set_len(1 << 40))
-        .expect("it grows");
+        .expect("extend file");
     let restore = |file: &Path| {
         let mut restore = command();
         restore.args([
@@ -240,10 +240,10 @@ fn interrupted_restore_can_be_retried() {
     };
     let mut interrupted = Running::start(restore(&slow));
     let marker = data.join("member/snap/db/.unfinished-restore");
-    wait_until("it has begun", || marker.exists());
-    let second = Output::from(restore(&file).output().expect("it runs"));
+    wait_until("the restore starts", || marker.exists());
+    let second = Output::from(restore(&file).output().expect("run command"));
     assert!(second.code == Some(1) && second.err.contains("in use"), "{second:?}");
-    interrupted.child.kill().expect("it is killed");
+    interrupted.child.kill().expect("kill process");
     interrupted.wait();
     assert!(marker.exists());
     let mut server = command();
@@ -254,15 +254,17 @@ fn interrupted_restore_can_be_retried() {
         "--data-dir",
         text(&data),
     ]);
-    let empty = Output::from(server.output().expect("it runs"));
+    let empty = Output::from(server.output().expect("run command"));
     assert!(empty.code == Some(1) && empty.err.contains("Run the restore again"), "{empty:?}");
-    let output = Output::from(restore(&file).output().expect("it runs")).ok();
+    let output = Output::from(restore(&file).output().expect("run command")).ok();
     assert!(output.starts_with("Restored revision 4 with 2 keys to "), "{output}");
     assert!(!marker.exists());
 
-    fs::remove_file(&slow).expect("it is there");
+    fs::remove_file(&slow).expect("remove file");
     assert!(Command::new("mkfifo").arg(&slow).status().expect("mkfifo runs").success());
-    assert!(Output::from(restore(&slow).output().expect("it runs")).err.contains("regular file"));
+    assert!(
+        Output::from(restore(&slow).output().expect("run command")).err.contains("regular file")
+    );
     let output = ours(&at, &["snapshot", "save", text(&slow)]);
     assert!(
         output.code == Some(128) && fs::metadata(&slow).is_ok_and(|it| !it.is_file()),
@@ -270,7 +272,7 @@ fn interrupted_restore_can_be_retried() {
     );
 
     // A completed restore may be in use, so it must not be overwritten.
-    let output = Output::from(restore(&file).output().expect("it runs"));
+    let output = Output::from(restore(&file).output().expect("run command"));
     assert!(output.code == Some(1) && data.join("member/snap/db/node.id").exists(), "{output:?}");
 }
 
@@ -326,8 +328,12 @@ fn all_keyspaces_are_saved_and_restored_with_one_command_each() {
     assert_eq!(saved[0], ["default", "0", "4", "2"]);
     let whole = fs::read(&file).expect("the file");
     let cut = home.join("cut.snap");
-    fs::write(&cut, &whole[..whole.len() - 112]).expect("it is written");
-    assert_eq!(run(&["snapshot", "status", text(&cut)]).code, Some(1), "its end is missing");
+    fs::write(&cut, &whole[..whole.len() - 112]).expect("write file");
+    assert_eq!(
+        run(&["snapshot", "status", text(&cut)]).code,
+        Some(1),
+        "a truncated backup should be rejected"
+    );
     drop(cluster);
 
     let peers = ports::<2>().map(|port| format!("http://127.0.0.1:{port}"));
@@ -347,7 +353,7 @@ fn all_keyspaces_are_saved_and_restored_with_one_command_each() {
     // Restore a single keyspace.
     let [peer] = ports::<1>().map(|port| format!("http://127.0.0.1:{port}"));
     let (_c, at) = member(&one, &home, "c", &format!("c={peer}"), &peer);
-    wait_until("it serves", || ours(&at, &["get", "greeting"]).code == Some(0));
+    wait_until("the server accepts requests", || ours(&at, &["get", "greeting"]).code == Some(0));
     assert_eq!(
         (all_of(&at, "users"), ours(&at, &["get", "greeting"]).ok()),
         (before[1].clone(), String::new())
@@ -370,8 +376,8 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     let whole = fs::read(&file).expect("the file");
     let whole_rows = run(&["snapshot", "status", text(&file)]).ok();
-    send(cluster.node("n3").pid.expect("it runs"), Signal::KILL);
-    wait_until("the others serve", || {
+    send(cluster.node("n3").pid.expect("node is running"), Signal::KILL);
+    wait_until("the remaining nodes accept writes", || {
         cluster.pids().len() == 2 && ours(&at, &["put", "k", "v"]).code == Some(0)
     });
 
@@ -382,10 +388,14 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
         "{saved:?}"
     );
     assert!(saved.code == Some(5) && !saved.err.contains("trimaran dev"), "{saved:?}");
-    assert!(fs::read(&file).expect("the file") == whole, "it has the only copy of one shard");
+    assert!(
+        fs::read(&file).expect("the file") == whole,
+        "the existing backup has the only copy of a shard"
+    );
     let status = run(&["snapshot", "status", text(&incomplete)]);
     assert_eq!((status.code, status.out.lines().count()), (Some(5), 3), "{status:?}");
-    let lost = (0..3).find(|it| !status.out.contains(&format!("orders, {it}, "))).expect("one");
+    let lost =
+        (0..3).find(|it| !status.out.contains(&format!("orders, {it}, "))).expect("a lost shard");
     let is_missing = format!("is missing shard {lost} of orders");
     assert!(
         saved.err.contains(&is_missing) && status.err.contains(&is_missing),
@@ -431,12 +441,12 @@ fn a_partial_backup_does_not_overwrite_an_existing_file() {
     save("n3").ok();
     cluster.dev(&["partition", "n3"]).ok();
     let put = || ours(&cluster.node("n1").endpoint, &["put", "k", "new"]);
-    wait_until("the others serve", || put().code == Some(0));
+    wait_until("the remaining nodes accept writes", || put().code == Some(0));
     save("n1").ok();
     let good = fs::read(&file).expect("the file");
 
     let mut partial = save("n3");
-    wait_until("it saves what it has", || {
+    wait_until("a partial backup is saved", || {
         partial.code == Some(5) || {
             partial = save("n3");
             false
@@ -462,7 +472,7 @@ fn a_save_does_not_touch_the_temporary_file_of_a_concurrent_save() {
     running.lock().expect("a lock");
     let second = ours(&at, &["snapshot", "save", text(&file)]);
     assert!(second.code == Some(1) && second.err.contains("another command"), "{second:?}");
-    running.unlock().expect("it was locked");
+    running.unlock().expect("unlock file");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
 }
 
@@ -474,9 +484,11 @@ fn a_paused_member_is_reported_and_then_skipped() {
     let (cluster, at) = filled("backup-frozen", 3);
     ours(&at, &["keyspace", "create", "orders", "--shards", "12", "--replicas", "1"]).ok();
     let file = home("backup-frozen-home").join("all.snap");
-    let frozen = cluster.node("n3").pid.expect("it runs");
+    let frozen = cluster.node("n3").pid.expect("node is running");
     send(frozen, Signal::STOP);
-    wait_until("the others serve", || ours(&at, &["put", "k", "v"]).code == Some(0));
+    wait_until("the remaining nodes accept writes", || {
+        ours(&at, &["put", "k", "v"]).code == Some(0)
+    });
     let saved = run(&["--endpoints", &at, "snapshot", "save", text(&file)]);
     send(frozen, Signal::CONT);
     assert_eq!(saved.code, Some(5), "{saved:?}");

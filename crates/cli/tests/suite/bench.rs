@@ -39,7 +39,7 @@ fn bench_counts_its_puts_and_gets() {
 #[test]
 fn bench_exits_with_code_2_if_no_endpoint_is_reachable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    let address = listener.local_addr().expect("its address").to_string();
+    let address = listener.local_addr().expect("local address").to_string();
     drop(listener);
     let output = run(&["bench", "put", "--endpoints", &address]);
     assert_eq!(output.code, Some(2), "{output:?}");

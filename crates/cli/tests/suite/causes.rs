@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 /// Starts a member that fails every call with this error, and returns its URL.
 async fn failing_member(status: Status) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("its address"));
+    let url = format!("http://{}", listener.local_addr().expect("local address"));
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let status = status.clone();
@@ -29,7 +29,7 @@ async fn failing_member(status: Status) -> String {
 }
 
 async fn channel(url: &str) -> Channel {
-    Channel::from_shared(url.to_owned()).expect("a URL").connect().await.expect("it listens")
+    Channel::from_shared(url.to_owned()).expect("a URL").connect().await.expect("connect")
 }
 
 /// Returns the error that the client reports when a member behind a proxy fails a write with this

@@ -27,7 +27,7 @@ fn with_verify_server_hostname_an_agent_rejects_a_certificate_for_an_address() {
     Host::start(&dir, "127.76.1.2", join).wait_for_status("PUT /v1/kv/k", 200);
     let strict =
         Host::start(&dir, "127.76.1.3", &format!("{join} -hcl verify_server_hostname=true"));
-    wait_until("the agent refuses the certificate", || {
+    wait_until("the agent rejects the certificate", || {
         assert_ne!(strict.call("PUT /v1/kv/k", "").map(|it| it.status), Some(200));
         fs::read_to_string(&strict.log).unwrap().contains("is not valid for server.dc1.consul")
     });

@@ -46,7 +46,7 @@ impl Chain<'_> {
 }
 
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
-    fs::write(path, change(fs::read_to_string(path).expect("a file"))).expect("room for it");
+    fs::write(path, change(fs::read_to_string(path).expect("a file"))).expect("write file");
 }
 
 /// Runs `doctor` on a command line that uses the certificate for a peer at `host`.
@@ -78,7 +78,7 @@ fn common_certificate_and_key_variants_are_accepted() {
         edit(&dir.join("node.key"), |key| key.replace("PRIVATE KEY", "EC PRIVATE KEY"));
         edit(&dir.join("ca.crt"), |ca| format!("\u{feff}{}", ca.replace('\n', "\r\n")));
         assert_eq!(doctor(&dir, "127.0.0.1", "", "").ok(), "4 checks, no problems found\n");
-        assert!(!dir.join("default.trimaran").exists(), "it only looked");
+        assert!(!dir.join("default.trimaran").exists(), "doctor must not create the directory");
     }
 }
 

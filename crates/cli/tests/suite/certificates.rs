@@ -54,7 +54,7 @@ pub(crate) fn call(dir: &Path, name: &str, at: &str, words: &[&str]) -> Output {
 #[test]
 fn a_common_name_is_a_user_only_with_client_cert_auth() {
     let dir = authority("cn-user", &["root"]);
-    fs::write(dir.join("password"), "secret").expect("room for a file");
+    fs::write(dir.join("password"), "secret").expect("write file");
     for is_on in [false, true] {
         let mut flags = files(&dir, &[&N1[..], &[("root-password-file", "password")]].concat());
         flags.extend([format!("--client-cert-auth={is_on}"), "--bcrypt-cost=4".into()]);
@@ -136,8 +136,8 @@ fn every_revocation_list_in_a_pem_file_is_enforced() {
     // Without a `crlnumber`, OpenSSL writes a version 1 CRL.
     let config =
         "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=sha256\ndefault_crl_days=1\n";
-    fs::write(dir.join("config"), config).expect("room for a file");
-    fs::write(dir.join("index"), "").expect("room for a file");
+    fs::write(dir.join("config"), config).expect("write file");
+    fs::write(dir.join("index"), "").expect("write file");
     for words in ["-revoke second.crt", "-gencrl -out second.pem"] {
         openssl(&dir, &format!("ca -config config -cert ca.crt -keyfile ca.key {words}"));
     }
@@ -145,7 +145,7 @@ fn every_revocation_list_in_a_pem_file_is_enforced() {
         ["crl.pem", "second.pem"].map(|it| fs::read(dir.join(it)).expect("a list"));
     let flags = files(&dir, &[&N1[..], &[("client-crl-file", "all.pem")]].concat());
     for (lists, revoked) in [([&empty, &first], "first"), ([&first, &second], "second")] {
-        fs::write(dir.join("all.pem"), lists.map(Vec::as_slice).concat()).expect("room for a file");
+        fs::write(dir.join("all.pem"), lists.map(Vec::as_slice).concat()).expect("write file");
         let (_server, at, _) = serving("two-lists-data", &flags);
         call(&dir, "good", &at, &["get", "k"]).ok();
         let got = call(&dir, revoked, &at, &["get", "k"]);
@@ -169,20 +169,20 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     watch.until("before");
     certs(&dir, &["revoke", "bad"]).ok();
     let list = fs::read_to_string(dir.join("crl.pem")).expect("a list");
-    fs::write(dir.join("served.pem"), list.split_at(list.len() / 2).0).expect("room for a file");
+    fs::write(dir.join("served.pem"), list.split_at(list.len() / 2).0).expect("write file");
     let is_denied =
         |name, words| call(&dir, name, &at, words).err.contains("cannot load its revocation list");
-    wait_until("the revoked client is refused", || is_denied("bad", &["get", "k"]));
+    wait_until("the revoked client is rejected", || is_denied("bad", &["get", "k"]));
     logged(&log, "closing client connection");
     assert!(is_denied("good", &["doctor"]));
     assert!(page(&probes, "/readyz").contains("revocation_list failed"));
     assert!(page(&probes, "/health").contains("REVOCATION_LIST"));
     // An unreadable CA file must not prevent the revocation list from being reloaded.
     fs::rename(dir.join("ca.crt"), dir.join("ca.away")).expect("a file");
-    fs::write(dir.join("served.pem"), list).expect("room for a file");
+    fs::write(dir.join("served.pem"), list).expect("write file");
     let away = dir.join("ca.away");
     let get = |name| call(&dir, name, &at, &["--cacert", text(&away), "get", "k"]);
-    wait_until("the others are served again", || get("good").code == Some(0));
+    wait_until("other clients are served again", || get("good").code == Some(0));
     assert!(get("bad").err.contains("our certificate has been revoked"));
     let doctor = call(&dir, "good", &at, &["--cacert", text(&away), "doctor"]);
     assert!(doctor.out.contains("cannot load its trusted CAs for clients"), "{doctor:?}");
@@ -261,7 +261,7 @@ fn no_revocation_is_lost() {
     let new = authority("revocations-new", &names);
     certs(&old, &["revoke", "thief"]).ok();
     let read = |dir: &Path| fs::read_to_string(dir.join("crl.pem")).expect("a list");
-    fs::write(new.join("crl.pem"), read(&new) + &read(&old)).expect("room for a file");
+    fs::write(new.join("crl.pem"), read(&new) + &read(&old)).expect("write file");
     std::thread::scope(|scope| {
         for name in names {
             let new = &new;
@@ -288,7 +288,7 @@ fn revoking_a_chain_does_not_revoke_its_ca_or_a_serial_number_of_another_ca() {
         read(&dir, "crl.txt").matches("Serial Number").count()
     };
     let chain = read(&dir, "app.crt") + &read(&dir, "ca.crt") + &read(&other, "ca.crt");
-    fs::write(dir.join("app.crt"), chain).expect("room for a file");
+    fs::write(dir.join("app.crt"), chain).expect("write file");
     certs(&dir, &["revoke", "app"]).ok();
     assert_eq!(entries(), 1);
     fs::copy(other.join("n1.crt"), dir.join("foreign.crt")).expect("a copy");
@@ -298,12 +298,12 @@ fn revoking_a_chain_does_not_revoke_its_ca_or_a_serial_number_of_another_ca() {
     assert_eq!(entries(), 1);
 
     // If the file had no trailing newline, the replaced certificate used to hide the current one.
-    fs::write(dir.join("n1.crt"), read(&dir, "n1.crt").trim_end()).expect("room for a file");
+    fs::write(dir.join("n1.crt"), read(&dir, "n1.crt").trim_end()).expect("write file");
     certs(&dir, &["node", "n1", "127.0.0.1", "--yes"]).ok();
     certs(&dir, &["revoke", "n1"]).ok();
     assert_eq!(entries(), 3);
 
-    fs::write(dir.join("app.crt"), "").expect("room for a file");
+    fs::write(dir.join("app.crt"), "").expect("write file");
     assert!(certs(&dir, &["revoke", "app"]).err.contains("no PEM certificate found"));
     certs(&dir, &["client", "app", "--yes"]).ok();
 }

@@ -74,7 +74,7 @@ impl Machine {
     fn restore_without_users(&self, node: Running) -> String {
         self.as_administrator("snapshot save backup").ok();
         drop(node);
-        fs::remove_dir_all(self.home.join("data")).expect("it is removed");
+        fs::remove_dir_all(self.home.join("data")).expect("remove directory");
         let peer = format!("--initial-advertise-peer-urls=http://127.0.0.1:{}", self.peer_port);
         let restore = self.as_stranger(&format!(
             "recover cluster --bump-revision=0 backup --data-dir=data --without-users {peer}"
@@ -233,7 +233,9 @@ fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     machine.as_administrator("keyspace remove consul --yes").ok();
     machine.restore_without_users(node);
     let _node = machine.spawn(&flags);
-    wait_until("it is locked", || machine.as_stranger("status").out.contains("lost its ACLs"));
+    wait_until("status reports the lost ACLs", || {
+        machine.as_stranger("status").out.contains("lost its ACLs")
+    });
     assert_eq!(bootstrap().status, 403);
 }
 

@@ -99,7 +99,7 @@ fn a_secure_cluster_needs_six_flags_and_activate_ends_every_maintenance_mode() {
         format!("--endpoints {}:2379 --cacert certs/ca.crt --user root:secret get k", site.ip(1));
     assert_ne!(output(site.binary(), &words(&at_first)).code, Some(0), "a certificate is required");
     let _fourth = site.start(4, "data", &format!("--join {}:2379", site.ip(1)));
-    wait_until("it has joined", || site.call("member list").out.contains("\nn4 "));
+    wait_until("the node joins", || site.call("member list").out.contains("\nn4 "));
     site.call("status --wait").ok();
     site.call("keyspace create orders --shards 4 --quota 1GiB").ok();
     assert!(site.call("keyspace list").ok().contains(" 1 GiB "));
@@ -116,7 +116,9 @@ fn a_secure_cluster_needs_six_flags_and_activate_ends_every_maintenance_mode() {
     assert!(site.call("member list").ok().contains(" drained "));
     assert!(site.call("member maintenance n1").err.contains("already drained"));
     site.call("member activate n1").ok();
-    wait_until("all are active", || site.call("member list").out.matches(" active ").count() == 4);
+    wait_until("all members are active", || {
+        site.call("member list").out.matches(" active ").count() == 4
+    });
     let events = site.call("events --limit 0").ok();
     assert!(events.contains("shard 0 of orders") && !events.contains(" g0 "), "{events}");
 }
@@ -140,7 +142,7 @@ fn restoring_one_backup_twice_never_reuses_a_revision() {
         }
         let _members = site.start_all(data);
         let revision = site.revision_of_a_write();
-        assert!(revision > highest, "{revision} after {highest}");
+        assert!(revision > highest, "revision {revision} follows {highest}");
         highest = revision;
     }
 }
@@ -164,7 +166,7 @@ fn restoring_keyspaces_does_not_put_revisions_ahead_of_the_clock() {
             .unwrap();
         assert!(
             highest < revision && revision < offline::safe_bump().amount(0).unwrap(),
-            "{revision} after {highest}"
+            "revision {revision} follows {highest}"
         );
         highest = revision;
     }

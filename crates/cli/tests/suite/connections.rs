@@ -16,12 +16,12 @@ fn small_server(name: &str) -> (Running, String, String) {
     shell.args(["-c", "ulimit -n 400; exec \"$0\" \"$@\""]).arg(command().get_program());
     shell.stderr(Stdio::null());
     let (server, client, peer) = server_of(shell, name);
-    wait_until("it serves", || serves(&client));
+    wait_until("the server accepts requests", || serves(&client));
     (server, client, peer)
 }
 
 fn connect(address: &str) -> TcpStream {
-    TcpStream::connect(address).expect("it listens")
+    TcpStream::connect(address).expect("connect")
 }
 
 /// Blocks until the server sends data or closes the connection. Returns true if it closed the
@@ -39,7 +39,7 @@ fn idle_connections_time_out_and_do_not_block_clients() {
     let unresponsive: Vec<_> = (0..600).map(|_| connect(&client)).collect();
     assert!(serves(&client));
     assert!(page(&client, "/health").starts_with("HTTP/1.0 200 OK"));
-    assert!(unresponsive.iter().all(is_closed), "the last ones when their time is over");
+    assert!(unresponsive.iter().all(is_closed), "the remaining connections should time out");
 }
 
 #[test]
@@ -47,19 +47,19 @@ fn health_metrics_and_peer_port_respond_at_the_client_connection_limit() {
     let (_server, client, peer) = small_server("connections-clients");
     let greet = |_| {
         let mut socket = connect(&client);
-        socket.write_all(HELLO).expect("it listens");
+        socket.write_all(HELLO).expect("write to socket");
         socket
     };
     let all: Vec<_> = (0..600).map(greet).collect();
     let rejected = all.iter().filter(|socket| is_closed(socket)).count();
-    assert!((1..600).contains(&rejected), "{rejected} of 600 refused");
+    assert!((1..600).contains(&rejected), "{rejected} of 600 rejected");
     assert!(page(&client, "/health").starts_with("HTTP/1.0 200 OK"));
     let metrics = page(&client, "/metrics");
     let counted = format!("trimaran_client_connections_refused_total {rejected}\n");
     assert!(metrics.contains(&counted), "{counted} in {metrics}");
     let mut not_a_peer = connect(&peer);
-    not_a_peer.write_all(&[0; 64]).expect("it listens");
-    assert!(is_closed(&not_a_peer), "it was looked at and sent away");
+    not_a_peer.write_all(&[0; 64]).expect("write to socket");
+    assert!(is_closed(&not_a_peer), "an invalid peer should be disconnected");
     drop(all);
-    wait_until("there is room for clients again", || serves(&client));
+    wait_until("new clients are accepted again", || serves(&client));
 }

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 fn begin(at: &str, request: &str, body: &str) -> TcpStream {
-    send(at, request, body, TIMEOUT).expect("it listens")
+    send(at, request, body, TIMEOUT).expect("send request")
 }
 
 pub(crate) fn http(at: &str, request: &str, body: &str) -> Response {
@@ -26,7 +26,7 @@ pub(crate) fn http(at: &str, request: &str, body: &str) -> Response {
 pub(crate) fn served(at: &str, request: &str, body: &str) -> Response {
     let mut last = None;
     wait_until(request, || last.insert(http(at, request, body)).status != 500);
-    last.expect("it was served")
+    last.expect("a response")
 }
 
 fn ours(at: &str, words: &[&str]) -> Output {
@@ -52,7 +52,9 @@ pub(crate) fn node(data: &Path, flags: &[&str]) -> (Running, String) {
     server.arg(format!("--listen-client-urls=http://127.0.0.1:{port}")).stderr(Stdio::null());
     let running = Running::start(server);
     let at = format!("127.0.0.1:{port}");
-    wait_until("it serves", || ours(&at, &["ctl", "member", "list"]).code == Some(0));
+    wait_until("the server accepts requests", || {
+        ours(&at, &["ctl", "member", "list"]).code == Some(0)
+    });
     (running, at)
 }
 
@@ -67,7 +69,7 @@ fn dev_prints_its_consul_and_dns_addresses() {
     assert_eq!(served(at, "PUT /v1/kv/k", "v").json(), true);
 
     let port = after("dig @127.0.0.1 -p ").and_then(|it| it.parse().ok()).expect(&banner);
-    wait_until("the query of the banner has an answer", || {
+    wait_until("the DNS query from the banner succeeds", || {
         count_instances(port, "consul", TIMEOUT).expect("a response") == 1
     });
 }
@@ -126,7 +128,7 @@ fn consul_import_keeps_flags_and_replaces_keys_only_with_overwrite() {
         let pairs = pairs.iter().map(|(key, flags, value)| {
             json!({ "key": key, "flags": flags, "value": BASE64_STANDARD.encode(value) })
         });
-        fs::write(&file, Value::from_iter(pairs).to_string()).expect("room for a file");
+        fs::write(&file, Value::from_iter(pairs).to_string()).expect("write file");
         ours(&at, &[&["snapshot", "import", text(&file)], flags].concat())
     };
     let mut pairs = Vec::from_iter((0..100).map(|it| (format!("n/{it}"), 0, vec![it, 0xff])));
@@ -191,7 +193,7 @@ fn retry_with_the_same_sequence_number_creates_no_second_session() {
         let headers = &format!("trimaran-number: 7.{sequence}\r\n");
         let socket = Request { headers, body, ..Request::new(&format!("PUT /v1/{path}")) }
             .send(&at)
-            .expect("it listens");
+            .expect("send request");
         Response::read(socket).expect("a response")
     };
     served(&at, "PUT /v1/kv/k", "").json();
@@ -235,7 +237,7 @@ fn a_backup_preserves_consul_keys_and_services() {
     // An in-place restore keeps the services of the server's built-in agent.
     assert_eq!(http(&at, "PUT /v1/agent/service/register", r#"{"Name":"db"}"#).status, 200);
     drop(old);
-    fs::remove_dir_all(home.join("old/member")).expect("it is removed");
+    fs::remove_dir_all(home.join("old/member")).expect("remove directory");
     let (_same, restored) = restore(&home.join("old"));
     wait_until("the newer service is back", || {
         served(&restored, "GET /v1/catalog/service/db", "").json() != json!([])

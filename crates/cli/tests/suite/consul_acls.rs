@@ -147,7 +147,7 @@ fn a_configured_deny_overrides_a_stored_allow_but_not_the_reverse() {
     assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
     assert_eq!(server.instances_in_dns(), 0);
     assert_eq!(server.set_policy("allow"), 403);
-    wait_until("it logs the change", || !server.changes_to_deny().is_empty());
+    wait_until("the server logs the change", || !server.changes_to_deny().is_empty());
     assert!(server.changes_to_deny()[0].contains("warn"));
 
     server.restart("--consul-config-dir=allow.hcl");
@@ -170,10 +170,10 @@ fn concurrent_requests_store_deny_once() {
         || call(port, "GET /v1/kv/k?stale", "", TIMEOUT).is_some_and(|it| it.status == 403);
     std::thread::scope(|scope| {
         for _ in 0..64 {
-            scope.spawn(|| wait_until("it is refused", is_rejected));
+            scope.spawn(|| wait_until("the request is rejected", is_rejected));
         }
     });
-    wait_until("it logs the change", || !server.changes_to_deny().is_empty());
+    wait_until("the server logs the change", || !server.changes_to_deny().is_empty());
     assert_eq!(server.changes_to_deny().len(), 1);
 }
 
@@ -334,7 +334,7 @@ fn data_restored_without_acls_is_hidden_from_members_agents_and_blocking_queries
     for (socket, port) in held.into_iter().zip(ports) {
         let response = Response::read(socket).unwrap();
         assert!(response.status >= 403, "{response:?}");
-        wait_until("it names the remedy", || {
+        wait_until("the error suggests a fix", || {
             let response = call(port, "GET /v1/kv/k?stale", "", TIMEOUT).unwrap();
             assert!(response.status >= 403, "{response:?}");
             response.body.contains("--unix-socket")
@@ -349,7 +349,7 @@ fn data_restored_without_acls_is_hidden_from_members_agents_and_blocking_queries
         403
     );
     assert_eq!(agent.count_instances("web"), 0);
-    wait_until("the agent forgets the rights that it learned before the bootstrap", || {
+    wait_until("the agent drops the permissions it cached before the bootstrap", || {
         agent.call("GET /v1/agent/services", "").status == 403
     });
 }
@@ -368,7 +368,7 @@ fn restoring_acls_into_an_open_cluster_requires_confirmation() {
     assert_eq!(server.status("GET /v1/kv/k", ""), 403);
     let rejected = server.run("recover keyspace consul --yes --from with.snap");
     assert!(rejected.err.contains("the cluster is open"), "{rejected:?}");
-    wait_until("it warns", || {
+    wait_until("the server logs a warning", || {
         fs::read_to_string(server.dir.join("log")).unwrap().contains("but the cluster is open")
     });
 }
@@ -381,10 +381,10 @@ fn doctor_lists_the_agents_that_deny_would_remove_from_dns() {
     let is_named = |server: &Server| server.run("doctor").out.contains("1 agent has no token (h1)");
     assert!(!is_named(&server));
     server.restart(ALLOW);
-    wait_until("it is named before the bootstrap", || is_named(&server));
+    wait_until("the problem is reported before the bootstrap", || is_named(&server));
     assert_eq!(server.bootstrap(), 200);
     server.restart("");
-    wait_until("it is named under the stored policy", || is_named(&server));
+    wait_until("the problem is reported under the stored policy", || is_named(&server));
 
     let token = format!(r#"{{"Token":"{SECRET}"}}"#);
     assert_eq!(agent.call("PUT /v1/agent/token/agent", &token).status, 200);

@@ -108,7 +108,11 @@ fn dev_mode_serves_its_config_files_until_it_leaves_and_persists_nothing() {
     host.wait_for_count("/v1/catalog/service/db", 1);
     consul(&dir, "leave -http-addr 127.56.1.1:8500").ok();
     assert_eq!(host.process.wait(), Some(0));
-    assert_eq!(dir.read_dir().unwrap().count(), 2, "only the file and the log stay");
+    assert_eq!(
+        dir.read_dir().unwrap().count(),
+        2,
+        "only the config file and the log should remain"
+    );
 }
 
 #[test]
@@ -232,12 +236,12 @@ fn an_agent_finds_the_last_remaining_server_in_its_saved_list() {
     let third = Host::start(&dir, "127.56.30.4", &format!("-server {join}"));
     third.wait_for_count("/v1/status/peers", 3);
     let remove = words("--endpoints 127.56.30.2:8301 member remove 127.56.30.1");
-    wait_until("the first is removed", || {
+    wait_until("the first server is removed", || {
         output(called("trimaran", &dir), &remove).code == Some(0)
     });
     second.wait_for_count("/v1/status/peers", 2);
     second.wait_for_status("PUT /v1/kv/k", 200);
-    wait_until("it has stopped", || first.call("GET /v1/status/leader", "").is_none());
+    wait_until("the server stops", || first.call("GET /v1/status/leader", "").is_none());
     client().wait_for_status("PUT /v1/kv/k", 200);
 }
 

@@ -70,7 +70,7 @@ fn servers_signalled_together_leave_down_to_min_quorum_and_can_rejoin() {
     send(fourth.process.pid(), Signal::TERM);
     send(fifth.process.pid(), Signal::TERM);
     assert_eq!([fourth.process.wait(), fifth.process.wait()], [Some(0); 2]);
-    assert_ne!(site.has_left(4), site.has_left(5), "exactly one can be spared");
+    assert_ne!(site.has_left(4), site.has_left(5), "exactly one server should be able to leave");
     first.wait_for_status("PUT /v1/kv/k", 200);
     let [fourth, _fifth] = [4, 5].map(|it| site.start(it));
     wait_for_voters(&first, 5);

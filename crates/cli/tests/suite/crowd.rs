@@ -57,7 +57,9 @@ impl Server {
         server.args(words(&dir, port));
         server.stderr(std::fs::File::create(&log).expect("a log"));
         let server = Self { running: Running::start(server), port, log };
-        wait_until("it is ready", || server.log().contains("ready to serve client requests"));
+        wait_until("the server is ready", || {
+            server.log().contains("ready to serve client requests")
+        });
         server
     }
 
@@ -81,7 +83,10 @@ impl Server {
         match socket.read_exact(&mut first) {
             Ok(()) => Some(socket),
             Err(why) => {
-                assert!(why.kind() != ErrorKind::WouldBlock, "it was neither served nor closed");
+                assert!(
+                    why.kind() != ErrorKind::WouldBlock,
+                    "the connection was neither served nor closed"
+                );
                 None
             }
         }
@@ -90,7 +95,7 @@ impl Server {
     /// Returns the number of file descriptors that the process has open.
     fn descriptors(&self) -> usize {
         let open = std::fs::read_dir(format!("/proc/{}/fd", self.running.pid()));
-        open.expect("it runs").count()
+        open.expect("list open files").count()
     }
 }
 
@@ -100,7 +105,7 @@ fn put(runtime: &Runtime, client: &Client, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..Default::default()
     };
-    let done = runtime.block_on(client.send(request)).expect("it is served");
+    let done = runtime.block_on(client.send(request)).expect("send request");
     done.header.expect("a header").revision
 }
 
@@ -114,18 +119,18 @@ fn at_the_descriptor_limit_new_connections_close_and_old_ones_are_served() {
     let mut crowd: Vec<TcpStream> = Vec::new();
     while let Some(socket) = server.idle() {
         crowd.push(socket);
-        assert!(crowd.len() < 300, "it takes more than it can have");
+        assert!(crowd.len() < 300, "the server exceeded its connection limit");
     }
-    assert!(crowd.len() > 50, "only {} were taken", crowd.len());
+    assert!(crowd.len() > 50, "only {} connections were accepted", crowd.len());
     // Every further connection is closed immediately.
     assert!((0..50).all(|_| server.idle().is_none()));
-    assert!(server.descriptors() < 300 - 64, "peers and files have theirs");
+    assert!(server.descriptors() < 300 - 64, "descriptors should be reserved for peers and files");
     assert_eq!(put(&runtime, &client, "full"), first + 1);
     crowd.truncate(crowd.len() / 2);
-    wait_until("there is a place again", || server.idle().is_some());
+    wait_until("a connection slot is free", || server.idle().is_some());
     assert_eq!(put(&runtime, &server.client(), "again"), first + 2);
     drop((crowd, client));
-    wait_until("all places are free", || server.descriptors() <= before + 8);
+    wait_until("all connection slots are free", || server.descriptors() <= before + 8);
 }
 
 #[test]
@@ -135,25 +140,26 @@ fn ten_thousand_idle_connections_do_not_block_writes() {
     let server = Server::up("crowd-many", None);
     let before = server.descriptors();
     let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is the maximum");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        .expect("raise open file limit");
     let crowd: Vec<TcpStream> = (0..CROWD).map_while(|_| server.idle()).collect();
-    assert_eq!(crowd.len(), CROWD, "all are taken: {}", server.log());
+    assert_eq!(crowd.len(), CROWD, "all connections should be accepted: {}", server.log());
     let client = server.client();
     let first = put(&runtime, &client, "0");
     for number in 1..=100 {
         assert_eq!(put(&runtime, &client, &number.to_string()), first + number);
     }
-    assert!(server.descriptors() >= CROWD, "they are all there");
+    assert!(server.descriptors() >= CROWD, "all connections should still be open");
     drop((crowd, client));
-    wait_until("their descriptors are free", || server.descriptors() <= before + 8);
+    wait_until("the file descriptors are released", || server.descriptors() <= before + 8);
 }
 
 /// Runs a server that is expected to refuse to start, and returns its error output.
 fn rejection(words: &[String]) -> String {
     let mut second = command();
-    let output = second.args(words).stdin(Stdio::null()).output().expect("the program runs");
+    let output = second.args(words).stdin(Stdio::null()).output().expect("run command");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(output.stdout.is_empty(), "it prints no banner: {output:?}");
+    assert!(output.stdout.is_empty(), "unexpected banner: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -169,12 +175,12 @@ fn second_server_reports_a_port_or_data_directory_in_use() {
     let output = rejection(&words(&dir, port()));
     assert!(output.contains("in use by another process"), "{output}");
     put(&runtime, &server.client(), "kept");
-    server.running.child.kill().expect("it is a child");
+    server.running.child.kill().expect("kill process");
     server.running.wait();
     let mut again = command();
     again.args(words(&dir, server.port)).stderr(Stdio::null());
     let _again = Running::start(again);
-    wait_until("it starts on what it had", || {
+    wait_until("the server restarts with its data", || {
         let range = client::wire::RangeRequest { key: "k".into(), ..Default::default() };
         let found = runtime.block_on(server.client().send(range));
         found.is_ok_and(|found| found.count == 1)

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// Runs `trimaran --endpoints … WORDS` and returns its output, or `None` if it fails.
 fn at(endpoint: &str, words: &[&str]) -> Option<String> {
     let all = [&["--endpoints", endpoint], words].concat();
-    let output = command().args(all).output().expect("the program runs");
+    let output = command().args(all).output().expect("run command");
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -35,34 +35,34 @@ fn corrupt_log_is_repaired_from_peers() {
         at(&leader.endpoint, &["put", &key, &value]).expect("a put");
     }
     let hurt = cluster.ps().into_iter().find(|node| !node.leads).expect("a follower");
-    wait_until("the follower has all", || {
+    wait_until("the follower catches up", || {
         at(&hurt.endpoint, &["get", "key49", "--consistency", "s"])
             .is_some_and(|it| it.contains("49"))
     });
-    send(hurt.pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.node(&hurt.name).pid.is_none());
+    send(hurt.pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.node(&hurt.name).pid.is_none());
     let dir = cluster.dir.join(&hurt.name);
     let holds = |segment: PathBuf| {
-        let content = fs::read(&segment).expect("it is read");
+        let content = fs::read(&segment).expect("read file");
         let place = content.windows(16).position(|it| it == b"value 7 of fifty")?;
         Some((segment, content, place))
     };
     // One of the segments may be preallocated and still empty.
     let found = files(&dir, "wal-0-").into_iter().find_map(holds);
     let (segment, mut content, place) = found.expect("the value is in the log");
-    content.get_mut(place..place + 3).expect("it is there").fill(b'X');
-    fs::write(&segment, &content).expect("it is written");
+    content.get_mut(place..place + 3).expect("offset is in range").fill(b'X');
+    fs::write(&segment, &content).expect("write file");
 
     cluster.dev(&["start", &hurt.name]).ok();
     let log = cluster.dir.join(format!("{}.log", hurt.name));
     let output = |what: &str| fs::read_to_string(&log).unwrap_or_default().contains(what);
-    wait_until("it says what it lost", || output("is damaged at byte"));
-    wait_until("it is healed", || output("repaired the log from peers"));
-    wait_until("nothing is left set aside", || {
+    wait_until("the node reports the damage", || output("is damaged at byte"));
+    wait_until("the log is repaired", || output("repaired the log from peers"));
+    wait_until("no quarantined files remain", || {
         files(&dir, "lost-").is_empty() && files(&dir, "node.healing").is_empty()
     });
     let endpoints = cluster.endpoints();
-    wait_until("all have the same", || {
+    wait_until("all hashes match", || {
         let hashes: Vec<_> = endpoints.iter().map(|endpoint| hash(endpoint)).collect();
         hashes.first().is_some_and(Option::is_some)
             && hashes.windows(2).all(|it| it.first() == it.last())
@@ -72,9 +72,9 @@ fn corrupt_log_is_repaired_from_peers() {
 
     // Check that the repaired node votes again: with another node down, it is needed for a
     // majority.
-    let other = cluster.ps().into_iter().find(|node| node.name != hurt.name).expect("another");
-    send(other.pid.expect("it runs"), Signal::KILL);
-    wait_until("it takes writes", || at(&hurt.endpoint, &["put", "after", "wards"]).is_some());
+    let other = cluster.ps().into_iter().find(|node| node.name != hurt.name).expect("another node");
+    send(other.pid.expect("node is running"), Signal::KILL);
+    wait_until("writes succeed", || at(&hurt.endpoint, &["put", "after", "wards"]).is_some());
 }
 
 /// The message that `status` prints for a member with missing values.
@@ -100,13 +100,13 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
     for key in keys {
         let value = large(key).into();
         let put = PutRequest { key: key.clone().into(), value, ..Default::default() };
-        runtime.block_on(client.send(put)).expect("it is written");
+        runtime.block_on(client.send(put)).expect("put key");
     }
     // Deleting long keys that do not exist fills the log without changing the state.
     let fill_log = || {
         for key in keys.iter().take(8) {
             let delete = DeleteRangeRequest { key: key.repeat(2_000).into(), ..Default::default() };
-            runtime.block_on(client.send(delete)).expect("it is logged");
+            runtime.block_on(client.send(delete)).expect("send delete");
         }
     };
     for node in cluster.ps() {
@@ -118,7 +118,7 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
         // The first of these checkpoints may have started before the last value was written.
         for _ in 0..6 {
             let before = manifests();
-            wait_until("it writes a checkpoint", || {
+            wait_until("the node writes a checkpoint", || {
                 fill_log();
                 manifests() != before
             });
@@ -129,7 +129,7 @@ fn store(cluster: &Cluster, keyspace: &str, keys: &[String]) {
 fn lose_values(cluster: &Cluster, node: &str) {
     let lost = files(&cluster.dir.join(node), "-values-");
     assert!(!lost.is_empty());
-    lost.iter().for_each(|file| fs::remove_file(file).expect("it is removed"));
+    lost.iter().for_each(|file| fs::remove_file(file).expect("remove file"));
 }
 
 fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &str) {
@@ -141,7 +141,9 @@ fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &
 fn wait_until_complete(cluster: &Cluster, node: &str) {
     let in_log = "large values are no longer missing";
     wait_until_reported(cluster, node, in_log, "are available again");
-    wait_until("it is healthy", || run_cli(cluster, node, &["status"]).out.starts_with("healthy"));
+    wait_until("the cluster is healthy", || {
+        run_cli(cluster, node, &["status"]).out.starts_with("healthy")
+    });
     let doctor = run_cli(cluster, node, &["doctor"]).out;
     assert!(!doctor.contains("--lost-keys"), "{doctor}");
     assert!(doctor.contains(&format!("{node} has detected a damaged checkpoint")), "{doctor}");
@@ -164,7 +166,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     // The peers are down, so the repair cannot finish before the test observes it.
     cluster.dev(&["start", "n1"]).ok();
     let mut status = String::new();
-    wait_until("it answers", || {
+    wait_until("the server responds", || {
         status = run_cli(&cluster, "n1", &["ctl", "endpoint", "status"]).out;
         !status.is_empty()
     });
@@ -193,7 +195,7 @@ fn lose_list_and_delete(cluster: &Cluster, keyspace: &str, count: usize) {
     lose_values(cluster, "n1");
     cluster.dev(&["start", "n1"]).ok();
     let intact = ["--keyspace", keyspace, "put", "intact", &large("intact")];
-    wait_until("it serves", || run_cli(&intact).code == Some(0));
+    wait_until("the server accepts requests", || run_cli(&intact).code == Some(0));
 
     let status = run_cli(&["status"]).out;
     assert!(!status.starts_with("healthy") && status.contains(UNREADABLE), "{status}");
@@ -216,7 +218,7 @@ fn all_lost_keys_are_listed_and_the_suggested_fix_makes_a_single_node_healthy() 
     // 600 keys span two pages of results.
     lose_list_and_delete(&cluster, "default", 600);
     let get = run_cli(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
-    let get: serde_json::Value = serde_json::from_str(&get).expect("it is JSON");
+    let get: serde_json::Value = serde_json::from_str(&get).expect("parse JSON");
     run_cli(&cluster, "n1", &["ctl", "compaction", &get["header"]["revision"].to_string()]).ok();
     wait_until_complete(&cluster, "n1");
 }
@@ -241,15 +243,15 @@ fn a_restart_after_a_failed_write_cannot_read_its_log_from_the_page_cache() {
     let cluster = Cluster::up("damage-cache", 1);
     let node = cluster.leader();
     at(&node.endpoint, &["put", "key", &"x".repeat(VALUE_BYTES)]).expect("a put");
-    send(node.pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.node(&node.name).pid.is_none());
+    send(node.pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.node(&node.name).pid.is_none());
     for segment in files(&cluster.dir.join(&node.name), "wal-0-") {
-        fs::read(segment).expect("it is read into the cache");
+        fs::read(segment).expect("read file");
     }
 
     cluster.dev(&["start", &node.name]).ok();
-    let pid = cluster.leader().pid.expect("it runs");
-    let counts = fs::read_to_string(format!("/proc/{pid}/io")).expect("the kernel counts I/O");
+    let pid = cluster.leader().pid.expect("node is running");
+    let counts = fs::read_to_string(format!("/proc/{pid}/io")).expect("read I/O counters");
     let read = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "));
     let from_disk: usize = read.expect("a count").parse().expect("a number");
     assert!(from_disk >= VALUE_BYTES, "{counts}");

@@ -9,8 +9,8 @@ use std::fs;
 /// Sends a request and returns the status, headers and body. Uses POST if there is a body.
 fn fetch(at: &str, path: &str, headers: &str, body: &str) -> (u16, String, String) {
     let line = format!("{} {path}", if body.is_empty() { "GET" } else { "POST" });
-    let socket = Request { headers, body, ..Request::new(&line) }.send(at).expect("it listens");
-    let response = std::io::read_to_string(socket).expect("it responds");
+    let socket = Request { headers, body, ..Request::new(&line) }.send(at).expect("send request");
+    let response = std::io::read_to_string(socket).expect("read response");
     let (head, body) = response.split_once("\r\n\r\n").expect(&response);
     (
         head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"),
@@ -113,8 +113,9 @@ fn each_protocol_reports_why_its_leader_changed() {
                 .map(|name| find(&view).and_then(|it| it[name].as_f64()));
             assert!(times.is_sorted() && (times[0] > Some(0.0) || cause != "silent"), "{view}");
         };
-        let settle =
-            || view_when(&page, "it is healthy", |view| view["health"]["state"] == "healthy");
+        let settle = || {
+            view_when(&page, "the cluster is healthy", |view| view["health"]["state"] == "healthy")
+        };
         for (fault, cause, hint) in
             [("kill", "disconnected", "start"), ("pause", "silent", "resume")]
         {
@@ -131,7 +132,7 @@ fn each_protocol_reports_why_its_leader_changed() {
             .expect("a list")
             .iter()
             .find(|it| it["name"] != *leader.name)
-            .expect("one");
+            .expect("a lost shard");
         wait_until("the leader moves", || {
             run(&[
                 "--endpoints",
@@ -178,7 +179,7 @@ fn only_the_dev_dashboard_has_fault_controls_and_it_outlives_its_nodes() {
     ] {
         run(&[&["--endpoints", &node], words].concat());
     }
-    assert_eq!(call(&page, "dev", None, json!(["kill", "n1"])).0, 403, "there are users now");
+    assert_eq!(call(&page, "dev", None, json!(["kill", "n1"])).0, 403, "the cluster now has users");
     cluster.dev(&["stop"]).ok();
     assert!(!lives(pid));
 }

@@ -60,7 +60,7 @@ fn a_partitioned_node_serves_no_linearizable_read_until_the_partition_heals() {
     );
     on(other, &["put", "k", "new"]).ok();
     assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
-    assert_eq!(closed(), closed_before, "a partition is silent");
+    assert_eq!(closed(), closed_before, "a partition should not close connections");
     assert!(cluster.dev(&["list"]).ok().contains(&format!("network: partition {cut} / ")));
     assert!(cluster.dev(&["join"]).err.contains("`heal` first"));
 
@@ -75,7 +75,7 @@ fn a_partitioned_node_serves_no_linearizable_read_until_the_partition_heals() {
     assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
 
     cluster.dev(&["heal"]).ok();
-    wait_until("it has caught up", || on(&cut, &["get", "k"]).out == "k\nnew\n");
+    wait_until("the node catches up", || on(&cut, &["get", "k"]).out == "k\nnew\n");
 }
 
 #[test]
@@ -178,10 +178,10 @@ fn data_is_kept_between_runs_and_deleted_only_on_request() {
     cluster.dev(&["stop"]).ok();
     std::fs::write(cluster.dir.join("mine"), "not dev's").expect("a file");
     cluster.dev(&["remove"]).ok();
-    let left: Vec<_> = std::fs::read_dir(&cluster.dir).expect("it stays").collect();
-    assert_eq!(left.len(), 1, "only what is not dev's stays");
+    let left: Vec<_> = std::fs::read_dir(&cluster.dir).expect("read directory").collect();
+    assert_eq!(left.len(), 1, "only unrelated files should remain");
     assert!(cluster.dev(&["list"]).err.contains("there is no dev cluster"));
-    std::fs::remove_dir_all(&cluster.dir).expect("it goes");
+    std::fs::remove_dir_all(&cluster.dir).expect("remove directory");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn writes_survive_killing_all_nodes() {
     }
     let pids = cluster.pids();
     pids.iter().for_each(|pid| send(*pid, Signal::KILL));
-    wait_until("all are gone", || pids.iter().all(|pid| !lives(*pid)));
+    wait_until("all nodes exit", || pids.iter().all(|pid| !lives(*pid)));
     cluster.dev(&["-d"]).ok();
     for endpoint in cluster.endpoints() {
         let words = ["get", "--prefix", "key", "--print-value-only", "--endpoints", &endpoint];
@@ -212,7 +212,7 @@ fn writes_survive_killing_all_nodes() {
 #[test]
 fn dev_reports_a_port_in_use() {
     let holder = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let taken = holder.local_addr().expect("its number").port();
+    let taken = holder.local_addr().expect("local address").port();
     let dir = directory("dev-taken");
     let ports = format!("{taken},1");
     let output = run(&["dev", "-d", "-n", "1", "--dir", text(&dir), "--ports", &ports]);
@@ -306,7 +306,7 @@ fn nodes_exit_when_foreground_dev_is_killed() {
     dev.wait();
     // A new `dev` waits for the nodes of the previous one to exit.
     cluster.dev(&["-d"]).ok();
-    wait_until("its nodes are gone", || pids.iter().all(|pid| !lives(*pid)));
+    wait_until("the nodes exit", || pids.iter().all(|pid| !lives(*pid)));
     assert_eq!(cluster.pids().len(), 3);
 }
 

@@ -45,7 +45,7 @@ fn a_node_and_dev_remove_only_their_own_files() {
     cluster.dev(&["stop"]).ok();
     cluster.dev(&["remove"]).ok();
     assert_kept(&files);
-    assert_eq!(fs::read_dir(&data).expect("it stays").count(), names.len() + 1);
+    assert_eq!(fs::read_dir(&data).expect("read directory").count(), names.len() + 1);
 }
 
 /// Regression test: the server bootstrapped an empty cluster in the etcd directory and reported
@@ -67,19 +67,21 @@ fn an_etcd_data_directory_is_rejected_and_left_unchanged() {
     ] {
         let mut program = command();
         program.current_dir(&home).args(words).stderr(std::process::Stdio::piped());
-        let mut child = program.stdout(std::process::Stdio::null()).spawn().expect("it runs");
+        let mut child = program.stdout(std::process::Stdio::null()).spawn().expect("spawn process");
         let has_started = || {
             [&data, &home.join("n1.trimaran")]
                 .iter()
                 .any(|it| it.join("member/snap/db/node.id").exists())
         };
-        wait_until("it ends", || has_started() || child.try_wait().expect("a child").is_some());
+        wait_until("the server starts or exits", || {
+            has_started() || child.try_wait().expect("a child").is_some()
+        });
         let _ = child.kill();
-        let output = Output::from(child.wait_with_output().expect("it ends"));
+        let output = Output::from(child.wait_with_output().expect("wait for child"));
         assert_eq!(output.code, Some(1), "{words:?}: {output:?}");
         assert!(output.err.contains("contains etcd data"), "{output:?}");
         assert_kept(&files);
-        let count = |dir| fs::read_dir(dir).expect("it stays").count();
+        let count = |dir| fs::read_dir(dir).expect("read directory").count();
         assert_eq!((count(&home), count(&data)), (1, 2), "{words:?}");
     }
 }
@@ -95,21 +97,29 @@ fn a_backup_is_restored_into_an_empty_volume() {
     let mut files = plant(&home, &["volume/lost+found/17", "volume.part/.lock", "other.snap.part"]);
     let at = cluster.endpoints().remove(0);
     let save = |file: &Path| run(&["--endpoints", &at, "snapshot", "save", text(file)]);
-    assert_eq!(save(&home.join("other.snap")).code, Some(1), "a file is in the way");
+    assert_eq!(
+        save(&home.join("other.snap")).code,
+        Some(1),
+        "the destination is blocked by a file"
+    );
     save(&file).ok();
-    let inode = fs::metadata(&volume).expect("it is there").ino();
+    let inode = fs::metadata(&volume).expect("stat file").ino();
     let restore = |file: &Path| {
         let new = ["--data-dir", text(&volume), "--initial-cluster-token", "restored"];
         run(&[&["recover", "cluster", "--bump-revision=0", text(file)][..], &new].concat())
     };
     let whole = fs::read(&file).expect("the file");
     let cut = home.join("cut.snap");
-    fs::write(&cut, &whole[..whole.len() - 1]).expect("it is written");
+    fs::write(&cut, &whole[..whole.len() - 1]).expect("write file");
     assert_eq!(restore(&cut).code, Some(1));
-    assert_eq!(fs::read_dir(&volume).expect("it stays").count(), 1, "a failure leaves nothing");
+    assert_eq!(
+        fs::read_dir(&volume).expect("read directory").count(),
+        1,
+        "a failed restore should leave no files"
+    );
     restore(&file).ok();
     assert!(volume.join("member/snap/db/node.id").exists());
-    assert_eq!(fs::metadata(&volume).expect("it is there").ino(), inode);
+    assert_eq!(fs::metadata(&volume).expect("stat file").ino(), inode);
     files.extend(plant(&volume, &["member/snap/db/node.id"]));
     let again = restore(&file);
     assert!(again.code == Some(1) && again.err.contains("must be empty"), "{again:?}");
@@ -129,7 +139,7 @@ fn scripts_written_for_the_etcd_data_directory_work_or_fail_visibly() {
     };
     let shell = |line: &str| {
         let done =
-            Command::new("sh").args(["-ec", line]).current_dir(&dir).output().expect("it runs");
+            Command::new("sh").args(["-ec", line]).current_dir(&dir).output().expect("run command");
         done.status.success()
     };
     let rejection = |flags: &str| {
@@ -149,7 +159,10 @@ fn scripts_written_for_the_etcd_data_directory_work_or_fail_visibly() {
     drop(node);
     // Startup scripts wipe the directory if these subdirectories are missing.
     assert!(shell("test -d D/member/snap; test -d D/member/wal; cp -a D kept"));
-    assert!(!shell("cp D/member/snap/db backup.db"), "it would be no backup");
+    assert!(
+        !shell("cp D/member/snap/db backup.db"),
+        "copying `db` must fail, since it is not a backup"
+    );
     for (script, expected) in [
         ("cp s.db D/member/snap/db", "does not restore it"),
         ("touch D/member/wal/0000000000000000-0000000000000000.wal", "does not restore it"),

@@ -9,7 +9,7 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
     let endpoints = cluster.endpoints().join(",");
     let mut command = command();
     command.args(["--endpoints", &endpoints, "--dial-timeout", "60s", "--command-timeout", "60s"]);
-    command.args(words).output().expect("the program runs").into()
+    command.args(words).output().expect("run command").into()
 }
 
 /// The checks that depend on the test machine, whose disk may be slow or nearly full.
@@ -32,7 +32,7 @@ fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
     let small = ["--with", "quota-backend-bytes=2000000"];
     let cluster = Cluster::up_with("doctor", 3, &small);
     at(&cluster, &["keyspace", "create", "orders", "--shards", "6"]).ok();
-    wait_until("all is well", || found(&cluster).is_empty());
+    wait_until("doctor finds no problems", || found(&cluster).is_empty());
     let output = at(&cluster, &["doctor"]).ok();
     assert!(
         output.contains("all members are on one machine, which is only suitable for development"),
@@ -46,7 +46,7 @@ fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
         at(&cluster, &["put", &format!("key{keys}"), &value]).code == Some(0)
     };
     while !found(&cluster).contains(&"quota".to_owned()) {
-        assert!(put(), "it is told before it is full");
+        assert!(put(), "doctor should warn before the quota is reached");
     }
     let output = at(&cluster, &["doctor"]).ok();
     assert!(output.contains("warning  default has used 8"), "{output}");
@@ -62,7 +62,7 @@ fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
 #[test]
 fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     let cluster = Cluster::up("doctor-gone", 3);
-    wait_until("all is well", || found(&cluster).is_empty());
+    wait_until("doctor finds no problems", || found(&cluster).is_empty());
     cluster.dev(&["kill", "n2"]).ok();
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
@@ -73,7 +73,7 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     );
     assert!(output.out.contains("trimaran member remove n2\n"), "{output:?}");
     cluster.dev(&["start", "n2"]).ok();
-    wait_until("all is well again", || found(&cluster).is_empty());
+    wait_until("doctor finds no problems again", || found(&cluster).is_empty());
 
     // Run the local checks on a directory that is in use, and on one that does not exist.
     let taken = run(&["doctor", "--data-dir", text(&cluster.dir.join("n1"))]);
@@ -82,5 +82,5 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     let free = cluster.dir.join("free/node");
     let output = run(&["doctor", "--data-dir", text(&free)]).ok();
     assert!(output.contains("; sync latency is "), "{output}");
-    assert!(!cluster.dir.join("free").exists(), "it only looked");
+    assert!(!cluster.dir.join("free").exists(), "doctor must not create the directory");
 }

@@ -125,7 +125,7 @@ fn the_dry_run_rejects_whatever_a_real_start_rejects() {
         ["--audit-log zk", "the audit log"],
     ] {
         assert_both_reject(&dir, &format!("etcd {NODE} {flags}"), cause);
-        assert!(!dir.join("data").exists(), "{flags}: the start has left a directory");
+        assert!(!dir.join("data").exists(), "{flags}: the server left a directory behind");
     }
     assert_other_programs_reject(&dir);
 }

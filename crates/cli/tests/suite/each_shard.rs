@@ -22,7 +22,7 @@ fn client(endpoints: &[String], keyspace: &str) -> Client {
 /// Writes the keys `k0` to `k39`.
 async fn write(client: &Client, value: &str) {
     for number in 0..40 {
-        client.put(format!("k{number}"), value).await.expect("it is written");
+        client.put(format!("k{number}"), value).await.expect("put key");
     }
 }
 
@@ -65,8 +65,8 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
         let proxied = client(&[url], "orders");
         let open = |client: &Client| client.watch("k").prefix().each_shard();
         write(&orders, "0").await;
-        let mut watch = open(&orders).await.expect("it opens");
-        orders.put("other", "x").await.expect("it is written");
+        let mut watch = open(&orders).await.expect("open watch");
+        orders.put("other", "x").await.expect("put key");
         write(&orders, "a").await;
         cluster.dev(&["kill", "n1"]).ok();
         write(&orders, "b").await;
@@ -74,18 +74,18 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
         let token = || watch.token().to_string().parse().expect("a token");
 
         write(&orders, "c").await;
-        let done = proxied.delete("k").prefix().each_shard().await.expect("it is sent");
+        let done = proxied.delete("k").prefix().each_shard().await.expect("delete keys");
         assert_eq!((done.is_complete(), done.deleted(), done.shards.len()), (true, 40, 8));
-        assert!(orders.get("other").await.expect("it is read").entries.len() == 1);
+        assert!(orders.get("other").await.expect("get key").entries.len() == 1);
         for client in [&orders, &proxied] {
-            let mut resumed = open(client).resume(token()).await.expect("it resumes");
+            let mut resumed = open(client).resume(token()).await.expect("resume watch");
             assert_eq!(changes(&mut resumed, 80).await, each("c-"));
         }
 
         cluster.dev(&["start", "n1"]).ok();
-        let mut lost = open(&orders).await.expect("it opens");
+        let mut lost = open(&orders).await.expect("open watch");
         call(&all, "keyspace remove orders --yes").ok();
-        let end = timeout(TIMEOUT, lost.next()).await.expect("it ends");
+        let end = timeout(TIMEOUT, lost.next()).await.expect("watch should end");
         assert!(matches!(end, Err(Error::Rejected { .. })), "{end:?}");
         wait_until("the name is free", || {
             call(&all, "keyspace create orders --shards 8").code == Some(0)
@@ -107,7 +107,7 @@ fn each_shard_delete_reports_the_failed_shards() {
     runtime.block_on(async { write(&client(&all, "orders"), "v").await });
     let placed = call(&all, "shard list").ok();
     cluster.dev(&["kill", "n3"]).ok();
-    wait_until("the others have a leader", || call(&all[..2], "put k v").code == Some(0));
+    wait_until("the remaining nodes elect a leader", || call(&all[..2], "put k v").code == Some(0));
     let line = "--keyspace orders del --prefix k --each-shard";
     let partial = call(&all[..2], &format!("{line} --command-timeout=3s"));
     assert!(
@@ -170,16 +170,16 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
         let ann = Client::builder(&all).keyspace("orders").user("ann", "pw").timeout(TIMEOUT);
         let ann = ann.build().expect("a client");
         write(&ann, "v").await;
-        let done = ann.delete("k").prefix().each_shard().await.expect("it is sent");
+        let done = ann.delete("k").prefix().each_shard().await.expect("delete keys");
         assert_eq!((done.is_complete(), done.deleted(), done.shards.len()), (true, 40, 1_000));
         let is_denied =
             |error: &Error| matches!(error, Error::Rejected { code: Code::PermissionDenied, .. });
-        let denied = ann.delete("other").prefix().each_shard().await.expect("it is sent");
+        let denied = ann.delete("other").prefix().each_shard().await.expect("delete keys");
         assert!(denied.shards.iter().all(|it| it.as_ref().is_err_and(is_denied)), "{denied:?}");
-        let token = std::fs::read_to_string(&file).expect("it is there").trim().parse();
+        let token = std::fs::read_to_string(&file).expect("read file").trim().parse();
         let other = ann.watch("other").prefix().each_shard();
         assert!(other.clone().await.is_err_and(|it| is_denied(&it)));
-        let mut resumed = other.resume(token.expect("a token")).await.expect("the token fits");
+        let mut resumed = other.resume(token.expect("a token")).await.expect("valid token");
         assert!(resumed.next().await.is_err_and(|it| it.to_string().contains("permission denied")));
     });
     let mut resumed = watch();
@@ -194,7 +194,7 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
         let name = "ann".to_owned();
         let password = "pw".to_owned();
         let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
-        root.send(change).await.expect("it is changed");
+        root.send(change).await.expect("change password");
         write(&root, "again").await;
     });
     (0..40).for_each(|_| drop(resumed.until("again")));
@@ -223,7 +223,7 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     };
     let read_hot = || {
         for client in clients.iter().cycle().take(60) {
-            runtime.block_on(client.get("k7").into_future()).expect("it is read");
+            runtime.block_on(client.get("k7").into_future()).expect("get key");
         }
     };
     runtime.block_on(write(&clients[0], "value"));
@@ -235,7 +235,7 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     // Reading from all shards makes each of them active.
     wait_until("one shard is hot, and ten have a series", || {
         read_hot();
-        runtime.block_on(clients[0].get("").prefix().into_future()).expect("it is read");
+        runtime.block_on(clients[0].get("").prefix().into_future()).expect("get key");
         let top = call(&all, "shard list --top 3").ok();
         let row: Vec<&str> = top.lines().nth(1).expect("a row").split_whitespace().collect();
         let shard = placement::partition::shard(b"k7", 40).to_string();
@@ -262,7 +262,7 @@ fn a_single_key_watch_stays_on_the_given_member() {
             // After this write, the client knows the leader and considers it responsive.
             write(&orders, "0").await;
             let request = WatchCreateRequest { key: "k0".into(), ..Default::default() };
-            let created = orders.send_watch(request).next().await.expect("it opens");
+            let created = orders.send_watch(request).next().await.expect("open watch");
             created.header.expect("a header").member_id
         })
     });

@@ -261,7 +261,7 @@ fn restore_and_rescue_write_no_plaintext() {
         ]);
         let _server = Running::start(server);
         let get = ["--endpoints", &url, "get", MARKER, "--print-value-only"];
-        wait_until("it serves the value", || run(&get).out.trim() == MARKER);
+        wait_until("the value can be read", || run(&get).out.trim() == MARKER);
     }
 }
 
@@ -323,7 +323,7 @@ fn rotations_survive_kills_under_load() {
             wait_until("more is written", || written.load(Ordering::Relaxed) >= count);
             let name = format!("n{}", round % 3 + 1);
             send(cluster.node(&name).pid.unwrap(), Signal::KILL);
-            wait_until("it is gone", || cluster.node(&name).pid.is_none());
+            wait_until("the node exits", || cluster.node(&name).pid.is_none());
             key.drop_former();
             cluster.dev(&["start", &name]).ok();
         }

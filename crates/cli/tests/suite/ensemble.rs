@@ -63,21 +63,21 @@ impl Ensemble {
     /// Replaces the `server.N` lines in the configuration file of a running server.
     fn edit(&self, number: usize, lines: &str) {
         let file = self.dir(number).join("zoo.cfg");
-        let old = std::fs::read_to_string(&file).expect("it was written");
+        let old = std::fs::read_to_string(&file).expect("read file");
         let (settings, _) = old.split_once("\nserver.").expect("a line");
         std::fs::write(file, format!("{settings}\n{lines}")).expect("a file");
     }
 
     /// Waits until the server passes the `ruok` probe that common Helm charts use.
     fn wait_for_imok(&self, number: usize) {
-        wait_until(&format!("server.{number} answers ruok"), || {
+        wait_until(&format!("server.{number} responds to ruok"), || {
             word(self.ports[&number].client, "ruok").is_ok_and(|it| it == "imok")
         });
     }
 
     fn empty(&mut self, number: usize) {
         self.running.remove(&number);
-        std::fs::remove_dir_all(self.dir(number)).expect("it is there");
+        std::fs::remove_dir_all(self.dir(number)).expect("remove directory");
     }
 
     fn client(&self, number: usize) -> Client {
@@ -109,7 +109,7 @@ impl Ensemble {
     /// Waits until every group can tolerate a member failure. `mntr` only covers the ZooKeeper
     /// keyspace, and the other groups may gain their voters slightly later.
     fn wait_until_a_loss_is_tolerated(&self, number: usize) {
-        wait_until("every group tolerates a loss", || {
+        wait_until("every group can tolerate a failure", || {
             let status = run(&["--endpoints", &self.endpoint(number), "status"]);
             status.out.starts_with("healthy: can tolerate 1 member failure")
         });
@@ -121,7 +121,7 @@ impl Ensemble {
         let lines = format!("addauth digest super:test\nreconfig {}\nquit\n", arguments.trim());
         std::fs::write(&script, lines).expect("a file");
         let mut tool = std::process::Command::new("zkCli.sh");
-        tool.stdin(std::fs::File::open(script).expect("it was written"));
+        tool.stdin(std::fs::File::open(script).expect("open file"));
         let said = crate::harness::output(
             tool,
             &["-server", &format!("127.0.0.1:{}", self.ports[&at].client)],
@@ -146,7 +146,7 @@ pub(crate) fn reconfig(
 ) -> Result<String, i32> {
     let lists = lists.map(|it| it.map_or(vec![0xff; 4], string)).concat();
     let reply = client.call(16, &[&lists, &version.to_be_bytes()])?;
-    Ok(String::from_utf8(reply[4..reply.len() - 68].to_vec()).expect("a text"))
+    Ok(String::from_utf8(reply[4..reply.len() - 68].to_vec()).expect("valid text"))
 }
 
 fn version_of(config: &str) -> i64 {
@@ -329,25 +329,25 @@ fn reconfig_adds_and_removes_servers_and_checks_version_and_permissions() {
     let add = [Some(third.as_str()), None, None];
     assert_eq!(reconfig(&mut ensemble.client(1), add, -1), Err(NO_AUTH));
     let mut client = ensemble.administrator(1);
-    let version = version_of(&client.text("/zookeeper/config").expect("a text"));
+    let version = version_of(&client.text("/zookeeper/config").expect("valid text"));
     assert_eq!(reconfig(&mut client, add, version + 1), Err(BAD_VERSION));
     assert_eq!(reconfig(&mut client, [Some("server.4=a:1"), None, None], -1), Err(BAD_ARGUMENTS));
     assert_eq!(reconfig(&mut client, [None, Some("1,2"), None], -1), Err(BAD_ARGUMENTS));
-    let config = reconfig(&mut client, add, version).expect("it is added");
+    let config = reconfig(&mut client, add, version).expect("add server");
     assert!(config.starts_with(&all) && version_of(&config) > version, "{config}");
 
     let members = run(&["--endpoints", &ensemble.endpoint(1), "ctl", "member", "list"]).ok();
-    assert!(members.contains("zk3"), "the reply waits for a server that runs: {members}");
+    assert!(members.contains("zk3"), "reconfig should wait until the server is running: {members}");
     let mut client = ensemble.administrator(3);
-    let config =
-        reconfig(&mut client, [None, None, Some(&third)], version_of(&config)).expect("two leave");
+    let config = reconfig(&mut client, [None, None, Some(&third)], version_of(&config))
+        .expect("remove two servers");
     [1, 2].into_iter().for_each(|number| ensemble.empty(number));
     assert!(config.starts_with(&format!("{third}version=")), "{config}");
-    client.set("/kept", "new").expect("it needs no other server");
+    client.set("/kept", "new").expect("write without other servers");
 
     ensemble.start(1, &all);
     logged(&ensemble.dir(1).join("log"), "was removed");
-    reconfig(&mut client, [Some(&ensemble.line(1)), None, None], -1).expect("it is added again");
+    reconfig(&mut client, [Some(&ensemble.line(1)), None, None], -1).expect("add server again");
     ensemble.wait_for(1, "/kept", "new");
     ensemble.wait_for_synced_followers(1);
 }
@@ -423,7 +423,9 @@ fn reconfig_rewrites_the_dynamic_files() {
         files.each_ref().map(read) == [lines.clone() + &late, file_of(2, &lines)]
     });
     reconfig(&mut ensemble.administrator(1), [None, Some("2"), None], -1).unwrap();
-    wait_until("the removed server has no line", || read(&files[0]) == ensemble.line(1) + &late);
+    wait_until("the removed server is no longer listed", || {
+        read(&files[0]) == ensemble.line(1) + &late
+    });
 }
 
 /// Regression test: the server was listed as a member but exited on every start. The Pravega
@@ -442,7 +444,9 @@ fn a_removed_observer_added_back_as_a_participant_rejoins_automatically() {
     ensemble.wait_for_synced_followers(2);
     ensemble.wait_until_a_loss_is_tolerated(1);
     ensemble.running.remove(&1);
-    wait_until("the other two write", || ensemble.client(3).set("/kept", "new").is_ok());
+    wait_until("the other two servers accept writes", || {
+        ensemble.client(3).set("/kept", "new").is_ok()
+    });
 }
 
 #[test]
@@ -454,7 +458,7 @@ fn only_reconfig_readmits_a_removed_server_even_if_it_restarted_or_missed_its_re
     ensemble.client(1).set("/kept", "old").expect("a write");
     ensemble.wait_until_a_loss_is_tolerated(1);
     let change = |ensemble: &Ensemble, add: Option<&str>, remove: Option<&str>| {
-        reconfig(&mut ensemble.administrator(1), [add, remove, None], -1).expect("it is done");
+        reconfig(&mut ensemble.administrator(1), [add, remove, None], -1).expect("reconfig");
     };
     let third = ensemble.line(3);
     let log = ensemble.dir(3).join("log");
@@ -473,7 +477,9 @@ fn only_reconfig_readmits_a_removed_server_even_if_it_restarted_or_missed_its_re
     ensemble.wait_until_a_loss_is_tolerated(1);
 
     ensemble.running.remove(&3);
-    wait_until("the other two write", || ensemble.client(1).set("/kept", "new").is_ok());
+    wait_until("the other two servers accept writes", || {
+        ensemble.client(1).set("/kept", "new").is_ok()
+    });
     change(&ensemble, None, Some("3"));
     change(&ensemble, Some(&third.replace("participant", "observer")), None);
     ensemble.start(3, &all);

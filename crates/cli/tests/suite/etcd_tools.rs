@@ -126,7 +126,7 @@ fn etcdutl_succeeds_only_on_a_data_directory_that_is_not_in_use() {
         assert_eq!(tool("etcdutl", &node.dir, line).code, Some(1), "{line}");
     }
     assert!(!node.dir.join("missing").exists());
-    assert_eq!(node.dir.join("empty").read_dir().expect("it exists").count(), 0);
+    assert_eq!(node.dir.join("empty").read_dir().expect("read directory").count(), 0);
     send(node.server.pid(), Signal::TERM);
     node.server.wait();
     tool("etcdutl", &node.dir, "--data-dir a.etcd --timeout 1s defrag").ok();

@@ -43,7 +43,7 @@ impl Exposed {
         server.stderr(File::create(dir.join("log")).expect("a log"));
         let mut process = Running::start(server);
         process.until(&client.to_string());
-        wait_until("it is ready", || page(&at, "/readyz").contains("200 OK"));
+        wait_until("the server is ready", || page(&at, "/readyz").contains("200 OK"));
         as_stranger(&at, "status --wait").ok();
         Self { at, _process: process }
     }

@@ -33,7 +33,7 @@ fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
     for round in 1..=rounds {
         let gap = one_round(round, &cluster, &runtime, &mut acknowledged);
         println!(
-            "round {round} of {rounds}: writes were out for {} ms, {} acknowledged so far",
+            "round {round} of {rounds}: writes were unavailable for {} ms, {} acknowledged so far",
             gap.as_millis(),
             acknowledged.len()
         );
@@ -52,25 +52,25 @@ fn one_round(
 ) -> Duration {
     let leader = cluster.leader();
     let writers = Writers::start(round, &cluster.endpoints(), runtime);
-    wait_until("writers wrote before the kill", || writers.count() >= WRITES_EACH_SIDE);
+    wait_until("writes succeed before the kill", || writers.count() >= WRITES_EACH_SIDE);
 
-    send(leader.pid.expect("the leader runs"), Signal::KILL);
+    send(leader.pid.expect("leader is running"), Signal::KILL);
     writers.mark_the_kill();
 
     wait_until("writes are accepted again", || writers.first_after_kill().is_some());
     let enough = writers.count() + WRITES_EACH_SIDE;
-    wait_until("writers wrote after the kill", || writers.count() >= enough);
-    let gap = writers.first_after_kill().expect("it was waited for");
+    wait_until("writes succeed after the kill", || writers.count() >= enough);
+    let gap = writers.first_after_kill().expect("a write after the kill");
     acknowledged.extend(writers.stop(runtime));
 
     let survivors: Vec<Node> =
         cluster.ps().into_iter().filter(|node| node.name != leader.name).collect();
     assert_eq!(survivors.len(), 2);
     for node in &survivors {
-        let found = runtime.block_on(everything(node, false)).expect("a survivor answers");
+        let found = runtime.block_on(everything(node, false)).expect("read from survivor");
         assert_eq!(missing(acknowledged, &found), Vec::<String>::new(), "at {}", node.name);
     }
-    assert_ne!(cluster.leader().name, leader.name, "another node leads");
+    assert_ne!(cluster.leader().name, leader.name, "the leader should have changed");
 
     cluster.dev(&["start", &leader.name]).ok();
     wait_until("the killed node has caught up", || {
@@ -149,7 +149,7 @@ impl Writers {
 }
 
 async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Acknowledged {
-    let client = Client::new(&endpoints).expect("endpoints are fine");
+    let client = Client::new(&endpoints).expect("valid endpoints");
     let mut acknowledged = Acknowledged::new();
     for number in 0u64.. {
         if shared.stop.load(Ordering::Relaxed) {

@@ -107,7 +107,7 @@ fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
     command.stderr(std::fs::File::create(&log).expect("a log"));
     let mut server = Running::start(command);
     let output = || std::fs::read_to_string(&log).unwrap_or_default();
-    wait_until("it is ready or gives up", || {
+    wait_until("the server is ready or exits", || {
         output().contains("ready to serve client requests") || !lives(server.pid())
     });
     let response = run(&[&["--endpoints", &format!("127.0.0.1:{port}")], words].concat());
@@ -136,7 +136,7 @@ fn member_with_data_ignores_bootstrap_flags() {
         assert_eq!(served(&dir, port, more, &["get", "k"]).out, "k\nv\n", "{more:?}");
     }
     let members = served(&dir, port, &[], &["ctl", "member", "list"]).out;
-    assert!(members.contains(", a, "), "it has its first name if none is given: {members}");
+    assert!(members.contains(", a, "), "the member should keep its original name: {members}");
 }
 
 #[test]
@@ -148,9 +148,9 @@ fn server_logs_readiness_and_exits_cleanly_on_sigterm_and_sigint() {
         command.args(["--data-dir", text(&dir)]);
         command.stderr(std::fs::File::create(&log).expect("a log"));
         let mut server = Running::start(command);
-        assert!(server.line().starts_with("trimaran "), "the block comes first");
+        assert!(server.line().starts_with("trimaran "), "the banner should come first");
         let output = || std::fs::read_to_string(&log).unwrap_or_default();
-        wait_until("it is ready", || output().contains("ready to serve client requests"));
+        wait_until("the server is ready", || output().contains("ready to serve client requests"));
         send(server.pid(), signal);
         assert_eq!(server.wait(), Some(0), "{}", output());
     }
@@ -256,5 +256,5 @@ fn an_empty_variable_is_accepted_if_it_disables_no_protection() {
         let line = format!("{line} --data-dir=/dev/null/x");
         crate::harness::output(program, &words(&line)).err.contains("cannot be empty")
     });
-    assert_eq!(cases, [], "these are refused");
+    assert_eq!(cases, [], "these should be rejected");
 }

@@ -16,13 +16,13 @@ pub(crate) fn open(
     let line = format!("{} {path}", if path.starts_with("/v3") { "POST" } else { "GET" });
     let headers = &format!("host: here\r\n{headers}");
     let socket =
-        Request { headers, body, ..Request::new(&line) }.send(endpoint).expect("it listens");
+        Request { headers, body, ..Request::new(&line) }.send(endpoint).expect("send request");
     let mut socket = BufReader::new(socket);
     let head: Vec<String> =
         socket.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     (
         head.first()
-            .expect("a head")
+            .expect("status line")
             .split(' ')
             .nth(1)
             .and_then(|it| it.parse().ok())
@@ -32,7 +32,7 @@ pub(crate) fn open(
 }
 
 fn next(socket: &mut impl BufRead) -> Value {
-    let line = socket.lines().next().expect("a message").expect("it can be read");
+    let line = socket.lines().next().expect("a message").expect("read line");
     serde_json::from_str(&line).expect(&line)
 }
 

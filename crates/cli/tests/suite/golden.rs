@@ -78,7 +78,7 @@ fn make(folder: &Path) {
     served(&at, "PUT /v1/kv/k", "v");
     served(&at, "PUT /v1/agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h"}}"#);
     let has_values = |it: fs::DirEntry| it.file_name().to_string_lossy().contains("-values-");
-    wait_until("the large value is in a file of its own", || {
+    wait_until("the large value is stored in its own file", || {
         fs::read_dir(dir.join("member/snap/db")).unwrap().flatten().any(has_values)
     });
     stop(server);

@@ -27,7 +27,7 @@ impl Site {
         server.args(["--segment-bytes=1048576", "--listen-consul-urls=http://127.0.0.1:0"]);
         server.arg(format!("--listen-client-urls=http://{at}")).stderr(Stdio::null());
         let site = Self { home, at, _server: Running::start(server) };
-        wait_until("it serves", || site.run("ctl member list").code == Some(0));
+        wait_until("the server accepts requests", || site.run("ctl member list").code == Some(0));
         site
     }
 
@@ -40,7 +40,7 @@ impl Site {
         agent.args(["--data-dir", text(&self.home.join(name))]);
         agent.arg(format!("--listen-consul-urls=http://{at}")).stderr(Stdio::null());
         let agent = Running::start(agent);
-        wait_until("it has joined", || self.state_of(name) == "alive");
+        wait_until("the node joins", || self.state_of(name) == "alive");
         (agent, at)
     }
 
@@ -55,7 +55,7 @@ impl Site {
             let socket = send(&self.at, &format!("PUT /v1/{path}"), body, TIMEOUT);
             last.insert(socket.and_then(Response::read).expect("a response")).status != 500
         });
-        last.expect("it was served").json()
+        last.expect("a response").json()
     }
 
     /// Sends a dashboard request with one base64-encoded parameter.
@@ -83,7 +83,7 @@ fn deregister_contacts_or_names_the_agent_that_owns_the_instance() {
     let site = Site::new("hosts-deregister");
     let (_agent, at) = site.agent("h1");
     run_at(&at, "", "service register web --port 80").ok();
-    wait_until("it is in the catalog", || site.run("service show web").out.contains("h1"));
+    wait_until("the service is in the catalog", || site.run("service show web").out.contains("h1"));
 
     let rejected = site.run("service deregister web --node h1");
     assert!(rejected.err.contains(r#"belongs to the agent on "h1" at 127.0.0.1"#), "{rejected:?}");
@@ -103,7 +103,7 @@ fn doctor_lists_the_nodes_and_sessions_that_would_outlive_their_host() {
     let doctor = |token: &str| run_at(&site.at, token, "doctor").out;
     let unused = doctor("");
     assert!(!unused.is_empty() && !unused.contains("agents"), "{unused}");
-    assert!(!site.run("status").out.contains("consul"), "doctor has created the keyspace");
+    assert!(!site.run("status").out.contains("consul"), "doctor created the keyspace");
 
     site.run("service register db --check-ttl 1h").ok();
     site.run("service register unchecked").ok();
@@ -139,15 +139,15 @@ fn doctor_and_dashboard_distinguish_spared_hosts_from_failed_hosts() {
     let (first, at) = site.agent("h1");
     let (second, _) = site.agent("h2");
     run_at(&at, "", "service register web").ok();
-    wait_until("it is in the catalog", || site.run("service show web").code == Some(0));
+    wait_until("the service is in the catalog", || site.run("service show web").code == Some(0));
     drop((first, second));
     let unheard =
         "fewer than half of the agents are sending heartbeats (1 responsive, 2 unresponsive";
-    wait_until("both are spared", || site.run("doctor").out.contains(unheard));
+    wait_until("both hosts are presumed alive", || site.run("doctor").out.contains(unheard));
     assert_eq!(site.state_of("h1"), "spared");
 
     let _second = site.agent("h2");
-    wait_until("one has failed", || site.state_of("h1") == "failed");
+    wait_until("the host is marked as failed", || site.state_of("h1") == "failed");
     let report = site.run("doctor").out;
     assert!(report.contains("1 host has failed (h1 at 127.0.0.1)"), "{report}");
     assert!(!report.contains("fewer than half"), "{report}");

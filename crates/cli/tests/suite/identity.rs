@@ -21,9 +21,13 @@ fn bootstrap(name: &str, client: u16, peer: u16) -> Running {
     )));
     let server = Running::start(server);
     let at = format!("127.0.0.1:{client}");
-    wait_until("it serves", || run(&["--endpoints", &at, "put", "k", name]).code == Some(0));
-    wait_until("it has an identity", || page(&at, "/version").contains("trimaran-identity"));
-    wait_until("it serves Consul's API", || {
+    wait_until("the server accepts requests", || {
+        run(&["--endpoints", &at, "put", "k", name]).code == Some(0)
+    });
+    wait_until("the server has an identity", || {
+        page(&at, "/version").contains("trimaran-identity")
+    });
+    wait_until("the server serves the Consul API", || {
         let time_limit = std::time::Duration::from_secs(10);
         crate::harness::consul::call(consul, "PUT /v1/kv/k", name, time_limit)
             .is_some_and(|it| it.status == 200)
@@ -63,7 +67,7 @@ fn a_second_bootstrap_is_reported_and_gets_requests_only_after_the_first_cluster
 
     send(first.pid(), Signal::KILL);
     first.wait();
-    wait_until("they follow the second", || are_served_by(&agent, "identity-second"));
+    wait_until("the agent uses the second cluster", || are_served_by(&agent, "identity-second"));
 }
 
 /// Regression test: the proxy assumed that the server belonged to a cluster at version 1, discarded
@@ -87,7 +91,7 @@ fn a_wiped_server_without_an_identity_gets_no_requests() {
         server.args(["server", "--data-dir", text(dir)]).stderr(Stdio::null());
         server.args(words(&format!("--listen-client-urls http://{at} {flags}")));
         let server = Running::start(server);
-        wait_until("it responds", || responds(&at));
+        wait_until("the server responds", || responds(&at));
         assert!(!page(&at, "/version").contains("trimaran-identity"));
         server
     };

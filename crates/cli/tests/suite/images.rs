@@ -95,7 +95,7 @@ fn a_restarted_node_logs_whether_it_is_still_a_member() {
     let text = fs::read_to_string(log).expect("a log");
     assert!(text.contains(REMOVED) && !text.contains(CONNECTED), "{text}");
 
-    fs::remove_dir_all(site.dir.join("n2.etcd")).expect("its data");
+    fs::remove_dir_all(site.dir.join("n2.etcd")).expect("remove directory");
     let (_third, log) = site.start(2, "--initial-cluster-token other");
     logged(&log, r#""error":"cluster ID mismatch""#);
     let (mut twin, log) = etcd(
@@ -171,7 +171,9 @@ fn metrics_count_late_heartbeats_slow_reads_and_lost_peers() {
             return false;
         };
         send(leader.pid(), Signal::STOP);
-        wait_until("another leads", || (0..3).any(|other| other != at && leads(&other)));
+        wait_until("another member becomes leader", || {
+            (0..3).any(|other| other != at && leads(&other))
+        });
         send(leader.pid(), Signal::CONT);
         site.metric(at, "etcd_server_heartbeat_send_failures_total") > 0.0
     });
@@ -183,7 +185,7 @@ fn metrics_count_late_heartbeats_slow_reads_and_lost_peers() {
     let mut reads = Vec::new();
     wait_until("a read without a quorum is counted", || {
         if reads.len() < 100 {
-            reads.push(read.send(&site.client(0)).expect("it listens"));
+            reads.push(read.send(&site.client(0)).expect("send request"));
         }
         site.metric(0, "etcd_server_slow_read_indexes_total") > 0.0
     });

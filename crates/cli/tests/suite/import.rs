@@ -38,7 +38,7 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
     let dir = directory("import-round");
     let utl = |line: &str| tool("etcdutl", &dir, line);
     utl("version").ok();
-    fs::write(dir.join("first.db"), SNAPSHOT).expect("it is written");
+    fs::write(dir.join("first.db"), SNAPSHOT).expect("write file");
     assert_eq!(utl("snapshot status first.db").ok(), "7df372be, 6, 2, 20 kB, 3.7.0\n");
     let mut clusters = Vec::new();
     for (name, next) in [("first", "second"), ("second", "third")] {
@@ -46,7 +46,7 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
             utl(&format!("--data-dir {name}.etcd snapshot restore {name}.db --name {name}"));
         assert!(restored.err.contains("try: run `trimaran recover cluster`"), "{restored:?}");
         let printed = restored.ok();
-        let (_, cluster) = printed.split_once("of the new cluster ").expect("it names the cluster");
+        let (_, cluster) = printed.split_once("of the new cluster ").expect("cluster ID in output");
         clusters.push(cluster.to_owned());
         let (_server, ctl) = start(&dir, name);
         assert_eq!(
@@ -78,7 +78,7 @@ fn a_damaged_snapshot_is_rejected_and_leaves_no_files() {
     let dir = directory("import-damage");
     let import = |bytes: &[u8], flags: &str| {
         let mut import = called("trimaran", &dir);
-        fs::write(dir.join("source"), bytes).expect("it is written");
+        fs::write(dir.join("source"), bytes).expect("write file");
         import.args(["snapshot", "import", "source"]);
         output(import, &words(flags))
     };
@@ -106,10 +106,7 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     fs::create_dir(&dir).expect("a directory");
     let old = "backup-20200101T000000Z.snap";
     let others = ["backup-2020.snap", "backup-20200101T000000Z.db"];
-    others
-        .iter()
-        .chain([&old])
-        .for_each(|name| fs::write(dir.join(name), "").expect("it is written"));
+    others.iter().chain([&old]).for_each(|name| fs::write(dir.join(name), "").expect("write file"));
     let schedule = ["snapshot", "schedule", text(&dir), "--keep=2"];
     assert_eq!(
         run(&[&schedule[..], &["--keep=1", "--endpoints=127.0.0.1:1"]].concat()).code,
@@ -129,7 +126,7 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     // A second cluster at a lower revision simulates this cluster after losing its disk.
     run(&["--endpoints", &endpoints, "put", "k", "v"]).ok();
     let newest = dir.join("backup-20210101T000000Z.snap");
-    fs::remove_dir_all(&dir).and_then(|()| fs::create_dir(&dir)).expect("it is emptied");
+    fs::remove_dir_all(&dir).and_then(|()| fs::create_dir(&dir)).expect("clear directory");
     run(&["--endpoints", &cluster.endpoints()[0], "snapshot", "save", text(&newest)]).ok();
     let empty = Cluster::up("import-emptied", 1);
     let after = run(&[&schedule[..], &["--keep=1", "--endpoints", &empty.endpoints()[0]]].concat());
@@ -137,7 +134,7 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
         after.err.contains("has decreased") && newest.with_extension("snap.kept").exists(),
         "{after:?}"
     );
-    fs::remove_dir_all(dir).expect("it goes");
+    fs::remove_dir_all(dir).expect("remove directory");
 }
 
 /// Regression test: the next run compared its backup only with the interrupted one, and deleted the
@@ -156,7 +153,7 @@ fn a_schedule_killed_during_an_upload_keeps_the_last_backup_from_before_a_data_l
     let killed = call(&["snapshot", "schedule", text(dir), "--upload=: $1; kill -9 $PPID"]);
     assert_eq!(killed.code, None, "{killed:?}");
     assert!(last.with_extension("snap.kept").exists());
-    fs::remove_dir_all(dir).expect("it goes");
+    fs::remove_dir_all(dir).expect("remove directory");
 }
 
 #[test]
@@ -173,5 +170,5 @@ fn a_schedule_keeps_the_last_backup_of_a_lost_keyspace_although_others_have_adva
     (0..3).for_each(|_| drop(call(&["put", "k", "v"])));
     call(&["snapshot", "schedule", text(&dir), "--keep=1"]);
     assert!(last.with_extension("snap.kept").exists());
-    fs::remove_dir_all(dir).expect("it goes");
+    fs::remove_dir_all(dir).expect("remove directory");
 }

@@ -36,7 +36,7 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
         start("n1", &plain1, &peer1, &[format!("orders={orders}"), format!("carts={carts1}")]),
         start("n2", &plain2, &peer2, &[format!("carts={carts2}")]),
     ];
-    wait_until("both have published their URLs", || {
+    wait_until("both members publish their URLs", || {
         let members = ours(&plain1, "ctl member list").out;
         members.contains(&plain1) && members.contains(&plain2)
     });

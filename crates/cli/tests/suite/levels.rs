@@ -34,9 +34,9 @@ fn get_prints_the_served_consistency_level_and_rejects_invalid_ones() {
 
     let txn = |lines: &str, levels| {
         let input = cluster.dir.with_extension("txn");
-        fs::write(&input, lines).expect("it is written");
+        fs::write(&input, lines).expect("write file");
         let mut program = command();
-        program.stdin(File::open(input).expect("it is there"));
+        program.stdin(File::open(input).expect("open file"));
         crate::harness::output(
             program,
             &["--endpoints", &node, "ctl", "txn", "--consistency", levels],
@@ -74,13 +74,16 @@ fn session_file_prevents_a_session_read_from_a_stale_node() {
     let weak = with_file(&stale.endpoint, &list);
     assert!(weak.err.starts_with("served as eventual") && !weak.out.contains("new"), "{weak:?}");
     let fresh = at(&stale.endpoint, &list);
-    assert!(fresh.err.starts_with("served as session"), "a new session needs nothing: {fresh:?}");
+    assert!(
+        fresh.err.starts_with("served as session"),
+        "a new session should not have to wait: {fresh:?}"
+    );
     for level in ["session<50ms", "session"] {
         let only = ["get", "k", "--consistency", level, "--command-timeout", "4s"];
         fails(&with_file(&stale.endpoint, &only), 1, "try: raise the time limit");
     }
 
-    fs::write(&file, "notes").expect("it is written");
+    fs::write(&file, "notes").expect("write file");
     fails(&with_file(&stale.endpoint, &["put", "k", "v"]), 3, "does not contain a session token");
-    assert_eq!(fs::read_to_string(&file).expect("it is there"), "notes");
+    assert_eq!(fs::read_to_string(&file).expect("read file"), "notes");
 }

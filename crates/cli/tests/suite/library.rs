@@ -39,7 +39,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
     let file = |name| cluster.dir.join("certs").join(name);
     let builder = Client::builder(cluster.endpoints()).timeout(TIMEOUT).ca_file(file("ca.crt"));
     let builder = builder.certificate(file("root.crt"), file("root.key"));
-    let missing = builder.clone().ca_file("nowhere.crt").build().expect_err("there is no file");
+    let missing = builder.clone().ca_file("nowhere.crt").build().expect_err("CA file is missing");
     assert!(matches!(&missing, Error::BadSetting { text } if text.contains("nowhere.crt")));
     block_on(async {
         let root = builder.clone().build()?;
@@ -48,7 +48,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
         root.send(AuthUserAddRequest { name, password, ..Default::default() }).await?;
         let ann = builder.clone().user("ann", "secret");
         assert!(!format!("{ann:?}").contains("secret"));
-        assert!(ann.build()?.get("k").await.expect_err("she has no role").is_denied());
+        assert!(ann.build()?.get("k").await.expect_err("user has no role").is_denied());
         let wrong = builder.clone().user("ann", "guess").build()?.get("k").await;
         assert!(matches!(wrong, Err(Error::Login { .. })), "{wrong:?}");
 
@@ -65,7 +65,7 @@ fn the_builder_sets_tls_user_keyspace_and_consistency() {
 
         // An invalid token only affects the session that resumes it.
         let guest = root.new_session();
-        guest.resume_session(shop.session_token().expect("it has written"));
+        guest.resume_session(shop.session_token().expect("session token"));
         let foreign = guest.get("k").consistency(Level::Session).await;
         assert!(matches!(foreign, Err(Error::Rejected { .. })), "{foreign:?}");
         root.get("k").consistency(Level::Session).await.map(drop)

@@ -9,7 +9,7 @@ use std::process::Command;
 
 fn run_cli(at: &str, words: &[&str]) -> Output {
     let mut command = command();
-    command.args(["--endpoints", at]).args(words).output().expect("the program runs").into()
+    command.args(["--endpoints", at]).args(words).output().expect("run command").into()
 }
 
 fn start(at: &str, words: &[&str]) -> Running {
@@ -38,8 +38,8 @@ fn lock_runs_a_command_with_a_fencing_token_and_returns_its_exit_code() {
         fence.parse().expect("a number")
     };
     let first = fence();
-    assert!(fence() > first, "whoever comes later has a higher number");
-    assert_eq!(queued(&at, "backup"), 0, "nobody has it any more");
+    assert!(fence() > first, "a later holder should get a higher fencing token");
+    assert_eq!(queued(&at, "backup"), 0, "the lock should be free");
     let output = run_cli(&at, &["lock", "backup", "--", "sh", "-c", "exit 7"]);
     assert_eq!((output.code, output.err.as_str()), (Some(7), "Error: exit status 7\n"));
     let output = run_cli(&at, &["lock", "backup", "no-such-program"]);
@@ -56,9 +56,9 @@ fn lock_passes_to_the_next_waiter_on_release_or_holder_crash() {
     let key = first.line();
     assert!(key.starts_with("job/"), "{key}");
     let mut second = start(&at, &words);
-    wait_until("the second waits", || queued(&at, "job") == 2);
+    wait_until("the second client is queued", || queued(&at, "job") == 2);
     let mut third = start(&at, &words);
-    wait_until("the third waits", || queued(&at, "job") == 3);
+    wait_until("the third client is queued", || queued(&at, "job") == 3);
 
     // The holder exits cleanly.
     send(first.pid(), Signal::TERM);
@@ -137,7 +137,7 @@ fn every_process_of_a_job_has_ended_before_the_next_holder_starts() {
             "if grep -qs '^State:.[RSD]' /proc/{worker}/status; then echo beside; else echo alone; fi"
         );
         let mut next = start(&at, &["lock", "job", "--", "sh", "-c", &check]);
-        wait_until("the next one waits", || queued(&at, "job") == 2);
+        wait_until("the next client is queued", || queued(&at, "job") == 2);
         send(if to_holder { child_of(first.pid()) } else { first.pid() }, signal);
         assert_eq!(next.line(), "alone", "{signal:?}, to the holder: {to_holder}");
         assert_eq!(next.wait(), Some(0));
@@ -151,7 +151,7 @@ fn a_job_ends_when_its_key_is_deleted_or_its_lease_cannot_be_renewed() {
     let at = cluster.endpoints().join(",");
     let (mut running, worker) = start_job(&at, "600", true);
     run_cli(&at, &["del", "--prefix", "job/"]).ok();
-    wait_until("the worker has ended", || !lives(worker));
+    wait_until("the worker exits", || !lives(worker));
     assert_eq!(running.wait(), Some(1));
 
     let mut holds = start(&at, &["lock", "job", "--ttl", "600"]);
@@ -161,7 +161,7 @@ fn a_job_ends_when_its_key_is_deleted_or_its_lease_cannot_be_renewed() {
 
     let (_running, worker) = start_job(&at, "4", true);
     send(cluster.pids()[0], Signal::KILL);
-    wait_until("the worker has ended", || !lives(worker));
+    wait_until("the worker exits", || !lives(worker));
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn elect_listener_sees_each_elected_leader() {
     assert!(listens.line().starts_with("boss/"));
     assert_eq!(listens.line(), "anna");
     let mut second = start(&at, &["ctl", "elect", "boss", "bert"]);
-    wait_until("the second waits", || queued(&at, "boss") == 2);
+    wait_until("the second client is queued", || queued(&at, "boss") == 2);
     send(first.pid(), Signal::INT);
     assert_eq!(first.wait(), Some(0));
     assert!(second.line().starts_with("boss/"));
@@ -201,6 +201,6 @@ fn lock_and_elect_reject_a_name_that_spans_shards() {
     assert_eq!(
         run_cli(&at, &["--keyspace", "spread", "get", "--prefix", ""]).ok(),
         "",
-        "nobody queues"
+        "no client should be queued"
     );
 }

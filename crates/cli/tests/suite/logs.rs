@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 fn full_disk() -> File {
-    File::options().write(true).open("/dev/full").expect("the system has a full device")
+    File::options().write(true).open("/dev/full").expect("open /dev/full")
 }
 
 /// Starts a server that logs to `log`. Returns it with its client and peer addresses.
@@ -37,16 +37,18 @@ pub(crate) fn serves(address: &str) -> bool {
 fn server_serves_and_exits_cleanly_with_full_closed_or_blocked_stderr() {
     let closed = pipe().expect("a pipe").1;
     let (_reader, mut unread) = pipe().expect("a pipe");
-    fcntl_setfl(&unread, OFlags::NONBLOCK).expect("it may be full");
+    fcntl_setfl(&unread, OFlags::NONBLOCK).expect("set non-blocking");
     while unread.write(&[b'\n'; 512]).map_err(|error| error.kind()) != Err(ErrorKind::WouldBlock) {}
-    fcntl_setfl(&unread, OFlags::empty()).expect("it waits again");
+    fcntl_setfl(&unread, OFlags::empty()).expect("set blocking");
     let logs: [(&str, Stdio); 3] =
         [("full", full_disk().into()), ("closed", closed.into()), ("unread", unread.into())];
     for (name, log) in logs {
         let (mut server, client, _) = server(&format!("log-{name}"), log);
-        wait_until(&format!("it serves, its log {name}"), || serves(&client));
+        wait_until(&format!("the server accepts requests with log output {name}"), || {
+            serves(&client)
+        });
         send(server.pid(), Signal::TERM);
-        assert_eq!(server.wait(), Some(0), "its log is {name}");
+        assert_eq!(server.wait(), Some(0), "log output: {name}");
     }
 }
 
@@ -60,10 +62,10 @@ fn failover_works_when_log_output_goes_to_a_full_disk() {
     }
     cluster.dev(&["-d", "--ports", "auto"]).ok();
     let first = cluster.leader();
-    send(first.pid.expect("it runs"), Signal::TERM);
-    wait_until("it has ended", || cluster.node(&first.name).pid.is_none());
+    send(first.pid.expect("node is running"), Signal::TERM);
+    wait_until("the node exits", || cluster.node(&first.name).pid.is_none());
     assert_ne!(cluster.leader().name, first.name);
-    assert_eq!(cluster.pids().len(), 2, "the others live");
+    assert_eq!(cluster.pids().len(), 2, "the other nodes should keep running");
     run(&["--endpoints", &cluster.endpoints().join(","), "put", "a", "b"]).ok();
 }
 
@@ -71,9 +73,9 @@ fn failover_works_when_log_output_goes_to_a_full_disk() {
 fn warnings_about_rejected_peer_connections_are_rate_limited() {
     let path = directory("log-flood").with_extension("log");
     let (mut server, client, peer) = server("log-flood", File::create(&path).expect("a log"));
-    wait_until("it serves", || serves(&client));
+    wait_until("the server accepts requests", || serves(&client));
     for _ in 0..1000 {
-        let mut not_a_peer = TcpStream::connect(&peer).expect("it listens");
+        let mut not_a_peer = TcpStream::connect(&peer).expect("connect");
         let _ = not_a_peer.write_all(b"GET / HTTP/1.1\r\n\r\n");
     }
     send(server.pid(), Signal::TERM);

@@ -33,14 +33,16 @@ fn find_in_log(dir: &Path, value: &str) -> Option<(PathBuf, u64)> {
 /// Waits until these nodes have logged `value`, stops them, and corrupts that record.
 fn stop_and_damage(cluster: &Cluster, names: &[&str], value: &str) {
     for name in names {
-        wait_until("it is logged", || find_in_log(&cluster.dir.join(name), value).is_some());
+        wait_until("the value is in the log", || {
+            find_in_log(&cluster.dir.join(name), value).is_some()
+        });
     }
     let pids: Vec<i32> = names.iter().map(|name| cluster.node(name).pid.unwrap()).collect();
     // A clean shutdown records that the whole log is durable, so the damage cannot be mistaken for
     // a torn write.
     pids.into_iter().for_each(|pid| send(pid, Signal::TERM));
     for name in names {
-        wait_until("it has stopped", || cluster.node(name).pid.is_none());
+        wait_until("the server stops", || cluster.node(name).pid.is_none());
         let (file, offset) = find_in_log(&cluster.dir.join(name), value).unwrap();
         File::options().write(true).open(file).unwrap().write_all_at(b"#", offset).unwrap();
     }
@@ -91,7 +93,7 @@ fn unsafe_recover_loses_only_the_damaged_tail_of_three_logs() {
     assert_eq!(fingerprints(&dirs), before);
 
     let (_server, endpoint) = serve(&new, &peer);
-    wait_until("it serves", || cli(&endpoint, "put again yes").code == Some(0));
+    wait_until("the server accepts requests", || cli(&endpoint, "put again yes").code == Some(0));
     assert_eq!(cli(&endpoint, "get a z").ok(), "again\nyes\nkept\nnew\n");
 }
 
@@ -135,7 +137,7 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
         let mut start = command();
         start.args(["dev", "--dir", text(&cluster.dir), "start", name]).stderr(Stdio::null());
         let _start = Running::start(start);
-        wait_until("it runs", || cluster.node(name).pid.is_some());
+        wait_until("the node is running", || cluster.node(name).pid.is_some());
     }
 
     let mut plan = String::new();
@@ -172,7 +174,7 @@ fn doctor_names_the_fix_if_a_shard_with_one_replica_blocks_a_log_repair() {
     let _start = Running::start(start);
 
     let fix = "waiting will not help; run: trimaran recover shards scratch";
-    wait_until("doctor names the fix", || cli(&at, "doctor").out.contains(fix));
+    wait_until("doctor suggests the fix", || cli(&at, "doctor").out.contains(fix));
     cli(&at, "recover shards scratch --yes").ok();
     assert_eq!(cli(&at, "--keyspace scratch get a z").ok(), "kept\nnew\n");
     let marker = files_in(&cluster.dir.join(holder)).join("node.healing");

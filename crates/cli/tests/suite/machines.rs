@@ -17,21 +17,25 @@ stop() { terminal "$1" 'kill %1; wait'; }
 pub(crate) fn play(script: &str) -> String {
     let machines = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/machines.sh");
     let program = Path::new(env!("CARGO_BIN_EXE_trimaran"));
-    let mut path = program.parent().expect("it is in a directory").as_os_str().to_owned();
+    let mut path = program.parent().expect("parent directory").as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     // Every script is short, so use a timeout to stop one that hangs.
     let mut command = with_clean_env(Command::new("timeout"));
     command.args(["--kill-after=10", "300"]).arg(machines).args(["bash", "-ec"]);
-    let output: Output =
-        command.arg(format!("{WORDS}{script}")).env("PATH", path).output().expect("it runs").into();
+    let output: Output = command
+        .arg(format!("{WORDS}{script}"))
+        .env("PATH", path)
+        .output()
+        .expect("run command")
+        .into();
     assert_eq!(output.code, Some(0), "{script}\nprinted:\n{}{}", output.out, output.err);
     output.out
 }
 
 /// Returns the commands listed under "Examples:" in a help text.
 fn examples(help: &str) -> Vec<String> {
-    let (_, all) = help.split_once("Examples:\n").expect("there are examples");
+    let (_, all) = help.split_once("Examples:\n").expect("examples in help");
     let command = |example: &str| Some(example.split_once('\n')?.1.trim().to_owned());
     all.split("\n\n").filter_map(command).collect()
 }

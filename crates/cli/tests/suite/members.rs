@@ -31,7 +31,7 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
         assert!(output.contains(&format!("{new} is ready at")), "{output}");
         if old == "n2" {
             // A permanently dead member is removed in the same way as a running one.
-            send(cluster.node(old).pid.expect("it runs"), Signal::KILL);
+            send(cluster.node(old).pid.expect("node is running"), Signal::KILL);
         }
         let output = cluster.dev(&["leave", old]).ok();
         assert!(output.contains(&format!("{old} left; 3 members remain")), "{output}");
@@ -58,18 +58,18 @@ fn a_peer_url_update_that_would_break_the_quorum_is_rejected() {
     let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());
     let members = call(&["ctl", "member", "list"]).ok();
     let own = members.lines().find(|it| it.contains(", n1, ")).expect("n1 is listed");
-    let own = own.split(", ").nth(3).expect("its peer URL");
+    let own = own.split(", ").nth(3).expect("peer URL");
     let update = |name: &str, url: &str| call(&["member", "update", name, "--peer-urls", url]);
     // Retry, because the response may be lost in a leader change.
     let wrong = format!("http://127.0.0.1:{}", port());
-    wait_until("the others are a quorum", || update("n1", &wrong).code == Some(0));
+    wait_until("the other members form a quorum", || update("n1", &wrong).code == Some(0));
     // Nothing listens on the first URL, and the second belongs to another member.
     for url in [&format!("http://127.0.0.1:{}", port()), own] {
-        wait_until("it is refused", || {
+        wait_until("the request is rejected", || {
             update("n2", url).err.contains("voters would be unreachable")
         });
     }
-    wait_until("it is corrected", || update("n1", own).code == Some(0));
+    wait_until("the peer URL is corrected", || update("n1", own).code == Some(0));
 }
 
 /// Writes a sequence of keys until it is stopped or its nodes are gone.
@@ -79,7 +79,7 @@ async fn write(
     stop: Arc<AtomicBool>,
     written: Arc<Mutex<BTreeSet<String>>>,
 ) {
-    let client = Client::new(&endpoints).expect("endpoints are fine");
+    let client = Client::new(&endpoints).expect("valid endpoints");
     for number in 0u64.. {
         if stop.load(Ordering::Relaxed) {
             return;
@@ -95,14 +95,14 @@ async fn write(
 }
 
 async fn keys(endpoints: &[String]) -> BTreeSet<String> {
-    let client = Client::builder(endpoints).timeout(TIMEOUT).build().expect("endpoints are fine");
+    let client = Client::builder(endpoints).timeout(TIMEOUT).build().expect("valid endpoints");
     let all = RangeRequest {
         key: b"n".to_vec().into(),
         range_end: b"o".to_vec().into(),
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client.send(all).await.expect("the cluster answers").kvs;
+    let found = client.send(all).await.expect("read keys").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }
 

@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 /// Reads a field of `/proc/PID/status`, in KiB.
 fn kibibytes(pid: i32, field: &str) -> u64 {
-    process_status(pid, field).expect("it runs")
+    process_status(pid, field).expect("read process status")
 }
 
 /// Regression test: startup read each log segment into memory in full, which took at least 64 MiB
@@ -27,16 +27,16 @@ fn restart_peak_memory_stays_near_steady_state_memory() {
     let node = cluster.ps().remove(0);
     let put = || {
         let words = ["--endpoints", &node.endpoint, "put", "k", "v"];
-        command().args(words).output().expect("the program runs").status.success()
+        command().args(words).output().expect("run command").status.success()
     };
     assert!(put());
-    let running = kibibytes(node.pid.expect("it runs"), "VmRSS");
-    send(node.pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.node(&node.name).pid.is_none());
+    let running = kibibytes(node.pid.expect("node is running"), "VmRSS");
+    send(node.pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.node(&node.name).pid.is_none());
     cluster.dev(&["start", &node.name]).ok();
-    wait_until("it serves", put);
-    let most = kibibytes(cluster.node(&node.name).pid.expect("it runs"), "VmHWM");
-    assert!(most < running + (32 << 10), "{most} KiB, and {running} before");
+    wait_until("the server accepts requests", put);
+    let most = kibibytes(cluster.node(&node.name).pid.expect("node is running"), "VmHWM");
+    assert!(most < running + (32 << 10), "{most} KiB, up from {running}");
 }
 
 fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
@@ -54,7 +54,7 @@ fn nested_range_transaction_uses_bounded_memory() {
     let put = |key: String| Op::RequestPut(PutRequest { key: key.into(), ..Default::default() });
     let range = RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
     let many = |op, count| Op::RequestTxn(txn(vec![op; count]));
-    let peak = |at: usize| kibibytes(nodes[at].pid.expect("it runs"), "VmHWM") >> 10;
+    let peak = |at: usize| kibibytes(nodes[at].pid.expect("node is running"), "VmHWM") >> 10;
     Runtime::new().expect("a runtime").block_on(async {
         // Use a long timeout. A timed-out attempt would be retried on another node, which would
         // then also build the response.
@@ -62,29 +62,31 @@ fn nested_range_transaction_uses_bounded_memory() {
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
             let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));
-            clients[0].send(txn(puts)).await.expect("it is written");
+            clients[0].send(txn(puts)).await.expect("send txn");
         }
         let before = [0, 1, 2].map(peak);
         let ranges = Op::RequestRange(range.clone());
         let cubed = many(many(many(ranges.clone(), 20), 20), 20);
         let rejected = clients[0].send(txn([put("k-mark".into()), cubed])).await;
-        let rejected = rejected.expect_err("it reads too much").to_string();
+        let rejected = rejected.expect_err("txn reads too much").to_string();
         assert!(rejected.contains("reads too much data"), "{rejected}");
 
         // A transaction within the limit gets a full response, which only the receiving node
         // builds.
         let fits = txn([many(many(ranges, 20), 10), put("other".into())]);
         assert!(
-            prost::Message::encoded_len(&clients[0].send(fits).await.expect("it fits")) > 2 << 20
+            prost::Message::encoded_len(
+                &clients[0].send(fits).await.expect("request within limit")
+            ) > 2 << 20
         );
         for (at, client) in clients.iter().enumerate().skip(1) {
-            assert_eq!(client.send(range.clone()).await.expect("it serves").count, 1000);
-            assert!(peak(at) < before[at] + 16, "{} MiB, and {} before", peak(at), before[at]);
+            assert_eq!(client.send(range.clone()).await.expect("read range").count, 1000);
+            assert!(peak(at) < before[at] + 16, "{} MiB, up from {}", peak(at), before[at]);
         }
 
         let RangeRequest { key, range_end, .. } = range;
         let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
-        assert_eq!(clients[1].send(delete).await.expect("it deletes").prev_kvs.len(), 1000);
+        assert_eq!(clients[1].send(delete).await.expect("delete keys").prev_kvs.len(), 1000);
     });
 }
 
@@ -106,7 +108,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     let cluster = Cluster::up_with("memory-returns", 3, &small_log);
     let nodes = cluster.endpoints();
     let pids = cluster.pids();
-    let words = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("it runs");
+    let words = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("read file");
     let words: Vec<String> = pids.iter().map(words).collect();
     let start = |at: usize| {
         let mut server = command();
@@ -126,7 +128,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     let load = ["--keys", &keys, "--val-size", &bytes, "--clients", "4", "--seconds", "1"];
     let fill = || query(&[&["bench", "get", "--rate", "1"][..], &load].concat()).ok();
     fill();
-    wait_until("it has the data", || revision(2) > Some(KEYS));
+    wait_until("the node has the data", || revision(2) > Some(KEYS));
     send(pids[2], Signal::KILL);
     wait_until("the data is deleted", || query(&["del", "--prefix", "bench/"]).code == Some(0));
     query(&["put", "k", "v"]).ok();
@@ -137,15 +139,18 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     cluster.dev(&["stop"]).ok();
 
     let returning = start(2);
-    wait_until("it has loaded its old data", || revision(2).is_some());
+    wait_until("the node loads its old data", || revision(2).is_some());
     std::fs::write(format!("/proc/{}/clear_refs", returning.pid()), "5")
         .expect("the peak is reset");
     let before = kibibytes(returning.pid(), "VmRSS");
     let _others = [start(0), start(1)];
-    wait_until("it has the new data", || revision(2) > Some(2 * KEYS));
+    wait_until("the node has the new data", || revision(2) > Some(2 * KEYS));
     let most = kibibytes(returning.pid(), "VmHWM");
-    println!("{most} KiB at most, and {before} with the old data");
-    assert!(most < before + KEYS * VALUE_KIB / 2, "{most} KiB, and {before} with the old data");
+    println!("peak: {most} KiB; with the old data: {before} KiB");
+    assert!(
+        most < before + KEYS * VALUE_KIB / 2,
+        "peak: {most} KiB; with the old data: {before} KiB"
+    );
 }
 
 /// Regression test: the documented memory requirement was 1.5 times the quota, but a restart also
@@ -161,7 +166,7 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
     let flags = ["--with", &checkpoint, "--with", &format!("quota-backend-bytes={QUOTA}")];
     let cluster = Cluster::up_with("memory-restart", 1, &flags);
     let node = cluster.node("n1");
-    let empty = kibibytes(node.pid.expect("it runs"), "VmRSS") << 10;
+    let empty = kibibytes(node.pid.expect("node is running"), "VmRSS") << 10;
     Runtime::new().expect("a runtime").block_on(async {
         let timeout = Duration::from_secs(60);
         let client = Client::builder([&node.endpoint])
@@ -175,21 +180,22 @@ fn restart_at_full_quota_stays_within_the_documented_memory() {
                 let value = value.clone();
                 Op::RequestPut(PutRequest { key, value, ..Default::default() })
             };
-            let header = client.send(txn(batch.iter().map(put))).await.expect("it fits").header;
+            let header =
+                client.send(txn(batch.iter().map(put))).await.expect("request within limit").header;
             let revision = header.expect("a header").revision;
-            client.send(CompactionRequest { revision, physical: true }).await.expect("it is done");
+            client.send(CompactionRequest { revision, physical: true }).await.expect("compact");
         }
     });
-    wait_until("it has a checkpoint", || {
+    wait_until("the node writes a checkpoint", || {
         cluster.dir.join("n1/member/snap/db/state-1-a.manifest").exists()
     });
     cluster.dev(&["kill", "n1"]).ok();
     cluster.dev(&["start", "n1"]).ok();
-    let peak = kibibytes(cluster.node("n1").pid.expect("it runs"), "VmHWM") << 10;
-    println!("{} MiB at most, and {} when it was empty", peak >> 20, empty >> 20);
+    let peak = kibibytes(cluster.node("n1").pid.expect("node is running"), "VmHWM") << 10;
+    println!("peak: {} MiB; when empty: {} MiB", peak >> 20, empty >> 20);
     // Compare only the growth, because the fixed overhead would hide the part that depends on the
     // quota.
-    assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, and {empty} before");
+    assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, up from {empty}");
 }
 
 fn peak_mebibytes(cluster: &Cluster) -> Vec<u64> {
@@ -204,15 +210,15 @@ fn unread_zookeeper_responses_stay_within_their_budget() {
     let cluster = Cluster::up("unread-replies", 1);
     let port = cluster.ports("zookeeper")[0];
     let mut clients: Vec<_> = (0..50).map(|_| zookeeper::Client::connect(port, 0, None)).collect();
-    clients[0].set("/large", &"x".repeat(1_000_000)).expect("it fits");
+    clients[0].set("/large", &"x".repeat(1_000_000)).expect("request within limit");
     let before = peak_mebibytes(&cluster)[0];
     let get_data = [vec![0, 0, 0, 4, 0, 0, 0, 0, 0], zookeeper::string("/large"), vec![0]].concat();
     let reads = [get_data.repeat(32), vec![0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0]].concat();
     clients.iter_mut().for_each(|it| it.call_without_reading(22, &reads));
     let peak = peak_mebibytes(&cluster)[0];
-    println!("{peak} MiB, and {before} before");
+    println!("{peak} MiB, up from {before}");
     // A single client address may use two thirds of the 512 MiB budget.
-    assert!(peak < before + 400, "{peak} MiB, and {before} before");
+    assert!(peak < before + 400, "{peak} MiB, up from {before}");
     assert!(zookeeper::Client::connect(port, 0, None).get("/zookeeper").is_ok());
 }
 
@@ -225,7 +231,7 @@ fn queued_zookeeper_requests_are_charged_for_their_decoded_size() {
     let cluster = Cluster::up("waiting-requests", 1);
     let port = cluster.ports("zookeeper")[0];
     let mut clients: Vec<_> = (0..4).map(|_| zookeeper::Client::connect(port, 0, None)).collect();
-    clients[0].set("/large", &"x".repeat(1_000_000)).expect("it fits");
+    clients[0].set("/large", &"x".repeat(1_000_000)).expect("request within limit");
     let before = peak_mebibytes(&cluster)[0];
     let acl = |permissions| [vec![0, 0, 0, permissions], string("auth"), string("")].concat();
     let acls = [vec![0, 0, 0, 8], (1..=8).flat_map(acl).collect()].concat();
@@ -235,14 +241,14 @@ fn queued_zookeeper_requests_are_charged_for_their_decoded_size() {
     for client in &mut clients {
         for user in 0..15 {
             let secret = string([b'a' + user, 0xff]);
-            client.call(100, &[&[0; 4], &string("digest"), &secret]).expect("it is an identity");
+            client.call(100, &[&[0; 4], &string("digest"), &secret]).expect("add auth");
         }
         // The unread responses keep the client's later requests queued.
         client.send_repeatedly(4, &[string("/large"), vec![0]].concat(), 32);
         client.send_repeatedly(14, &creates, 200);
     }
     let peak = peak_mebibytes(&cluster)[0];
-    assert!(peak < before + 150, "{peak} MiB, and {before} before");
+    assert!(peak < before + 150, "{peak} MiB, up from {before}");
 }
 
 /// Regression test: write responses were never subject to the budget, and an HTTP/1 connection that
@@ -254,7 +260,7 @@ fn unread_consul_responses_stay_within_their_budget_and_are_dropped() {
     let port = cluster.ports("consul")[0];
     let status = |request, body| consul::call(port, request, body, TIMEOUT).map(|it| it.status);
     let value = "x".repeat(500_000);
-    wait_until("it is written", || status("PUT /v1/kv/large", &value) == Some(200));
+    wait_until("the write succeeds", || status("PUT /v1/kv/large", &value) == Some(200));
     let op = |verb, key| json!({ "KV": { "Verb": verb, "Key": key } });
     let ops = json!([vec![op("get", "large"); 64], vec![op("set", "mark")]].concat()).to_string();
     let used = || {
@@ -266,8 +272,8 @@ fn unread_consul_responses_stay_within_their_budget_and_are_dropped() {
     };
     let send = |_| {
         let socket = consul::send(&format!("127.0.0.1:{port}"), "PUT /v1/txn", &ops, TIMEOUT);
-        let socket = socket.expect("it connects");
-        socket.peek(&mut [0]).expect("a response begins");
+        let socket = socket.expect("connect");
+        socket.peek(&mut [0]).expect("start of response");
         // A single client address may use two thirds of the budget.
         assert!(used() < 360 << 20, "{} bytes", used());
         socket
@@ -287,7 +293,7 @@ fn consul_catalog_is_read_through_every_member_within_bounded_memory() {
         consul::call(port, request, body, TIMEOUT).expect("a response")
     };
     let put = |path: &str, body: serde_json::Value| {
-        wait_until("it is written", || {
+        wait_until("the write succeeds", || {
             call(ports[0], &format!("PUT /v1/{path}"), &body.to_string()).status == 200
         });
     };
@@ -310,6 +316,6 @@ fn consul_catalog_is_read_through_every_member_within_bounded_memory() {
     let peak = peak_mebibytes(&cluster);
     assert!(
         peak.iter().zip(&before).all(|(peak, before)| *peak < before + 64),
-        "{peak:?} MiB, and {before:?} before"
+        "{peak:?} MiB, up from {before:?}"
     );
 }

@@ -23,7 +23,7 @@ struct ResponseDropper {
 impl ResponseDropper {
     async fn before(node: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("its number").to_string();
+        let address = listener.local_addr().expect("local address").to_string();
         let steals = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&steals);
         tokio::spawn(async move {
@@ -72,26 +72,23 @@ fn write_with_a_lost_response_is_applied_once() {
             let way: Vec<&ResponseDropper> = thieves.iter().cycle().skip(number).take(3).collect();
             let endpoints: Vec<&String> = way.iter().map(|thief| &thief.address).collect();
             let client =
-                Client::builder(&endpoints).timeout(TIMEOUT).build().expect("endpoints are fine");
-            client.send(put("before")).await.expect("nothing is wrong yet");
+                Client::builder(&endpoints).timeout(TIMEOUT).build().expect("valid endpoints");
+            client.send(put("before")).await.expect("initial put");
             way[0].steals.store(true, Ordering::SeqCst);
-            let response =
-                client.send(put(&format!("once/{number}"))).await.expect("it is answered");
-            assert!(!way[0].steals.load(Ordering::SeqCst), "an answer was stolen");
-            last = response.header.expect("it has one").revision;
+            let response = client.send(put(&format!("once/{number}"))).await.expect("put key");
+            assert!(!way[0].steals.load(Ordering::SeqCst), "a response should have been dropped");
+            last = response.header.expect("response header").revision;
         }
         let all = RangeRequest {
             key: "once/".into(),
             range_end: "once0".into(),
             ..RangeRequest::default()
         };
-        let client = Client::builder(cluster.endpoints())
-            .timeout(TIMEOUT)
-            .build()
-            .expect("endpoints are fine");
-        let found = client.send(all).await.expect("it is answered");
+        let client =
+            Client::builder(cluster.endpoints()).timeout(TIMEOUT).build().expect("valid endpoints");
+        let found = client.send(all).await.expect("put key");
         let versions: Vec<i64> = found.kvs.iter().map(|kv| kv.version).collect();
-        assert_eq!(versions, [1; WRITES], "each was written once");
+        assert_eq!(versions, [1; WRITES], "each key should be written once");
         // Each round writes twice, and there are no other writes.
         assert_eq!(last, 1 + 2 * WRITES as i64);
     });
@@ -105,10 +102,10 @@ fn write_without_a_leader_fails_without_an_unknown_outcome() {
     let cluster = Cluster::up("leaderless", 3);
     let nodes = cluster.ps();
     for node in &nodes[1..] {
-        send(node.pid.expect("it runs"), Signal::KILL);
+        send(node.pid.expect("node is running"), Signal::KILL);
     }
     let put = || run(&["--endpoints", &nodes[0].endpoint, "put", "a", "b"]);
-    wait_until("it refuses writes", || put().err.contains("no leader"));
+    wait_until("writes are rejected", || put().err.contains("no leader"));
     let rejected = put();
     assert!(
         rejected.code != Some(0) && !rejected.err.contains("may have been applied"),

@@ -25,14 +25,14 @@ fn output(cluster: &Cluster, words: &[&str]) -> String {
     let endpoints: Vec<String> = running.map(|node| node.endpoint).collect();
     let mut command = command();
     command.args(["--endpoints", &endpoints.join(",")]).args(words);
-    crate::harness::Output::from(command.output().expect("the program runs")).ok()
+    crate::harness::Output::from(command.output().expect("run command")).ok()
 }
 
 /// Starts three nodes that lead four shards each.
 fn sharded(name: &str) -> Cluster {
     let cluster = Cluster::up(name, 3);
     output(&cluster, &["keyspace", "create", NAME, "--shards", "12"]);
-    wait_until("each leads its third", || leads_third(&cluster));
+    wait_until("each node leads a third of the shards", || leads_third(&cluster));
     cluster
 }
 
@@ -46,7 +46,7 @@ fn leads_third(cluster: &Cluster) -> bool {
 fn keys() -> Vec<String> {
     let of = |wanted| {
         let mut names = (0..).map(|number: u64| format!("k{number}"));
-        names.find(|name| shard(name.as_bytes(), SHARDS) == wanted).expect("there is one")
+        names.find(|name| shard(name.as_bytes(), SHARDS) == wanted).expect("a key in the shard")
     };
     (0..SHARDS).map(of).collect()
 }
@@ -55,7 +55,7 @@ fn keys() -> Vec<String> {
 async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duration {
     let timeout = Duration::from_secs(5);
     let client =
-        Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine").plain();
+        Client::builder(&endpoints).timeout(timeout).build().expect("valid endpoints").plain();
     let client = client.in_keyspace(NAME).expect("a name");
     let put = PutRequest { key: key.into(), value: b"v".to_vec().into(), ..PutRequest::default() };
     while client.send(put.clone()).await.is_err() {
@@ -69,18 +69,18 @@ fn outage(runtime: &Runtime, cluster: &Cluster, victim: &Node, signal: Signal) -
     let others = cluster.ps().into_iter().filter(|node| node.name != victim.name);
     let endpoints: Vec<String> = others.map(|node| node.endpoint).collect();
     let since = Instant::now();
-    send(victim.pid.expect("it runs"), signal);
+    send(victim.pid.expect("node is running"), signal);
     let tasks: Vec<_> = { keys().into_iter() }
         .map(|key| runtime.spawn(written(endpoints.clone(), key, since)))
         .collect();
-    tasks.into_iter().map(|task| runtime.block_on(task).expect("it is written")).collect()
+    tasks.into_iter().map(|task| runtime.block_on(task).expect("put key")).collect()
 }
 
 fn tell(what: &str, mut took: Vec<Duration>) {
     took.sort_unstable();
     let at = |part: usize| took[(took.len() * part / 100).min(took.len() - 1)].as_millis();
     println!(
-        "{what}: {} shards writable again after {} ms in the median, {} p99, {} at the most",
+        "{what}: {} shards writable again after {} ms median, {} p99, {} max",
         took.len(),
         at(50),
         at(99),
@@ -102,9 +102,9 @@ fn every_shard_recovers_when_its_leader_is_killed_or_paused() {
             if signal == Signal::KILL {
                 cluster.dev(&["start", &victim.name]).ok();
             } else {
-                send(victim.pid.expect("it runs"), Signal::CONT);
+                send(victim.pid.expect("node is running"), Signal::CONT);
             }
-            wait_until("each leads its third again", || leads_third(&cluster));
+            wait_until("each node leads a third of the shards again", || leads_third(&cluster));
         }
         tell(what, took);
     }
@@ -138,5 +138,5 @@ fn short_pauses_of_a_node_cause_no_shard_reassignment() {
     }
     let long = STALL.as_millis();
     let led = after.0 - before.0;
-    println!("{stalls} stalls of {long} ms: nobody else held a shard, {led} changes of leaders");
+    println!("{stalls} stalls of {long} ms: no shards moved, {led} leader changes");
 }

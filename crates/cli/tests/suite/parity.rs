@@ -13,12 +13,12 @@ fn output(mut program: Command, endpoints: &str, words: &[&str], input: &str) ->
     // environment.
     program.args(["--endpoints", endpoints]).args(words);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = program.spawn().expect("the program runs");
-    let mut stdin = child.stdin.take().expect("its stdin is a pipe");
+    let mut child = program.spawn().expect("spawn process");
+    let mut stdin = child.stdin.take().expect("piped stdin");
     // A command that does not read stdin may close the pipe. Ignore that error.
     let _ = stdin.write_all(input.as_bytes());
     drop(stdin);
-    child.wait_with_output().expect("it ends").into()
+    child.wait_with_output().expect("wait for child").into()
 }
 
 fn ours(endpoints: &str, words: &[&str], input: &str) -> Output {
@@ -149,7 +149,7 @@ fn interactive_watch_reads_commands_from_stdin() {
     assert_eq!([watch.line(), watch.line(), watch.line()], ["PUT", "l", "w"]);
     assert_eq!(watch.line(), "changed");
     drop(watch.child.stdin.take());
-    wait_until("it ended", || watch.child.try_wait().is_ok_and(|ended| ended.is_some()));
+    wait_until("the command exits", || watch.child.try_wait().is_ok_and(|ended| ended.is_some()));
     assert_eq!(watch.wait(), Some(3));
 }
 
@@ -161,7 +161,11 @@ fn check_perf_prints_a_verdict_and_deletes_its_keys() {
     // The verdict depends on the machine's speed, so only check that it matches the exit code.
     assert_eq!(output.code == Some(0), output.out.ends_with("\nPASS\n"), "{output:?}");
     assert!(output.out.contains(": Throughput ") && output.out.contains(": Stddev "), "{output:?}");
-    assert_eq!(ours(&at, &["get", "--prefix", "", "--keys-only"], "").ok(), "", "it tidied up");
+    assert_eq!(
+        ours(&at, &["get", "--prefix", "", "--keys-only"], "").ok(),
+        "",
+        "no keys should remain"
+    );
 }
 
 /// The examples from the etcdctl documentation, plus related error cases.

@@ -54,7 +54,7 @@ impl TlsCluster {
 
     fn start_all(&self) -> Vec<Running> {
         let running = (0..NODES).map(|node| self.start(node)).collect();
-        wait_until("it is healthy", || self.call(&["status"]).out.starts_with("healthy"));
+        wait_until("the cluster is healthy", || self.call(&["status"]).out.starts_with("healthy"));
         running
     }
 
@@ -69,10 +69,14 @@ fn a_node_that_was_removed_while_down_exits_on_restart() {
     let cluster = TlsCluster::new("peer-certificates-removed");
     let mut running = cluster.start_all();
     running.pop();
-    wait_until("it is removed", || cluster.call(&["member", "remove", "n2"]).code == Some(0));
+    wait_until("the member is removed", || {
+        cluster.call(&["member", "remove", "n2"]).code == Some(0)
+    });
     // The other nodes forget its host once no group refers to it.
     let metrics = || page(&format!("127.0.0.1:{}", cluster.client_ports[0]), "/metrics");
-    wait_until("it is forgotten", || metrics().matches("trimaran_peer_unresolved{").count() == 1);
+    wait_until("the removed peer's metric is dropped", || {
+        metrics().matches("trimaran_peer_unresolved{").count() == 1
+    });
     assert_eq!(cluster.start(2).wait(), Some(0));
 }
 
@@ -86,10 +90,10 @@ fn status_and_doctor_report_a_new_ca_that_did_not_sign_the_certificates() {
     let trusted = cluster.dir.join("ca.crt");
     let other = cluster.dir.join("other");
     certs(&other, &["init"]).ok();
-    fs::copy(&trusted, other.join("old.crt")).expect("room for a file");
+    fs::copy(&trusted, other.join("old.crt")).expect("copy file");
     fs::rename(other.join("ca.crt"), &trusted).expect("a file");
-    wait_until("it is reported", is_reported);
+    wait_until("the problem is reported", is_reported);
     assert!(cluster.call(&["status"]).out.starts_with("degraded"));
     fs::rename(other.join("old.crt"), &trusted).expect("a file");
-    wait_until("it is not reported any more", || !is_reported());
+    wait_until("the problem is no longer reported", || !is_reported());
 }

@@ -26,9 +26,9 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     let last = |line: &str| line.rsplit(", ").next() == Some(protocol);
     assert!(output.lines().count() == 3 && output.lines().all(last), "{output}");
     let leader = cluster.leader();
-    send(leader.pid.expect("the leader runs"), Signal::KILL);
+    send(leader.pid.expect("leader is running"), Signal::KILL);
     wait_until("writes are accepted again", || put("without"));
-    assert_ne!(cluster.leader().name, leader.name, "another node leads");
+    assert_ne!(cluster.leader().name, leader.name, "the leader should have changed");
     cluster.dev(&["start", &leader.name]).ok();
     let all = |endpoint: &str| {
         let output = run(&["get", "", "--from-key", "--keys-only", "--endpoints", endpoint]);
@@ -37,7 +37,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     };
     wait_until("the killed node has caught up", || all(&leader.endpoint).len() == 2);
     let words = ["ctl", "move-leader", &leader.name, "--endpoints", &endpoints];
-    wait_until("it leads again", || run(&words).code == Some(0));
+    wait_until("the node becomes leader again", || run(&words).code == Some(0));
     cluster.dev(&["stop"]).ok();
 
     let output = cluster.dev(&["-d"]).ok();

@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 #[ignore = "long"]
 fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
     let dir = authority("proxy-names", &["root", "edge", "ann"]);
-    fs::write(dir.join("password"), "secret").expect("room for a file");
+    fs::write(dir.join("password"), "secret").expect("write file");
     let more = [("root-password-file", "password"), ("audit-log", "audit")];
     let mut flags = files(&dir, &[&N1[..], &more].concat());
     flags.extend(
@@ -71,7 +71,7 @@ fn proxied_reads_and_writes_succeed_while_the_leader_is_paused() {
     let through =
         |words: &[&str]| run(&[&["--endpoints", &url, "--command-timeout=60s"], words].concat());
     through(&["put", "k", "v"]).ok();
-    let leader = cluster.leader().pid.expect("it runs");
+    let leader = cluster.leader().pid.expect("node is running");
     send(leader, Signal::STOP);
     let mut results = vec![through(&["put", "k", "w"])];
     results.extend((0..6).map(|_| through(&["get", "k", "--consistency=s"])));
@@ -94,13 +94,13 @@ fn proxied_watch_moves_off_a_partitioned_member() {
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let mut events = runtime.block_on(async {
         let channel = Channel::from_shared(url.clone()).expect("a URL").connect().await;
-        let mut watches = WatchClient::new(channel.expect("it listens"));
-        watches.watch(tokio_stream::iter([create])).await.expect("it opens").into_inner()
+        let mut watches = WatchClient::new(channel.expect("connect"));
+        watches.watch(tokio_stream::iter([create])).await.expect("open watch").into_inner()
     });
     let mut next = || {
         let next =
             runtime.block_on(async { timeout(Duration::from_secs(60), events.message()).await });
-        next.expect("a response").expect("no error").expect("no end")
+        next.expect("a response").expect("no error").expect("stream is open")
     };
     assert!(next().created);
     let leader = cluster.leader().name;
@@ -118,7 +118,7 @@ fn a_keyspace_proxy_reports_the_health_and_status_of_its_keyspace() {
     let is_healthy = || page(url.trim_start_matches("http://"), "/health").contains(r#""true""#);
     assert!(!is_healthy());
     run(&["--endpoints", &at, "keyspace", "create", "orders", "--quota", "7654321"]).ok();
-    wait_until("it is healthy", is_healthy);
+    wait_until("the cluster is healthy", is_healthy);
     let status = run(&["--endpoints", &url, "ctl", "endpoint", "status", "-w", "json"]).ok();
     assert!(status.contains("7654321"), "{status}");
 }
@@ -155,7 +155,7 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
     watch.until("before");
     let dir = directory(&format!("{name}-new"));
     fs::create_dir_all(&dir).expect("a directory");
-    fs::write(dir.join("password"), "secret").expect("room for a file");
+    fs::write(dir.join("password"), "secret").expect("write file");
     let [new, peer] = ports().map(|port| format!("127.0.0.1:{port}"));
     let mut server = command();
     server.current_dir(&dir).stderr(std::process::Stdio::null()).args([
@@ -169,16 +169,18 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
     let _server = Running::start(server);
     // A proxy or client that discovers the new member sends it a status request.
     let series = r#"grpc_server_handled_total{grpc_type="unary",grpc_service="etcdserverpb.Maintenance",grpc_method="Status",grpc_code="OK"} "#;
-    wait_until("it listens", || TcpStream::connect(&new).is_ok());
-    wait_until("it is found", || {
+    wait_until("the server is listening", || TcpStream::connect(&new).is_ok());
+    wait_until("the proxy discovers the server", || {
         // A member that is still joining closes its connections when it begins to serve.
         let response = Request::new("GET /metrics").send(&new).and_then(std::io::read_to_string);
         let metrics = response.unwrap_or_default();
         metrics.lines().any(|it| it.strip_prefix(series).is_some_and(|count| count != "0"))
     });
-    wait_until("it is removed", || call(&new, "member remove n1").code == Some(0));
-    wait_until("it has stopped", || TcpStream::connect(old.trim_start_matches("http://")).is_err());
-    wait_until("it leads", || call(&new, "put k after").code == Some(0));
+    wait_until("the member is removed", || call(&new, "member remove n1").code == Some(0));
+    wait_until("the server stops", || {
+        TcpStream::connect(old.trim_start_matches("http://")).is_err()
+    });
+    wait_until("the new member accepts writes", || call(&new, "put k after").code == Some(0));
     watch.until("after");
 }
 
@@ -191,7 +193,7 @@ fn a_token_rejection_includes_the_member_id() {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let url = format!("http://{}", at.trim_start_matches("http://"));
         let channel = Channel::from_shared(url).expect("a URL").connect().await;
-        let mut client = MaintenanceClient::new(channel.expect("it listens"));
+        let mut client = MaintenanceClient::new(channel.expect("connect"));
         let header = client.status(StatusRequest {}).await.unwrap().into_inner().header.unwrap();
         for line in ["ctl user add root:secret", "ctl user grant-role root root", "auth enable"] {
             run(&[&["--endpoints", &at], &words(line)[..]].concat()).ok();

@@ -43,9 +43,11 @@ fn assert_reported(endpoint: &str, keyspace: &str) {
     let listed = at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "list"]).ok();
     assert!(listed.contains("alarm:NOSPACE"), "{listed}");
     let problem = format!("{keyspace}: writes that need more space are rejected");
-    wait_until("status shows it", || at(endpoint, &["status"]).out.contains(&problem));
+    wait_until("status shows the problem", || at(endpoint, &["status"]).out.contains(&problem));
     let address = endpoint.trim_start_matches("http://");
-    view_when(address, "the dashboard shows it", |view| view.to_string().contains(&problem));
+    view_when(address, "the dashboard shows the problem", |view| {
+        view.to_string().contains(&problem)
+    });
     let listed = at(endpoint, &["ctl", "alarm", "list"]);
     assert!(listed.err.contains(&format!("keyspace {keyspace} has an alarm")), "{listed:?}");
 }
@@ -72,14 +74,19 @@ fn full_zookeeper_and_consul_keyspaces_are_reported_and_accept_writes_after_the_
         );
         let health =
             std::io::read_to_string(consul::send(endpoint, "GET /health", "", TIMEOUT).unwrap());
-        assert!(health.unwrap().contains(r#""health":"true""#), "etcd's clients are served");
+        assert!(
+            health.unwrap().contains(r#""health":"true""#),
+            "etcd clients should still be served"
+        );
         let event = format!("{keyspace} is rejecting writes in shard 0");
-        wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
+        wait_until("the event is recorded", || at(endpoint, &["events"]).out.contains(&event));
         at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "disarm"]).ok();
 
         perform(endpoint, &hint(endpoint, &format!("keyspace set {keyspace}")));
         assert!(write("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
-        wait_until("it is healthy", || at(endpoint, &["status"]).out.starts_with("healthy"));
+        wait_until("the cluster is healthy", || {
+            at(endpoint, &["status"]).out.starts_with("healthy")
+        });
     }
 }
 
@@ -109,7 +116,7 @@ fn full_etcd_keyspaces_accept_proxied_writes_after_the_fix() {
         assert!(hint(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
         call(&["ctl", "alarm", "disarm"]).ok();
-        wait_until("it takes writes", || put("after", "v"));
+        wait_until("writes succeed", || put("after", "v"));
 
         fill(put);
         perform(endpoint, &hint(endpoint, &format!("keyspace set {keyspace}")));
@@ -128,6 +135,6 @@ fn node_at_its_memory_limit_rejects_growth_until_keys_are_deleted() {
     hint(endpoint, "n1 has reached its memory limit");
     hint(endpoint, "delete keys, or restart n1 with more memory");
     at(endpoint, &["del", "--prefix", "k"]).ok();
-    wait_until("it takes writes", || put("after", "v"));
+    wait_until("writes succeed", || put("after", "v"));
     wait_until("the alarm has cleared", || at(endpoint, &["ctl", "alarm", "list"]).ok().is_empty());
 }

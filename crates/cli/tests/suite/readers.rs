@@ -20,10 +20,10 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 /// Opens an HTTP/2 connection. Its flow control window admits 64 KiB of responses in total until
 /// the client reads them.
 pub(crate) async fn connect(address: &str) -> SendRequest<Bytes> {
-    let socket = TcpStream::connect(address).await.expect("it listens");
-    let (client, connection) = h2::client::handshake(socket).await.expect("it speaks HTTP/2");
+    let socket = TcpStream::connect(address).await.expect("connect");
+    let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2 handshake");
     tokio::spawn(connection);
-    client.ready().await.expect("it takes calls")
+    client.ready().await.expect("client is ready")
 }
 
 pub(crate) fn call(
@@ -40,10 +40,10 @@ pub(crate) fn call(
         head = head.header(*name, *value);
     }
     let message = message.encode_to_vec();
-    let length = u32::try_from(message.len()).expect("it is small").to_be_bytes();
+    let length = u32::try_from(message.len()).expect("fits in u32").to_be_bytes();
     let body = [&[0], &length[..], &message].concat();
-    let head = head.body(()).expect("it is a request");
-    let (response, mut stream) = client.send_request(head, false).expect("it takes calls");
+    let head = head.body(()).expect("build request");
+    let (response, mut stream) = client.send_request(head, false).expect("send request");
     // The stream may already be closed if the request was rejected based on its headers. The
     // response shows the outcome.
     let _ = stream.send_data(body.into(), true);
@@ -52,15 +52,15 @@ pub(crate) fn call(
 
 /// Reads a response and returns its gRPC status code and message body.
 pub(crate) async fn respond(response: ResponseFuture) -> (String, Vec<u8>) {
-    let (head, mut body) = response.await.expect("it answers").into_parts();
+    let (head, mut body) = response.await.expect("receive response").into_parts();
     let mut message = Vec::new();
     while let Some(piece) = body.data().await {
-        let piece = piece.expect("it goes on");
-        body.flow_control().release_capacity(piece.len()).expect("it was taken");
+        let piece = piece.expect("read body");
+        body.flow_control().release_capacity(piece.len()).expect("release capacity");
         message.extend(piece);
     }
     let code = |headers: &HeaderMap| Some(headers.get("grpc-status")?.to_str().ok()?.to_owned());
-    let trailers = body.trailers().await.expect("it ends well").unwrap_or_default();
+    let trailers = body.trailers().await.expect("read trailers").unwrap_or_default();
     let code = code(&trailers).or_else(|| code(&head.headers)).expect("a code");
     (code, message.split_off(5.min(message.len())))
 }
@@ -72,7 +72,7 @@ fn range(from: &str) -> RangeRequest {
 
 /// Returns the memory usage of a process in MiB.
 fn memory(pid: i32) -> u64 {
-    process_status(pid, "VmRSS").expect("it runs") >> 10
+    process_status(pid, "VmRSS").expect("read process status") >> 10
 }
 
 /// Writes `count` values of 128 KiB.
@@ -97,7 +97,7 @@ fn unread_responses_use_bounded_memory_and_do_not_block_other_clients() {
     let mut program = command();
     program.stderr(Stdio::null());
     let (server, address, _) = server_of(program, "readers");
-    wait_until("it serves", || serves(&address));
+    wait_until("the server accepts requests", || serves(&address));
     Runtime::new().expect("a runtime").block_on(async {
         let mut client = connect(&address).await;
         fill(&mut client, PARTS).await;
@@ -125,7 +125,7 @@ fn unread_responses_use_bounded_memory_and_do_not_block_other_clients() {
             let grown = memory(server.pid()).saturating_sub(before);
             assert!(
                 grown < 400,
-                "{path} {headers:?}: 100 unread answers of 20 MiB take {grown} MiB"
+                "{path} {headers:?}: 100 unread responses of 20 MiB use {grown} MiB"
             );
             drop(unread);
         }
@@ -137,7 +137,7 @@ fn unknown_grpc_methods_create_no_metric_series() {
     let mut program = command();
     program.stderr(Stdio::null());
     let (_server, address, _) = server_of(program, "invented");
-    wait_until("it serves", || serves(&address));
+    wait_until("the server accepts requests", || serves(&address));
     Runtime::new().expect("a runtime").block_on(async {
         let mut client = connect(&address).await;
         for number in 0..100 {

@@ -34,7 +34,7 @@ async fn count(client: Client, key: String, stops: Arc<AtomicBool>) -> i64 {
         }
         let Ok(found) = client.get(&key).await else { continue };
         let Some(entry) = found.entry().filter(|_| writes > 0) else {
-            assert_eq!(writes, 0, "the key is gone");
+            assert_eq!(writes, 0, "the key was lost");
             continue;
         };
         assert!(
@@ -78,7 +78,7 @@ fn no_write_is_lost_or_duplicated_across_resharding_protocol_changes_and_kills()
         let mut set = command();
         set.args(["--endpoints", &all, "keyspace", "set", "orders", change]);
         let mut set = Running::start(set);
-        wait_until("it has begun", || {
+        wait_until("the rebuild starts", || {
             cli(&all, "keyspace list").out.contains("orders+new")
                 || set.child.try_wait().unwrap().is_some()
         });
@@ -86,9 +86,9 @@ fn no_write_is_lost_or_duplicated_across_resharding_protocol_changes_and_kills()
         interrupted += usize::from(set.child.try_wait().unwrap().is_none());
         assert_eq!(set.wait(), Some(0), "{change}");
         cluster.dev(&["start", &victim]).ok();
-        wait_until("all are up", || cli(&all, "status").out.contains("healthy"));
+        wait_until("all nodes are up", || cli(&all, "status").out.contains("healthy"));
     }
-    assert!(interrupted > 0, "every rebuild had ended before its kill");
+    assert!(interrupted > 0, "no rebuild was interrupted by a kill");
     stops.store(true, Ordering::Relaxed);
     counters.into_iter().for_each(|it| assert!(runtime.block_on(it).unwrap() > 0));
     let listed = cli(&all, "keyspace list").ok();
@@ -274,7 +274,9 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     holders[..2].iter().for_each(|it| drop(cluster.dev(&["kill", it]).ok()));
     let stopped = holders[..2].join(",");
 
-    wait_until("the loss is seen", || cli(&at, "recover shards orders --dry-run").code == Some(0));
+    wait_until("the loss is detected", || {
+        cli(&at, "recover shards orders --dry-run").code == Some(0)
+    });
     cli(&at, "ctl user add ann:pw").ok();
     fails(cli(&at, "ctl role delete clerk"), "pending in shards without a leader: ");
     fails(cli(&at, &format!("snapshot schedule {}", text(&directory))), "Saved and verified");
@@ -302,7 +304,7 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     for name in ["orders", "single"] {
         cli(&at, &format!("keyspace allow-locks {name}")).ok();
     }
-    wait_until("it is healthy", || cli(&at, "status").out.contains("healthy"));
+    wait_until("the cluster is healthy", || cli(&at, "status").out.contains("healthy"));
 }
 
 #[test]
@@ -317,7 +319,9 @@ fn the_largest_value_can_be_restored() {
     server.arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
     server.stderr(std::process::Stdio::null());
     let _server = Running::start(server);
-    wait_until("it serves", || cli(&at, "keyspace create orders").code == Some(0));
+    wait_until("the server accepts requests", || {
+        cli(&at, "keyspace create orders").code == Some(0)
+    });
     let value = vec![b'v'; (10 << 20) - 100];
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let client = Client::builder([&at]).timeout(TIMEOUT).build().unwrap();

@@ -89,7 +89,7 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
     let failed = schedule("test -z \"$1\"");
     assert!(failed.code == Some(1) && failed.err.contains("not uploaded"), "{failed:?}");
     assert_eq!(last_backup(&at), 0.0);
-    wait_until("the S3 server answers", || {
+    wait_until("the S3 server responds", || {
         line(Command::new("rclone"), "mkdir s3:backups --retries=1 --low-level-retries=1").code
             == Some(0)
     });

@@ -16,7 +16,7 @@ const REPLICAS: usize = 3;
 fn at(endpoints: &[String], words: &[&str]) -> Output {
     let mut command = command();
     command.args(["--endpoints", &endpoints.join(","), "--command-timeout", "60s"]).args(words);
-    command.output().expect("the program runs").into()
+    command.output().expect("run command").into()
 }
 
 fn sharded(name: &str, nodes: usize) -> (Cluster, Vec<String>) {
@@ -77,10 +77,10 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
         }
         // Replicas disappear when the removed process exits, which is later than the end of the
         // command.
-        wait_until("who was removed ends by itself", || gone("n4") && gone("n5"));
+        wait_until("the removed nodes exit", || gone("n4") && gone("n5"));
         let enough = looks.load(Ordering::Relaxed) + 5;
         let looked = || looks.load(Ordering::Relaxed) >= enough || watching.is_finished();
-        wait_until("the shards are looked at without them", looked);
+        wait_until("the shards are checked without the removed nodes", looked);
         over.store(true, Ordering::Relaxed);
         watching.join().expect("no shard has lost a copy");
     });
@@ -104,7 +104,7 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
 fn undrain_aborts_a_pending_drain_or_member_remove() {
     let (cluster, endpoints) = sharded("called-off", 4);
     // An unresponsive node is assigned no shards, so the shards on n4 cannot move.
-    let n1 = cluster.node("n1").pid.expect("it runs");
+    let n1 = cluster.node("n1").pid.expect("node is running");
     send(n1, Signal::STOP);
     let requested = &endpoints[1..3];
     for words in [&["member", "maintenance", "--drain", "n4"][..], &["member", "remove", "n4"]] {
@@ -123,9 +123,9 @@ fn undrain_aborts_a_pending_drain_or_member_remove() {
 #[ignore = "long"]
 fn removal_of_an_unreachable_member_waits_for_new_replicas_when_possible() {
     let (cluster, endpoints) = sharded("dead", 4);
-    let pid = cluster.node("n4").pid.expect("it runs");
+    let pid = cluster.node("n4").pid.expect("node is running");
     send(pid, Signal::KILL);
-    crate::harness::wait_until("its connections are closed", || !crate::harness::lives(pid));
+    crate::harness::wait_until("the process exits", || !crate::harness::lives(pid));
     let output = at(&endpoints[..3], &["member", "remove", "n4"]).ok();
     assert!(!output.contains("lost a replica"), "{output}");
     cluster.dev(&["kill", "n3"]).ok();

@@ -31,7 +31,7 @@ fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
         server.arg("server").args(flags).stderr(Stdio::null());
         server.args(["--listen-client-urls", &at, "--listen-peer-urls", &peer]);
         let server = Running::start(server);
-        wait_until("it serves", || cli(&["get", "k"]).code == Some(0));
+        wait_until("the server accepts requests", || cli(&["get", "k"]).code == Some(0));
         server
     };
     let mut server = start(&identity(&old));

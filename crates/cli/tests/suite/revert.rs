@@ -24,7 +24,7 @@ impl Store {
     }
 
     fn ready(self) -> Self {
-        wait_until("it serves", || self.call("get k").code == Some(0));
+        wait_until("the server accepts requests", || self.call("get k").code == Some(0));
         self
     }
 
@@ -108,8 +108,7 @@ fn a_revert_keeps_later_changes_even_when_repeated() {
 fn a_revert_works_with_etcd() {
     let dir = directory("revert-etcd");
     let [at, peer] = ports().map(|port| format!("http://127.0.0.1:{port}"));
-    let mut etcd =
-        Command::new(std::env::var_os("TRIMARAN_ETCD").expect("TRIMARAN_ETCD names etcd"));
+    let mut etcd = Command::new(std::env::var_os("TRIMARAN_ETCD").expect("TRIMARAN_ETCD is set"));
     etcd.args(["--data-dir", text(&dir), "--listen-peer-urls", &peer]).stderr(Stdio::null());
     etcd.args(["--listen-client-urls", &at, "--advertise-client-urls", &at]);
     let store = Store { _server: Running::start(etcd), at, dir }.ready();

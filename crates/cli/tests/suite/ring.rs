@@ -8,7 +8,7 @@ fn ring_prints_shard_placement_and_the_moves_for_a_join() {
         run(&["sim", "ring", "n1", "n2", "n3", "n4", "--join", "n5", "--key", "greeting"]).ok();
     assert!(output.starts_with("12 shards of 3 replicas on 4 nodes\nn5 joins: "), "{output}");
     assert!(output.contains("\"greeting\" is in slot 1857, shard 1: "), "{output}");
-    let joined = output.lines().find(|line| line.starts_with("n5  ")).expect("a row for it");
+    let joined = output.lines().find(|line| line.starts_with("n5  ")).expect("a row for n5");
     assert!(joined.contains("0 → "), "{joined}");
     let shards = output.lines().filter(|line| line.starts_with("  ")).count();
     assert_eq!(shards, 12, "{output}");
@@ -21,7 +21,7 @@ fn ring_reports_zone_imbalance_and_lists_new_replicas_as_json() {
     let output =
         run(&["sim", "ring", "n1", "n2:2", "n3", "n4", "n5", "--shards", "60", "-w=json"]).ok();
     let copies = output.matches("\"instead_of\":null").count();
-    assert_eq!(copies, 180, "every replica of a new keyspace is made: {output}");
+    assert_eq!(copies, 180, "all replicas of a new keyspace must be created: {output}");
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn ring_svg_shows_placement_before_and_after_a_change() {
     let drawn = std::fs::read_to_string(&path).expect("a picture");
     assert!(drawn.starts_with("<svg ") && drawn.ends_with("</svg>\n"));
     assert!(drawn.contains(">before</text>") && drawn.contains(">after</text>"));
-    assert!(drawn.contains("c&lt;&amp;&gt;") && !drawn.contains("c<"), "names are no markup");
+    assert!(drawn.contains("c&lt;&amp;&gt;") && !drawn.contains("c<"), "names should be escaped");
 }
 
 #[test]

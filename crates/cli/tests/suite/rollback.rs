@@ -34,7 +34,7 @@ impl Servers {
         servers.put(0, "owner", "nobody");
         (0..3).for_each(|node| servers.await_owner(node, "nobody"));
         let mut leader = None;
-        wait_until("all vote, and one leads", || {
+        wait_until("all members are voters and there is a leader", || {
             let status = servers.run_cli_all(&["status"]).out;
             let listed = servers.run_cli_all(&["member", "list", "-w=json"]).out;
             let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
@@ -42,7 +42,7 @@ impl Servers {
             leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: can tolerate 1 "));
             leader.is_some()
         });
-        let leader = leader.expect("it was found");
+        let leader = leader.expect("a leader");
         (servers, [leader, (leader + 1) % 3, (leader + 2) % 3])
     }
 
@@ -70,7 +70,7 @@ impl Servers {
     }
 
     fn stop(&mut self, node: usize, signal: Signal) {
-        let mut server = self.running[node].take().expect("it runs");
+        let mut server = self.running[node].take().expect("process is running");
         send(server.pid(), signal);
         server.wait();
     }
@@ -112,8 +112,8 @@ impl Servers {
     }
 
     fn put_back(&self, node: usize, copy: &Path) {
-        fs::remove_dir_all(self.dir(node)).expect("it goes");
-        fs::rename(copy, self.dir(node)).expect("the copy takes its place");
+        fs::remove_dir_all(self.dir(node)).expect("remove directory");
+        fs::rename(copy, self.dir(node)).expect("rename copy");
     }
 }
 
@@ -139,7 +139,7 @@ fn find_alice(dir: &Path) -> (PathBuf, u64) {
     files(dir)
         .filter(|file| text(file).ends_with(".seg"))
         .find_map(holds)
-        .expect("it is in the log")
+        .expect("value is in the log")
 }
 
 /// Regression test: the node treated the truncation as a torn write and kept voting, so
@@ -154,22 +154,28 @@ fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
         servers.stop(victim, Signal::TERM);
         servers.stop(leader, Signal::KILL);
         let (segment, at) = find_alice(&servers.dir(victim));
-        File::options().write(true).open(segment).and_then(|it| it.set_len(at)).expect("it is cut");
+        File::options()
+            .write(true)
+            .open(segment)
+            .and_then(|it| it.set_len(at))
+            .expect("truncate segment");
         servers.start(victim);
         servers.start(other);
-        wait_until("it has started", || servers.log(victim).contains("opened the data directory"));
+        wait_until("the server starts", || {
+            servers.log(victim).contains("opened the data directory")
+        });
         assert!(
             servers.log(victim).contains("were synced to disk but can no longer be read"),
             "{}",
             servers.log(victim)
         );
-        wait_until("status says so", || {
+        wait_until("status reports the problem", || {
             servers.run_cli_all(&["status"]).out.contains("lost part of its log")
         });
         let read = servers.run_cli(other, &["get", "owner", "--command-timeout", "3s"]);
         assert_ne!(read.code, Some(0), "{read:?}");
         servers.start(leader);
-        wait_until("it is repaired", || {
+        wait_until("the log is repaired", || {
             servers.log(victim).contains("repaired the log from peers")
         });
         (0..3).for_each(|node| servers.await_owner(node, "alice"));
@@ -193,7 +199,7 @@ fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
         servers.stop(victim, Signal::KILL);
         servers.put_back(victim, &copy);
         servers.start(victim);
-        wait_until("it is repaired", || {
+        wait_until("the log is repaired", || {
             servers.log(victim).contains("repaired the log from peers")
         });
         let log = servers.log(victim);
@@ -224,7 +230,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         servers.start(other);
         servers.put(other, "owner", "bob");
         servers.start(leader);
-        wait_until("it stops serving", || {
+        wait_until("the node stops serving", || {
             servers.dir(leader).join("member/snap/db/node.diverged").exists()
         });
         for consistency in ["l", "s"] {
@@ -235,7 +241,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
             assert_ne!(read.code, Some(0), "{read:?}");
         }
         let stopped = format!("n{leader}: this member has stopped serving");
-        wait_until("status says so", || {
+        wait_until("status reports the problem", || {
             let status = servers.run_cli_all(&["status"]).out;
             status.starts_with("degraded: cannot tolerate another member failure")
                 && status.contains(&stopped)
@@ -277,14 +283,14 @@ fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
     servers.flags = &["--checkpoint-bytes", "65536"];
     servers.stop(victim, Signal::TERM);
     servers.start(victim);
-    wait_until("it has written checkpoints", || {
+    wait_until("the node writes checkpoints", || {
         servers.put(leader, "large", &"v".repeat(70_000));
         servers.log(victim).matches("wrote checkpoint").count() >= 2
     });
     assert!(!doctor(&servers).contains("damaged checkpoint"));
     servers.stop(victim, Signal::TERM);
     for chunk in files(&servers.dir(victim)).filter(|it| text(it).ends_with(".chunk")) {
-        fs::write(chunk, "damaged").expect("it is written");
+        fs::write(chunk, "damaged").expect("write file");
     }
     servers.start(victim);
     let finding = format!("n{victim} has detected a damaged checkpoint");

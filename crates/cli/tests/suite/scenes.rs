@@ -13,7 +13,7 @@ use std::time::Duration;
 pub(crate) fn block_on(test: impl Future<Output = Result<(), Error>>) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let outcome = runtime.block_on(async { tokio::time::timeout(TIMEOUT * 2, test).await });
-    outcome.expect("it ends in time").expect("no call fails");
+    outcome.expect("test timed out").expect("no call fails");
 }
 
 pub(crate) fn connect(endpoints: &str) -> Client {
@@ -167,7 +167,7 @@ async fn queues(client: &Client) -> Result<(), Error> {
     assert!(!third.is_finished());
     client.delete(first.key()).await?;
     first.lost().await;
-    let third = third.await.expect("it does not panic")?;
+    let third = third.await.expect("join task")?;
     assert!(third.fence() > first.fence());
     assert_eq!(leaders.next().await?.value, "third");
     third.release().await?;

@@ -85,12 +85,14 @@ impl Cluster {
     /// Performs a graceful rolling restart.
     fn restart(&mut self, stage: Stage, client: &ClientTls) {
         for at in 0..self.nodes.len() {
-            let mut process = self.nodes[at].process.take().expect("it runs");
+            let mut process = self.nodes[at].process.take().expect("process is running");
             send(process.pid(), Signal::TERM);
             assert_eq!(process.wait(), Some(0));
             self.start(at, stage);
             let url = &self.urls("https", 2)[at];
-            wait_until("it serves", || client.call(url, &["get", "k"]).code == Some(0));
+            wait_until("the server accepts requests", || {
+                client.call(url, &["get", "k"]).code == Some(0)
+            });
         }
     }
 }
@@ -112,7 +114,7 @@ impl ClientTls {
             program.env("ETCDCTL_KEY", own.join("app.key"));
         }
         program.args(["--user", "root:hidden-word", "--endpoints", endpoints]).args(words);
-        program.output().expect("it runs").into()
+        program.output().expect("run command").into()
     }
 }
 
@@ -130,7 +132,7 @@ fn issue(dir: &Path) {
 /// Replaces a file atomically, so that a node never reads a partial file.
 fn replace(from: &Path, to: &Path) {
     let part = to.with_extension("part");
-    fs::copy(from, &part).expect("room for a file");
+    fs::copy(from, &part).expect("copy file");
     fs::rename(&part, to).expect("a file");
 }
 
@@ -139,7 +141,7 @@ fn write(endpoints: &str, shown: &Mutex<ClientTls>, over: &AtomicBool) -> u64 {
     let mut times = 0;
     while !over.load(Ordering::Relaxed) {
         times += 1;
-        let now = shown.lock().expect("nobody panics").clone();
+        let now = shown.lock().expect("lock poisoned").clone();
         now.call(endpoints, &["put", "k", &format!("hidden-{times}")]).ok();
     }
     times
@@ -152,11 +154,11 @@ fn secure(cluster: &mut Cluster, shown: &Mutex<ClientTls>) {
     let set = |own: &Path, trusted: &str| {
         let trusted = own.join(trusted);
         let own = Some(own.to_owned());
-        *shown.lock().expect("nobody panics") = ClientTls { trusted, own };
+        *shown.lock().expect("lock poisoned") = ClientTls { trusted, own };
     };
     issue(&certs);
     set(&certs, "ca.crt");
-    let root = shown.lock().expect("nobody panics").clone();
+    let root = shown.lock().expect("lock poisoned").clone();
     cluster.restart(Stage::Both, &root);
     let members = root.call(&plain, &["ctl", "member", "list"]).ok();
     for line in members.lines() {
@@ -182,11 +184,11 @@ fn rotate(cluster: &Cluster, shown: &Mutex<ClientTls>) {
     let serves = |client: &ClientTls, url: &str| client.call(url, &["get", "k"]).code == Some(0);
     issue(&new);
     let both = [old.join("ca.crt"), new.join("ca.crt")].map(|it| fs::read(it).expect("a file"));
-    fs::write(new.join("both.crt"), both.concat()).expect("room for a file");
+    fs::write(new.join("both.crt"), both.concat()).expect("write file");
     replace(&new.join("both.crt"), &old.join("ca.crt"));
     let next = of(&new, new.join("both.crt"));
     all("it trusts the new authority", &|url| serves(&next, url));
-    *shown.lock().expect("nobody panics") = next;
+    *shown.lock().expect("lock poisoned") = next;
     for name in ["n1", "n2", "n3"] {
         for kind in ["key", "crt"] {
             let file = format!("{name}.{kind}");
@@ -195,7 +197,7 @@ fn rotate(cluster: &Cluster, shown: &Mutex<ClientTls>) {
     }
     let next = of(&new, new.join("ca.crt"));
     all("it shows the new certificate", &|url| serves(&next, url));
-    *shown.lock().expect("nobody panics") = next;
+    *shown.lock().expect("lock poisoned") = next;
     replace(&new.join("ca.crt"), &old.join("ca.crt"));
     let before = of(&old, new.join("ca.crt"));
     all("it refuses the old authority", &|url| !serves(&before, url));
@@ -208,7 +210,9 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     (0..3).for_each(|at| cluster.start(at, Stage::Plain));
     let plain = cluster.urls("http", 0).join(",");
     let nothing = ClientTls { trusted: PathBuf::new(), own: None };
-    wait_until("it serves", || nothing.call(&plain, &["put", "k", "0"]).code == Some(0));
+    wait_until("the server accepts requests", || {
+        nothing.call(&plain, &["put", "k", "0"]).code == Some(0)
+    });
     let endpoints = [cluster.urls("http", 0), cluster.urls("https", 2)].concat().join(",");
     let shown = Mutex::new(nothing);
     let over = AtomicBool::new(false);
@@ -218,7 +222,7 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
         secure(&mut cluster, &shown);
         rotate(&cluster, &shown);
         // Restart, to check that the nodes can connect using only the new certificates.
-        let root = shown.lock().expect("nobody panics").clone();
+        let root = shown.lock().expect("lock poisoned").clone();
         cluster.restart(Stage::Secure, &root);
         over.store(true, Ordering::Relaxed);
         let times = writer.join().expect("no write failed");
@@ -229,7 +233,7 @@ fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     for name in ["n1", "n2", "n3"] {
         for kind in ["log", "audit"] {
             let text = fs::read_to_string(cluster.dir.join(format!("{name}.{kind}")));
-            let text = text.expect("it was written");
+            let text = text.expect("read file");
             // The logs must not contain values, passwords or tokens. A token is base64-encoded
             // JSON, so it starts with `eyJ`.
             assert!(!text.contains("hidden") && !text.contains("eyJ"), "{name}.{kind}");
@@ -266,21 +270,23 @@ pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String)
 fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
     let dir = directory("secure-restored");
     fs::create_dir_all(&dir).expect("a directory");
-    fs::write(dir.join("password"), "old\n").expect("room for a file");
+    fs::write(dir.join("password"), "old\n").expect("write file");
     let password = format!("--root-password-file={}", text(&dir.join("password")));
     let (server, at) = alone(&dir, "old", &[&password]);
     let call = |at: &str, user: &str, words: &[&str]| -> Output {
         let user: &[&str] = if user.is_empty() { &[] } else { &["--user", user] };
         run(&[&["--endpoints", at], user, words].concat())
     };
-    wait_until("it serves", || call(&at, "root:old", &["put", "k", "v"]).code == Some(0));
+    wait_until("the server accepts requests", || {
+        call(&at, "root:old", &["put", "k", "v"]).code == Some(0)
+    });
     let backups = ["all", "default"].map(|name| dir.join(name));
     call(&at, "root:old", &["snapshot", "save", text(&backups[0])]).ok();
     let only = ["--keyspace", "default", "snapshot", "save", text(&backups[1])];
     call(&at, "root:old", &only).ok();
     for backup in &backups {
         let mode = fs::metadata(backup).expect("a backup").permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "nobody else may read it");
+        assert_eq!(mode & 0o777, 0o600, "the backup must only be readable by its owner");
     }
     drop(server);
     for (name, backup, flags, user) in [
@@ -296,7 +302,9 @@ fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
         let warned = restored.err.contains("the new one has none");
         assert_eq!((restored.code, warned), (Some(0), user.is_empty()), "{restored:?}");
         let (_server, at) = alone(&dir, name, &[]);
-        wait_until("it serves", || call(&at, user, &["put", "k", "w"]).code == Some(0));
+        wait_until("the server accepts requests", || {
+            call(&at, user, &["put", "k", "w"]).code == Some(0)
+        });
         let anybody = call(&at, "", &["get", "k"]);
         assert_eq!(anybody.code == Some(0), user.is_empty(), "{anybody:?}");
     }
@@ -312,7 +320,7 @@ fn open_watch_authenticates_when_auth_is_enabled() {
     let flags = [format!("--audit-log={}", text(&audit)), "--audit-also=reads".to_owned()];
     let (_server, at) = alone(&dir, "node", &[&flags[0], &flags[1]]);
     let call = |words: &[&str]| run(&[&["--endpoints", &at, "--user", "root:pw"], words].concat());
-    wait_until("it serves", || call(&["put", "k", "first"]).code == Some(0));
+    wait_until("the server accepts requests", || call(&["put", "k", "first"]).code == Some(0));
     call(&["ctl", "user", "add", "root:pw"]).ok();
     let mut watch = command();
     watch.args(["--endpoints", &at, "--user", "root:pw", "watch", "k", "--rev", "1"]);
@@ -336,7 +344,9 @@ fn large_reads_and_failed_writes_are_audited() {
     let flag = format!("--audit-log={}", text(&audit));
     let (_server, at) = alone(&dir, "node", &[&flag, "--audit-also=reads,writes"]);
     let call = |words: &[&str]| run(&[&["--endpoints", &at], words].concat());
-    wait_until("it serves", || call(&["put", "large", &"v".repeat(10_000)]).code == Some(0));
+    wait_until("the server accepts requests", || {
+        call(&["put", "large", &"v".repeat(10_000)]).code == Some(0)
+    });
     call(&["get", "large"]).ok();
     assert_ne!(call(&["put", "leased", "v", "--lease", "1234"]).code, Some(0));
     // Requests rejected by the state machine used to be logged as "ok".

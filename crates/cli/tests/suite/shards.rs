@@ -19,7 +19,7 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
     let long = ["--command-timeout", "60s"];
     let mut command = command();
     command.args(["--endpoints", &endpoints.join(",")]).args(long).args(words);
-    command.output().expect("the program runs").into()
+    command.output().expect("run command").into()
 }
 
 /// Returns the names of the nodes that hold at least one shard.
@@ -57,8 +57,8 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     some(50);
     at(&cluster, &["member", "activate", "n1"]).ok();
     // A crashed node is replaced if it stays down.
-    send(cluster.node("n2").pid.expect("it runs"), Signal::KILL);
-    wait_until("the shards of n2 have another home", || !holders(&cluster).contains("n2"));
+    send(cluster.node("n2").pid.expect("node is running"), Signal::KILL);
+    wait_until("the shards move off n2", || !holders(&cluster).contains("n2"));
     some(50);
     cluster.dev(&["leave", "n2"]).ok();
     stop.store(true, Ordering::Relaxed);
@@ -67,12 +67,12 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     for node in cluster.ps() {
         let found = runtime.block_on(keys(&node.endpoint));
         let lost: Vec<&String> = written.difference(&found).collect();
-        assert!(lost.is_empty(), "{} lacks {lost:?}", node.name);
+        assert!(lost.is_empty(), "{} is missing {lost:?}", node.name);
     }
 }
 
 fn client(endpoints: &[String], timeout: Duration) -> Client {
-    let client = Client::builder(endpoints).timeout(timeout).build().expect("endpoints are fine");
+    let client = Client::builder(endpoints).timeout(timeout).build().expect("valid endpoints");
     client.in_keyspace(NAME).expect("a name")
 }
 
@@ -104,7 +104,7 @@ async fn keys(endpoint: &str) -> BTreeSet<String> {
         ..RangeRequest::default()
     };
     let found = client(&[endpoint.to_owned()], TIMEOUT).send(all).await;
-    let found = found.expect("the cluster answers").kvs;
+    let found = found.expect("read keys").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }
 
@@ -141,7 +141,7 @@ fn log_start_file_drops_the_votes_of_deleted_shards() {
         files.filter_map(name).filter_map(number).max().expect("a log")
     };
     let newest = nodes.iter().map(newest).max().expect("three nodes");
-    wait_until("the logs begin later, and have forgotten the shards", || {
+    wait_until("the logs are truncated past the shard assignments", || {
         at(&cluster, &["put", "key", &value]).ok();
         nodes.iter().all(|node| {
             let (first, bytes) = log_start(&cluster, node);

@@ -116,7 +116,7 @@ fn scenario_syntax_error_names_the_line_and_word() {
         output.err.contains("is neither a file nor a scenario; the scenarios are "),
         "{output:?}"
     );
-    fs::remove_dir_all(&folder).expect("it is gone");
+    fs::remove_dir_all(&folder).expect("remove directory");
 }
 
 #[test]
@@ -139,11 +139,11 @@ fn html_and_svg_are_written_and_a_bad_path_fails_before_the_run() {
     assert_eq!(output.code, Some(0), "{output:?}");
     let drawn = fs::read_to_string(&page).expect("a page");
     assert!(drawn.contains("How to read this") && drawn.ends_with("</html>\n"));
-    assert!(fs::read_to_string(&still).expect("a still").starts_with("<svg "));
+    assert!(fs::read_to_string(&still).expect("read image").starts_with("<svg "));
     let nowhere = folder.join("no/such/folder.html");
     let output = run(&["sim", "run", "--seed", "7", "--html", text(&nowhere)]);
     assert_eq!((output.code, output.out.as_str()), (Some(6), ""), "{output:?}");
-    fs::remove_dir_all(&folder).expect("it is gone");
+    fs::remove_dir_all(&folder).expect("remove directory");
 }
 
 #[test]
@@ -170,11 +170,11 @@ fn three_protocols_are_compared_side_by_side() {
     ]) {
         assert!(drawn.contains(told), "{told}");
     }
-    let drawn = fs::read_to_string(&still).expect("a still");
+    let drawn = fs::read_to_string(&still).expect("read image");
     for told in ["leader of term 1", "leader of ballot ", "leader of epoch 1"] {
         assert!(drawn.contains(told), "{told}");
     }
-    fs::remove_dir_all(&folder).expect("it is gone");
+    fs::remove_dir_all(&folder).expect("remove directory");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn json_for_several_protocols_lists_each_with_its_statistics() {
     let run: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     let all = run["protocols"].as_array().expect("a list");
     let names: Vec<&str> = all.iter().filter_map(|one| one["protocol"].as_str()).collect();
-    assert_eq!(names, ["zab", "raft"], "in the order in which they were named");
+    assert_eq!(names, ["zab", "raft"], "protocols should be in the order given");
     assert!(all.iter().all(|one| one["figures"]["writes"].is_number()), "{run}");
 }
 

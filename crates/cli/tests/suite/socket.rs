@@ -50,7 +50,7 @@ impl ClosedNode {
 
     fn serve_as(&self, program: Command) -> Running {
         let mut running = self.start_as(program);
-        wait_until("it serves", || {
+        wait_until("the server accepts requests", || {
             assert_eq!(running.child.try_wait().unwrap(), None);
             let health =
                 Request::new("GET /readyz").send(&self.endpoint).and_then(io::read_to_string);
@@ -105,7 +105,7 @@ fn only_direct_callers_of_the_socket_are_administrators() {
     assert!(call(&node.socket(), "--user=ann:secret ctl role add a").err.contains("denied"));
     call(&node.socket(), "ctl role add a").ok();
     call(&node.socket(), &format!("put large {}", "v".repeat(100_000))).ok();
-    wait_until("it is audited", || {
+    wait_until("the request is audited", || {
         fs::read_to_string(dir.join("audit")).unwrap().contains("socket")
     });
     for (headers, status) in [
@@ -145,7 +145,7 @@ fn scheduled_backups_continue_after_a_crash_of_a_node_with_a_long_path() {
     let count = || backups.read_dir().unwrap().count();
     let before = count();
     let mut running = node.start();
-    wait_until("it saves again", || count() > before + 1);
+    wait_until("another backup is saved", || count() > before + 1);
     send(running.pid(), Signal::TERM);
     assert_eq!(running.wait(), Some(0));
     assert!(!admin_socket(&node.data_dir).exists());
@@ -193,7 +193,7 @@ fn one_socket_reaches_members_whose_client_ports_the_caller_cannot_use() {
     assert_eq!(call(at, "ctl endpoint hashkv --cluster").ok().lines().count(), 3);
     call(at, &format!("snapshot save {dir}/complete")).ok();
     call(at, "keyspace remove spread --yes").ok();
-    wait_until("doctor is content", || call(at, "doctor").code == Some(0));
+    wait_until("doctor finds no problems", || call(at, "doctor").code == Some(0));
 
     running.truncate(1);
     let partial = call(at, &format!("snapshot save {dir}/partial"));
@@ -369,10 +369,10 @@ fn root_can_read_from_a_consul_server_without_flags_and_gets_a_hint_for_writes()
         consul.arg0("consul").current_dir(dir).args(line.split(' '));
         let _consul = Running::start(consul);
         let socket = admin_socket(&dir.join("data/trimaran"));
-        wait_until("it has loaded its data", || UnixStream::connect(&socket).is_ok());
+        wait_until("the server loads its data", || UnixStream::connect(&socket).is_ok());
         let saved = call_as(by(0), "snapshot save backup");
         assert_eq!(saved.code, Some(0), "{saved:?}");
-        wait_until("it is healthy", || call_as(by(0), "status").code == Some(0));
+        wait_until("the cluster is healthy", || call_as(by(0), "status").code == Some(0));
         let doctor = call_as(by(0), "doctor");
         assert!(doctor.out.contains("administration requires"), "{doctor:?}");
 

@@ -148,14 +148,14 @@ impl SmallDisks {
     }
 
     fn delete_and_compact(&self, keyspace: &str) {
-        wait_until("it is deleted", || {
+        wait_until("the keys are deleted", || {
             self.cli(&format!("--keyspace {keyspace} del k --prefix")).code == Some(0)
         });
         self.compact(keyspace);
     }
 
     fn await_health(&self) {
-        wait_until("it is healthy", || self.cli("status").out.contains("healthy"));
+        wait_until("the cluster is healthy", || self.cli("status").out.contains("healthy"));
     }
 }
 
@@ -184,19 +184,21 @@ fn a_follower_reports_insufficient_space_and_catches_up_with_the_recommended_dis
     }
     disks.resize("n3", disks.used("n3") + 20 * MIB);
     disks.cluster.dev(&["start", "n3"]);
-    wait_until("it says so", || disks.status_of("n3").contains("has no room to catch up"));
+    wait_until("status reports the lack of space", || {
+        disks.status_of("n3").contains("has no room to catch up")
+    });
     let readiness =
         http::page(&disks.cluster.node("n3").endpoint, "/readyz?verbose&exclude=linearizable_read");
     assert!(readiness.contains("[-]disk_space failed: this member needs"), "{readiness}");
     assert!(disks.cli("doctor").out.contains("free up space on the disk, or enlarge it"));
-    assert!(!disks.log("n3").contains("No space left"), "it has not begun the copy");
+    assert!(!disks.log("n3").contains("No space left"), "the copy should not have started");
 
     let size = DataSize { small: keys * 300, large: keys * VALUE_BYTES };
     disks.resize("n3", size.disk_bytes(1, SEGMENT_BYTES));
     disks.await_health();
     let count = "get k --prefix --keys-only --consistency s";
     let endpoint = disks.cluster.node("n3").endpoint;
-    wait_until("it has the copy", || disks.log("n3").contains("installed"));
+    wait_until("the node installs the snapshot", || disks.log("n3").contains("installed"));
     assert_eq!(SmallDisks::cli_at(&endpoint, count).ok().matches('k').count() as u64, keys);
 }
 
@@ -209,7 +211,7 @@ fn deleting_one_keyspace_frees_a_disk_that_another_has_filled() {
     assert!(disks.put("o", 0..100));
     assert!(!disks.put("default", 0..));
     disks.delete_and_compact("o");
-    wait_until("it takes writes", || disks.put("default", 1_000..1_030));
+    wait_until("writes succeed", || disks.put("default", 1_000..1_030));
 }
 
 /// Regression test: there was no space for a checkpoint, so no file could be removed.
@@ -225,7 +227,9 @@ fn deleting_keys_frees_disks_that_other_files_have_filled() {
     disks.cluster.dev(&["start", "n2"]).ok();
     assert!(disks.cli("doctor").out.contains("delete keys, then run `trimaran ctl compaction`"));
     disks.delete_and_compact("default");
-    wait_until("all are free", || disks.names.iter().all(|it| disks.used(it) < 90 * MIB));
+    wait_until("all disks have free space", || {
+        disks.names.iter().all(|it| disks.used(it) < 90 * MIB)
+    });
     disks.await_health();
     assert!(disks.put("default", 0..20));
 }
@@ -238,7 +242,9 @@ fn a_completely_full_disk_stays_reported_as_full_until_space_is_freed() {
     assert!(disks.put("default", 0..10));
     disks.await_health();
     disks.names.iter().for_each(|it| disks.fill(it));
-    wait_until("all say so", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
+    wait_until("all nodes report a full disk", || {
+        disks.names.iter().all(|it| disks.status_of(it).contains(FULL))
+    });
     for _ in 0..100 {
         assert!(!disks.cli("status").out.contains("healthy"));
     }
@@ -266,7 +272,7 @@ fn a_rebuild_that_does_not_fit_is_rejected_with_the_required_size() {
     let backup = disks.cluster.dir.join("backup");
     disks.cli(&format!("--keyspace o snapshot save {}", text(&backup))).ok();
     disks.resize("n1", disks.used("n1") + 25 * MIB);
-    wait_until("it has measured", || {
+    wait_until("the dry run detects the lack of space", || {
         disks.cli("keyspace set o --shards 4 --dry-run").code != Some(0)
     });
     let restore = format!("recover keyspace o --as copy --from {}", text(&backup));
@@ -277,7 +283,9 @@ fn a_rebuild_that_does_not_fit_is_rejected_with_the_required_size() {
     assert!(!disks.log("n1").contains("disk is full"));
 
     disks.resize("n1", 200 * MIB);
-    wait_until("it fits", || disks.cli("keyspace set o --shards 4 --dry-run").code == Some(0));
+    wait_until("the dry run succeeds", || {
+        disks.cli("keyspace set o --shards 4 --dry-run").code == Some(0)
+    });
     assert!(!disks.cli("keyspace list").ok().contains("+new"));
     disks.cli("keyspace set o --shards 4 --yes").ok();
 }
@@ -300,14 +308,14 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     disks.resize(&holders[2], disks.used(&holders[2]) + 20 * MIB);
     holders[..2].iter().for_each(|it| drop(disks.cluster.dev(&["kill", it]).ok()));
     let recover = format!("recover shards o --remove {} --yes", holders[..2].join(","));
-    wait_until("the loss is seen", || {
+    wait_until("the loss is detected", || {
         disks.cli("recover shards o --dry-run").out.contains("will be removed permanently")
     });
     assert_rejected_with_figures(&disks.cli(&recover), "disk");
     assert_eq!(disks.cli("ctl member list").ok().lines().count(), 5);
 
     disks.resize(&holders[2], 200 * MIB);
-    wait_until("it fits", || disks.cli("recover shards o --dry-run").code == Some(0));
+    wait_until("the dry run succeeds", || disks.cli("recover shards o --dry-run").code == Some(0));
     disks.cli(&recover).ok();
     assert_eq!(disks.cli("--keyspace o get k --prefix --keys-only").ok().matches('k').count(), 200);
 }
@@ -326,18 +334,20 @@ fn a_member_with_a_full_disk_gets_no_new_shards_and_gives_up_its_vote() {
             .unwrap_or_default()
             .to_owned()
     };
-    wait_until("one is a standby", || disks.names.iter().any(|it| row(it).contains("standby")));
+    wait_until("one member is a standby", || {
+        disks.names.iter().any(|it| row(it).contains("standby"))
+    });
     let full = disks.names.iter().find(|it| !row(it).contains("standby")).unwrap();
     disks.cli("keyspace create o --shards 1 --replicas 3").ok();
     assert!(disks.put("o", 0..10));
     disks.fill(full);
     assert!(disks.put("default", 0..60));
-    wait_until("it says so", || disks.status_of(full).contains(FULL));
+    wait_until("status reports the lack of space", || disks.status_of(full).contains(FULL));
 
     disks.cli("keyspace set o --shards 4 --yes").ok();
     let shards = disks.cli("shard list o").ok();
     assert!(!shards.split_whitespace().any(|it| it == full), "{shards}");
-    wait_until("it has no vote", || row(full).contains("standby"));
+    wait_until("the member is a standby", || row(full).contains("standby"));
 }
 
 /// Regression test: the check assumed that all uploaded shards had the same size, so it passed and
@@ -356,7 +366,7 @@ fn restoring_a_skewed_keyspace_needs_space_for_its_largest_shard() {
         disks.resize(name, disks.used(name) + 42 * MIB);
     }
     let restore = format!("recover keyspace o --from {} --dry-run", text(&backup));
-    wait_until("all have measured", || disks.cli(&restore).code != Some(0));
+    wait_until("the restore detects the lack of space", || disks.cli(&restore).code != Some(0));
     assert_rejected_with_figures(&disks.cli(&restore), "disk");
 }
 
@@ -374,13 +384,13 @@ fn a_drain_or_move_that_does_not_fit_is_rejected_with_the_required_size() {
     let drain = format!("member maintenance --drain {}", holders[0]);
     let remove = format!("member remove {}", holders[0]);
     let by_hand = format!("shard move o 0 {target} {}", holders[1..].join(" "));
-    wait_until("it has measured", || disks.cli(&dry_run).code != Some(0));
+    wait_until("the dry run detects the lack of space", || disks.cli(&dry_run).code != Some(0));
     for line in [&dry_run, &drain, &remove, &by_hand] {
         assert_rejected_with_figures(&disks.cli(line), &format!("disk space on {target}"));
     }
 
     disks.resize(target, 200 * MIB);
-    wait_until("it fits", || disks.cli(&dry_run).code == Some(0));
+    wait_until("the dry run succeeds", || disks.cli(&dry_run).code == Some(0));
     disks.cli(&drain).ok();
 }
 
@@ -413,11 +423,11 @@ fn a_node_that_fills_up_before_the_others_frees_its_disk_after_a_deletion() {
     assert!(disks.status_of(LONE).contains(FULL));
 
     assert!(disks.transact("o", (0..KEYS_MAX).map(|key| vec![deletion(format!("k{key}"))])));
-    wait_until("the lone node has freed its disk", || {
+    wait_until("the lone node frees disk space", || {
         disks.used(LONE) < 20 * MIB && !disks.status_of(LONE).contains(FULL)
     });
     disks.await_health();
-    wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
+    wait_until("the server is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
     SmallDisks::cli_at(&disks.cluster.node(LONE).endpoint, "--keyspace o put k v").ok();
 }
 
@@ -431,16 +441,18 @@ fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
         disks.resize(name, 200 * MIB);
     }
     assert!(disks.put("o", 0..350));
-    wait_until("it is not ready", || disks.page(LONE, "/readyz").contains("[-]disk_space failed"));
-    wait_until("it says why", || {
+    wait_until("the node is not ready", || {
+        disks.page(LONE, "/readyz").contains("[-]disk_space failed")
+    });
+    wait_until("the health check reports the reason", || {
         disks.page(LONE, "/health").contains("enough disk space to keep up")
     });
     let lone = disks.cluster.node(LONE).endpoint;
     SmallDisks::cli_at(&lone, "--keyspace o put k v").ok();
 
     disks.cli(&format!("member maintenance --drain {LONE}")).ok();
-    wait_until("it has freed its disk", || !disks.status_of(LONE).contains(FULL));
-    wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
+    wait_until("the node frees disk space", || !disks.status_of(LONE).contains(FULL));
+    wait_until("the server is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
 }
 
 /// Regression test: once the log had used up the reserve, there was no space for a checkpoint and
@@ -463,7 +475,9 @@ fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
     assert!(disks.transact("default", batches));
     disks.cli("ctl defrag --cluster").ok();
     disks.names.iter().for_each(|it| disks.fill(it));
-    wait_until("all are full", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
+    wait_until("all disks are full", || {
+        disks.names.iter().all(|it| disks.status_of(it).contains(FULL))
+    });
 
     // These deletions free almost nothing, but change every chunk of the next checkpoint.
     let scattered = (0..KEYS).step_by(250).map(|key| deletion(format!("k{key:05}"))).collect();
@@ -471,7 +485,7 @@ fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
     // These deletions free nothing, and write more log data than fits on the disks and in the
     // reserve.
     for _ in 0..100 {
-        wait_until("the log has room for a deletion", || {
+        wait_until("the log has space for a deletion", || {
             disks.transact("default", [vec![deletion("x".repeat(100_000))]].into_iter())
         });
     }

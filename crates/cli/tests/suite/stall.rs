@@ -21,7 +21,7 @@ fn restart(cluster: &Cluster, node: &str) -> SlowDisk {
     // Discard the output. The `slowsync` helper lives as long as the node, so waiting for EOF would
     // block.
     let start = start.args(["start", node]).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    assert!(start.expect("the program runs").success(), "{node} starts again");
+    assert!(start.expect("run command").success(), "{node} starts again");
     disk
 }
 
@@ -35,7 +35,7 @@ fn run_cli(cluster: &Cluster, words: &[&str]) -> Output {
 }
 
 fn lines(log: &Path, part: &str) -> usize {
-    let log = std::fs::read_to_string(log).expect("it has a log");
+    let log = std::fs::read_to_string(log).expect("read log");
     log.lines().filter(|line| line.contains(part)).count()
 }
 
@@ -44,7 +44,7 @@ fn round_trip_time_to_each_peer_is_exported_as_a_metric() {
     let cluster = Cluster::up("round-trips", 3);
     let endpoint = &cluster.endpoints()[0];
     let measured = "etcd_network_peer_round_trip_time_seconds_count{To=";
-    wait_until("both were measured", || {
+    wait_until("both latencies are measured", || {
         let numbers = page(endpoint, "/metrics");
         numbers.lines().filter(|line| line.starts_with(measured)).count() == 2
     });
@@ -59,7 +59,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     run_cli(&cluster, &["status", "--wait"]).ok();
     let leader = cluster.leader().name;
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
-    let [one, two] = others.as_slice() else { panic!("three nodes: {others:?}") };
+    let [one, two] = others.as_slice() else { panic!("expected two other nodes: {others:?}") };
     let unresponsive = "the disk has not answered for ";
     let disks = [one, two].map(|node| restart(&cluster, &node.name));
     run_cli(&cluster, &["status", "--wait"]).ok();
@@ -67,15 +67,20 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     disks[0].delay(FOREVER);
     run_cli(&cluster, &["put", "a", "b"]).ok();
     let mut output = String::new();
-    wait_until("the node is no spare", || {
+    wait_until("status reports reduced fault tolerance", || {
         output = run_cli(&cluster, &["status"]).ok();
         output.starts_with("degraded: cannot tolerate another member failure\n")
     });
     assert!(output.contains(&format!("  {}: {unresponsive}", one.name)), "{output}");
     let ready = page(&one.endpoint, "/readyz");
     assert!(ready.contains("[-]disk_stall failed: the disk has been unresponsive for "), "{ready}");
-    assert!(page(&one.endpoint, "/livez").ends_with("\r\n\r\nok\n"), "nobody should restart it");
-    wait_until("the others are ready", || page(&two.endpoint, "/readyz").ends_with("\r\n\r\nok\n"));
+    assert!(
+        page(&one.endpoint, "/livez").ends_with("\r\n\r\nok\n"),
+        "the liveness check should still pass"
+    );
+    wait_until("the other nodes are ready", || {
+        page(&two.endpoint, "/readyz").ends_with("\r\n\r\nok\n")
+    });
 
     disks[1].delay(FOREVER);
     wait_until("no write is possible", || {
@@ -101,7 +106,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
 
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
     // The leader learns of the recovery from the next heartbeats.
-    wait_until("every node is a spare again", || {
+    wait_until("fault tolerance is restored", || {
         run_cli(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
     });
     for node in [one, two] {

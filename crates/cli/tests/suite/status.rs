@@ -16,7 +16,7 @@ fn status(cluster: &Cluster, words: &[&str]) -> Output {
     let long_timeout = ["--dial-timeout", "60s", "--command-timeout", "60s", "status"];
     let mut command = command();
     command.args(["--endpoints", &endpoints]).args(long_timeout).args(words);
-    command.output().expect("the program runs").into()
+    command.output().expect("run command").into()
 }
 
 #[test]
@@ -26,9 +26,13 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     let output = status(&cluster, &["--wait"]).ok();
     assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
     let leader = cluster.leader().name;
-    let row = output.lines().find(|line| line.starts_with(&leader)).expect("it has a line");
+    let row = output.lines().find(|line| line.starts_with(&leader)).expect("the leader's row");
     let row: Vec<&str> = row.split_whitespace().collect();
-    assert_eq!(row[2..7], ["voter", "up", "active", "1", "1"], "it leads `default`: {output}");
+    assert_eq!(
+        row[2..7],
+        ["voter", "up", "active", "1", "1"],
+        "the node should lead `default`: {output}"
+    );
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
 
     cluster.dev(&["kill", &others[0].name]).ok();
@@ -36,8 +40,8 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     assert!(output.starts_with("degraded: cannot tolerate another member failure\n"), "{output}");
     assert!(output.contains(&format!("  {} is down\n", others[0].name)), "{output}");
 
-    send(others[1].pid.expect("it runs"), Signal::KILL);
-    wait_until("two are gone", || cluster.pids().len() == 1);
+    send(others[1].pid.expect("node is running"), Signal::KILL);
+    wait_until("two nodes exit", || cluster.pids().len() == 1);
     let output = status(&cluster, &["-w", "json"]);
     assert_eq!(output.code, Some(5), "{output:?}");
     // The last member cannot distinguish this from a network partition.
@@ -82,14 +86,14 @@ impl Firewalled {
     /// Starts the cluster. Nothing listens on the client URLs that the `hidden` members advertise.
     fn start(name: &str, hidden: &[&str]) -> Self {
         let home = directory(name);
-        std::fs::create_dir_all(&home).expect("it is created");
+        std::fs::create_dir_all(&home).expect("create directory");
         let url = |port| format!("http://127.0.0.1:{port}");
         let [c1, c2, c3, p1, p2, p3] = ports().map(url);
         let all = format!("n1={p1},n2={p2},n3={p3}");
         let mut servers = Vec::new();
         for [name, client, peer] in [["n1", &c1, &p1], ["n2", &c2, &p2], ["n3", &c3, &p3]] {
             let advertised = if hidden.contains(&name) { url(port()) } else { client.to_owned() };
-            let log = File::create(home.join(format!("{name}.log"))).expect("it is created");
+            let log = File::create(home.join(format!("{name}.log"))).expect("create file");
             let mut server = command();
             server.args(["server", "--name", name, "--data-dir", text(&home.join(name))]);
             server.args(["--listen-client-urls", client, "--listen-peer-urls", peer]);
@@ -98,7 +102,7 @@ impl Firewalled {
             servers.push(Running::start(server));
         }
         let cluster = Self { home, endpoint: c1, servers };
-        wait_until("all have published their client URLs", || {
+        wait_until("all members publish their client URLs", || {
             cluster.call(&["ctl", "member", "list"]).out.matches("http://").count() == 6
         });
         cluster
@@ -111,7 +115,7 @@ impl Firewalled {
     /// Repeats a command until it prints `expected`, and asserts that it never reports anything as
     /// lost.
     fn never_alarms(&self, words: &[&str], expected: &str) {
-        wait_until(&format!("{words:?} says {expected:?}"), || {
+        wait_until(&format!("{words:?} prints {expected:?}"), || {
             let Output { out, err, .. } = self.call(words);
             let output = out + &err;
             for alarm in ["no quorum", "recover quorum", "member remove", "LOST"] {
@@ -150,7 +154,9 @@ fn shards_on_members_that_the_command_cannot_reach_are_unknown_and_not_lost() {
     create.args(["--endpoints", &cluster.endpoint, "keyspace", "create", "orders"]);
     create.args(["--shards", "3", "--replicas", "1"]);
     let creating = Running::start(create);
-    wait_until("it exists", || cluster.call(&["keyspace", "list"]).out.contains("orders"));
+    wait_until("the keyspace exists", || {
+        cluster.call(&["keyspace", "list"]).out.contains("orders")
+    });
     drop(creating);
     cluster
         .never_alarms(&["recover", "shards", "orders", "--dry-run"], "other members can reach it");
@@ -166,8 +172,8 @@ fn an_isolated_member_lists_its_unreachable_peers_and_does_not_declare_the_clust
     let mut cluster = Firewalled::start("status-awaited", &["n2", "n3"]);
     cluster.servers.truncate(1);
     wait_until("n1 has no leader", || cluster.call(&["status"]).out.contains("n1: etcdserver"));
-    wait_until("the log names them for both groups", || {
-        let log = std::fs::read_to_string(cluster.home.join("n1.log")).expect("it has a log");
+    wait_until("the log names the members for both groups", || {
+        let log = std::fs::read_to_string(cluster.home.join("n1.log")).expect("read log");
         let lines = log.lines().filter(|line| line.contains("waiting for voters"));
         lines.filter(|line| line.contains("n2") && line.contains("n3")).count() >= 2
     });
@@ -213,7 +219,7 @@ fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     let numbers = page(&endpoints[0], "/metrics");
     for (id, name) in ids.iter().zip(names) {
         let log = std::fs::read_to_string(cluster.dir.join(format!("{name}.log")));
-        assert!(log.expect("it has a log").contains(id), "{id} of {name}");
+        assert!(log.expect("read log").contains(id), "{id} of {name}");
         assert!(name == "n1" || numbers.contains(&format!("To=\"{id}\"")), "{id}: {numbers}");
     }
     assert_eq!(ids.len(), 3, "{listed}");
@@ -227,19 +233,18 @@ fn wiped_member_is_reported_as_non_voting() {
     let cluster = Cluster::up("status-wiped", 3);
     status(&cluster, &["--wait"]).ok();
     let at = cluster.node("n1").endpoint;
-    let wiped = cluster.node("n3").pid.expect("it runs");
-    let words =
-        std::fs::read_to_string(format!("/proc/{wiped}/cmdline")).expect("its command line");
+    let wiped = cluster.node("n3").pid.expect("node is running");
+    let words = std::fs::read_to_string(format!("/proc/{wiped}/cmdline")).expect("read file");
     for name in ["n2", "n3"] {
-        send(cluster.node(name).pid.expect("it runs"), Signal::KILL);
+        send(cluster.node(name).pid.expect("node is running"), Signal::KILL);
     }
-    wait_until("two are gone", || cluster.pids().len() == 1);
-    std::fs::remove_dir_all(cluster.dir.join("n3")).expect("it is removed");
+    wait_until("two nodes exit", || cluster.pids().len() == 1);
+    std::fs::remove_dir_all(cluster.dir.join("n3")).expect("remove directory");
     // Start the server directly, because `dev start` would wait for a leader.
     let mut server = command();
     server.args(words.split_terminator('\0').skip(1)).stderr(Stdio::null());
     let _server = Running::start(server);
-    wait_until("status says so", || {
+    wait_until("status reports the problem", || {
         let output = run(&["--endpoints", &at, "status"]).out;
         output.starts_with("no quorum") && output.contains("n3: this member has no vote")
     });
@@ -258,9 +263,9 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let members = run(&["--endpoints", &old, "ctl", "member", "list"]).ok();
     let peer =
         members.lines().find(|line| line.contains(", n3, ")).and_then(|it| it.split(", ").nth(3));
-    let peer = peer.expect("its peer URL");
-    send(cluster.node("n3").pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.pids().len() == 2);
+    let peer = peer.expect("peer URL");
+    send(cluster.node("n3").pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.pids().len() == 2);
     let left = cluster.dir.join("n3");
     let data = directory("status-split-new");
     let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
@@ -275,7 +280,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
         [(&old, "2 different clusters"), (&both, "2 different clusters"), (&new, "another cluster")]
     {
         for verb in ["status", "doctor"] {
-            wait_until(&format!("{verb} at {at} says so"), || {
+            wait_until(&format!("{verb} at {at} reports the problem"), || {
                 run(&["--endpoints", at, verb]).out.contains(said)
             });
         }
@@ -291,18 +296,18 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
 fn status_from_a_diverged_sole_voter_is_marked_incomplete() {
     let cluster = Cluster::up("status-diverged", 1);
     let at = cluster.node("n1").endpoint;
-    let pid = cluster.node("n1").pid.expect("it runs");
-    let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("its command line");
+    let pid = cluster.node("n1").pid.expect("node is running");
+    let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("read file");
     cluster.dev(&["stop"]).ok();
     // A node writes this file when a quorum contradicts its log.
     std::fs::write(cluster.dir.join("n1/member/snap/db/node.diverged"), "entry 7 differs")
-        .expect("it is written");
+        .expect("write file");
     let mut server = command();
     server.args(words.split_terminator('\0').skip(1)).stderr(Stdio::null());
     let _server = Running::start(server);
     for name in ["status", "doctor"] {
         let mut output = String::new();
-        wait_until("it reports the member", || {
+        wait_until("the command reports the member", || {
             output = run(&["--endpoints", &at, "--command-timeout", "2s", name]).out;
             output.contains("n1: this member has stopped serving")
         });

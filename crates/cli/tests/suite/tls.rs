@@ -42,7 +42,7 @@ pub(crate) fn server(name: &str, address: &str, flags: &[String]) -> (Running, P
 }
 
 pub(crate) fn logged(log: &Path, part: &str) {
-    wait_until(&format!("the log says {part:?}"), || {
+    wait_until(&format!("the log contains {part:?}"), || {
         fs::read_to_string(log).unwrap_or_default().contains(part)
     });
 }
@@ -190,7 +190,7 @@ fn a_revoked_client_is_disconnected_while_the_server_runs() {
     let _watch = Running::start(watch);
     logged(&log, "ready to serve client requests");
     certs(&dir, &["revoke", "bad"]).ok();
-    wait_until("the new list counts", || {
+    wait_until("the new revocation list takes effect", || {
         get("bad").err.contains("our certificate has been revoked")
     });
     assert_eq!(get("good").code, Some(0));
@@ -205,8 +205,8 @@ fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
     logged(&log, "ready to serve client requests");
     // Stalled handshakes must not block other clients.
     let begun = (0..100).map(|_| {
-        let mut socket = TcpStream::connect(&address).expect("it listens");
-        socket.write_all(b"\x16\x03\x01").expect("it listens");
+        let mut socket = TcpStream::connect(&address).expect("connect");
+        socket.write_all(b"\x16\x03\x01").expect("write to socket");
         socket
     });
     let begun: Vec<TcpStream> = begun.collect();
@@ -228,7 +228,7 @@ fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
     let plain = crate::harness::http::page(&address, "/health");
     assert!(plain.contains("Client sent an HTTP request to an HTTPS server"), "{plain}");
     logged(&log, "plaintext request on a TLS port");
-    assert!(begun.iter().all(crate::connections::is_closed), "when their time is over");
+    assert!(begun.iter().all(crate::connections::is_closed), "the connections should time out");
 }
 
 fn directory_of(name: &str) -> PathBuf {

@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 fn with_password(name: &str) -> (PathBuf, String) {
     let dir = directory(name);
     fs::create_dir_all(&dir).expect("a directory");
-    fs::write(dir.join("password"), "secret").expect("room for a file");
+    fs::write(dir.join("password"), "secret").expect("write file");
     let flag = format!("--root-password-file={}", text(&dir.join("password")));
     (dir, flag)
 }
@@ -51,7 +51,10 @@ fn jwt_accepts_a_private_key_in_each_openssl_format() {
         for options in options {
             let (mut server, at) = alone(&dir, name, &[&password, &jwt(&dir, &options)]);
             wait_until(&options, || {
-                assert!(matches!(server.child.try_wait(), Ok(None)), "{options}: it has ended");
+                assert!(
+                    matches!(server.child.try_wait(), Ok(None)),
+                    "{options}: the server exited"
+                );
                 serves(&at)
             });
         }
@@ -67,7 +70,7 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
         openssl(&dir, &format!("ecparam -genkey -name prime256v1 -out {name}.key"));
         openssl(&dir, &format!("pkey -in {name}.key -pubout -out {name}.pub"));
     }
-    fs::write(dir.join("empty"), "\n").expect("room for a file");
+    fs::write(dir.join("empty"), "\n").expect("write file");
     for (options, part) in [
         ("pub-key=a.pub,sign-method=HS256", "not a public key"),
         ("priv-key=a.pub,sign-method=HS256", "is empty or contains a public key"),
@@ -79,7 +82,7 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
         ("priv-key=a.key,sign-method=none", "use one of RS256"),
     ] {
         let (mut server, at) = alone(&dir, "node", &[&jwt(&dir, options)]);
-        wait_until("it has ended", || {
+        wait_until("the server exits", || {
             assert_ne!(run(&["--endpoints", &at, "get", "k"]).code, Some(0), "{options}");
             matches!(server.child.try_wait(), Ok(Some(_)))
         });
@@ -97,7 +100,7 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
     let library = dir.join("clock.so");
     let mut cc = Command::new("cc");
     cc.current_dir(env!("CARGO_MANIFEST_DIR")).args(["-shared", "-fPIC", source, "-o"]);
-    assert!(cc.arg(&library).status().expect("there is a C compiler").success());
+    assert!(cc.arg(&library).status().expect("run C compiler").success());
     let [a, b, c, d, e, f] = ports().map(|port| format!("127.0.0.1:{port}"));
     let all = format!("--initial-cluster=n0=http://{d},n-600=http://{e},n600=http://{f}");
     let _nodes = [(0, &a, d), (-600, &b, e), (600, &c, f)].map(|(ahead, client, peer)| {
@@ -110,7 +113,7 @@ fn fresh_token_is_valid_on_all_nodes_despite_clock_skew() {
         Running::start(program)
     });
     let clients = [&a, &b, &c];
-    clients.iter().for_each(|at| wait_until("it serves", || serves(at)));
+    clients.iter().for_each(|at| wait_until("the server accepts requests", || serves(at)));
     let clock = |at: &str| -> f64 {
         let page = page(at, "/metrics");
         let time = page.lines().find_map(|line| line.strip_prefix("trimaran_clock_seconds "));
@@ -140,7 +143,7 @@ fn a_resumed_watch_logs_in_again_if_its_token_is_rejected() {
     let (dir, password) = with_password("watch-login");
     let [at] = ports().map(|port| format!("127.0.0.1:{port}"));
     let start = |key: &str| {
-        fs::write(dir.join("key"), key.repeat(64)).expect("room for a file");
+        fs::write(dir.join("key"), key.repeat(64)).expect("write file");
         let mut server = command();
         server.args([
             "server",
@@ -152,7 +155,7 @@ fn a_resumed_watch_logs_in_again_if_its_token_is_rejected() {
         server.arg(jwt(&dir, "priv-key=key,sign-method=HS256"));
         server.arg(format!("--listen-client-urls=http://{at}")).stderr(Stdio::null());
         let server = Running::start(server);
-        wait_until("it serves", || serves(&at));
+        wait_until("the server accepts requests", || serves(&at));
         server
     };
     let first = start("a");

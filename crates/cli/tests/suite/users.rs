@@ -24,19 +24,21 @@ fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     let [first, second, empty] = ["n1", "n2", "n3"].map(|name| cluster.node(name));
     call(&first.endpoint, "ctl user add root:pw").ok();
     call(&first.endpoint, "auth enable").ok();
-    send(empty.pid.expect("it runs"), Signal::KILL);
-    wait_until("it is gone", || cluster.node("n3").pid.is_none());
-    fs::remove_dir_all(cluster.dir.join("n3")).expect("its data is removed");
-    let others = [&first, &second].map(|it| it.pid.expect("it runs"));
+    send(empty.pid.expect("node is running"), Signal::KILL);
+    wait_until("the node exits", || cluster.node("n3").pid.is_none());
+    fs::remove_dir_all(cluster.dir.join("n3")).expect("remove directory");
+    let others = [&first, &second].map(|it| it.pid.expect("node is running"));
     others.iter().for_each(|pid| send(*pid, Signal::STOP));
     let disabled = thread::scope(|scope| {
         // The command waits for the node to be ready.
         scope.spawn(|| cluster.dev(&["start", "n3"]));
-        wait_until("it listens", || call(&empty.endpoint, "ctl endpoint status").code == Some(0));
+        wait_until("the server is listening", || {
+            call(&empty.endpoint, "ctl endpoint status").code == Some(0)
+        });
         let disable = scope.spawn(|| call(&empty.endpoint, "auth disable"));
         wait_until("the request waits", || disable.is_finished() || has_request(&empty.endpoint));
         others.iter().for_each(|pid| send(*pid, Signal::CONT));
-        disable.join().expect("the command ends")
+        disable.join().expect("join thread")
     });
     assert_ne!(disabled.code, Some(0), "{disabled:?}");
     wait_until("authentication is still enabled", || {

@@ -28,7 +28,7 @@ fn write(endpoint: &str, numbers: impl Iterator<Item = u64>, is_over: &AtomicBoo
         let client = client(endpoint);
         for number in numbers.take_while(|_| !is_over.load(Ordering::Relaxed)) {
             let put = PutRequest { key: key(number), value: value(number), ..Default::default() };
-            client.send(put).await.expect("it is written");
+            client.send(put).await.expect("send txn");
         }
     });
 }
@@ -44,7 +44,7 @@ fn assert_has_all(endpoint: &str) {
                 serializable: true,
                 ..Default::default()
             };
-            let pairs = client.send(page).await.expect("it serves").kvs;
+            let pairs = client.send(page).await.expect("read range").kvs;
             assert!(
                 pairs.into_iter().map(|it| it.value).eq((first..first + 200).map(value)),
                 "from {first}"
@@ -59,7 +59,9 @@ fn metric(cluster: &Cluster, node: &str, name: &str) -> Option<u64> {
 }
 
 fn peak_bytes(cluster: &Cluster, name: &str) -> u64 {
-    process_status(cluster.node(name).pid.expect("it runs"), "VmHWM").expect("it runs") << 10
+    process_status(cluster.node(name).pid.expect("node is running"), "VmHWM")
+        .expect("read process status")
+        << 10
 }
 
 #[test]
@@ -85,14 +87,14 @@ fn a_store_larger_than_memory_is_served_restarted_backed_up_and_copied() {
     let backup = cluster.dir.join("backup");
     for format in ["trimaran", "etcd"] {
         run(&["--endpoints", &first, "snapshot", "save", text(&backup), "--format", format]).ok();
-        assert!(std::fs::metadata(&backup).expect("it exists").len() > KEYS * VALUE_BYTES as u64);
+        assert!(std::fs::metadata(&backup).expect("stat file").len() > KEYS * VALUE_BYTES as u64);
     }
     assert_is_small("n1");
 
     std::thread::scope(|scope| {
         scope.spawn(|| write(&first, 0..KEYS / 4, &is_over));
         cluster.dev(&["join"]).ok();
-        wait_until("it has the values", || {
+        wait_until("the node has the values", || {
             metric(&cluster, "n2", "trimaran_value_stored_bytes") >= Some(KEYS * VALUE_BYTES as u64)
         });
         is_over.store(true, Ordering::Relaxed);
@@ -100,7 +102,7 @@ fn a_store_larger_than_memory_is_served_restarted_backed_up_and_copied() {
     assert_has_all(&cluster.node("n2").endpoint);
     assert!(
         metric(&cluster, "n2", "trimaran_value_reads_total") > Some(KEYS / 2),
-        "it has served them itself"
+        "the node should serve the values locally"
     );
     assert_is_small("n2");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 /// Runs `program` against `endpoints` with the arguments `words`.
 fn output(mut program: Command, endpoints: &str, words: &[&str]) -> Output {
     program.env("ETCDCTL_ENDPOINTS", endpoints).args(words);
-    program.output().expect("the program runs").into()
+    program.output().expect("run command").into()
 }
 
 fn ours(endpoints: &str, words: &[&str]) -> Output {
@@ -225,6 +225,6 @@ fn a_value_can_be_read_from_stdin() {
     put.tell("two\nlines");
     drop(put.child.stdin.take());
     assert_eq!(put.line(), "OK");
-    wait_until("it ended", || put.child.try_wait().is_ok_and(|ended| ended.is_some()));
+    wait_until("the command exits", || put.child.try_wait().is_ok_and(|ended| ended.is_some()));
     assert_eq!(ours(&at, &["get", "from-stdin"]).ok(), "from-stdin\ntwo\nlines\n\n");
 }

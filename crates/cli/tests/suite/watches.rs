@@ -12,7 +12,7 @@ fn connect(endpoint: &str) -> Client {
 
 async fn put(client: &Client, key: &str) -> i64 {
     let put = PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
-    client.send(put).await.expect("it is written").header.expect("a header").revision
+    client.send(put).await.expect("send txn").header.expect("a header").revision
 }
 
 /// Returns the revisions of the next `count` events.
@@ -34,7 +34,7 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
     let cluster = Cluster::up("watch-compaction", 3);
     let leader = cluster.leader();
     let follower = cluster.ps().into_iter().find(|it| it.name != leader.name).expect("a follower");
-    let pid = follower.pid.expect("it runs");
+    let pid = follower.pid.expect("node is running");
     Runtime::new().expect("a runtime").block_on(async {
         let writer = connect(&leader.endpoint);
         let start_revision = put(&writer, "k").await + 1;
@@ -45,12 +45,12 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
             ..Default::default()
         };
         let mut watch = connect(&follower.endpoint).plain().send_watch(create);
-        assert!(watch.next().await.expect("it is created").created);
+        assert!(watch.next().await.expect("create watch").created);
         for _ in 0..5 {
             send(pid, Signal::STOP);
             let written = [put(&writer, "k").await, put(&writer, "k").await];
             let compact = CompactionRequest { revision: written[1], physical: true };
-            writer.send(compact).await.expect("it is compacted");
+            writer.send(compact).await.expect("compact");
             send(pid, Signal::CONT);
             assert_eq!(events(&mut watch, 2).await, written);
         }
@@ -73,16 +73,18 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
             shards.split(&format!("\"{name}\":\"")).nth(1).and_then(|it| it.split('"').next());
         value.expect("the shard is listed").to_owned()
     };
-    let relay =
-        nodes.iter().find(|it| !field("members").contains(&it.name)).expect("three hold it");
-    let leader = cluster.node(&field("leader")).pid.expect("it runs");
+    let relay = nodes
+        .iter()
+        .find(|it| !field("members").contains(&it.name))
+        .expect("a node without a replica");
+    let leader = cluster.node(&field("leader")).pid.expect("node is running");
     Runtime::new().expect("a runtime").block_on(async {
         let client = Client::builder([&relay.endpoint]).timeout(TIMEOUT).build();
         let client = client.and_then(|it| it.in_keyspace("orders")).expect("a client").plain();
         put(&client, "k").await;
         let create = WatchCreateRequest { key: "k".into(), prev_kv: true, ..Default::default() };
         let mut watch = client.send_watch(create);
-        assert!(watch.next().await.expect("it is created").created);
+        assert!(watch.next().await.expect("create watch").created);
         let mut written = vec![put(&client, "k").await];
         for at in 0..9 {
             let key = format!("large/{at}").into();
@@ -92,11 +94,11 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         let key = "large/".into();
         let range_end = "large0".into();
         let range = client.send(RangeRequest { key, range_end, ..Default::default() }).await;
-        assert_eq!(range.expect("it is read").kvs.len(), 9);
+        assert_eq!(range.expect("read range").kvs.len(), 9);
         send(leader, Signal::STOP);
         // The read is forwarded to another replica, and returns once there is a new leader.
         let read = RangeRequest { key: "k".into(), ..Default::default() };
-        client.send(read).await.expect("it is read");
+        client.send(read).await.expect("get key");
         written.push(put(&client, "k").await);
         let received = events(&mut watch, 2).await;
         send(leader, Signal::CONT);

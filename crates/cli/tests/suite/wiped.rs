@@ -156,7 +156,7 @@ fn only_a_listed_node_bootstraps_on_the_bootstrap_signal() {
         Running::start(with_shared_flags(&dir, "n1", initial_member, initial_member[0], &members));
     let list =
         || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "ctl", "member", "list"]).out;
-    wait_until("both are members", || list().matches("started, n").count() == 2);
+    wait_until("both nodes are members", || list().matches("started, n").count() == 2);
 }
 
 /// Regression test: the second member mistook the first, which was waiting for it, for a running
@@ -173,11 +173,11 @@ fn initial_members_started_one_by_one_form_a_cluster_on_the_bootstrap_signal() {
         run(&[&["--endpoints", &format!("127.0.0.1:{}", first[0])], words].concat())
     };
     let _first = start("n1", first);
-    wait_until("the first waits", || {
+    wait_until("the first node is waiting", || {
         call(&["ctl", "member", "list", "--consistency=s"]).code == Some(0)
     });
     let _second = start("n2", second);
-    wait_until("they serve", || call(&["put", "k", "v"]).code == Some(0));
+    wait_until("the members accept writes", || call(&["put", "k", "v"]).code == Some(0));
 }
 
 /// Regression test: the wiped members bootstrapped an empty cluster, and the surviving member
@@ -203,7 +203,9 @@ fn wiped_initial_members_ignore_the_bootstrap_signal_while_a_later_member_respon
     wiped.stderr(std::fs::File::create(&log).expect("room for a file"));
     let _wiped = Running::start(wiped);
     let logged = |text| std::fs::read_to_string(&log).expect("a log").contains(text);
-    wait_until("it has decided", || logged("cannot join the cluster yet") || logged("signal is"));
+    wait_until("the node decides whether to join", || {
+        logged("cannot join the cluster yet") || logged("signal is")
+    });
     assert!(!logged("starting as an initial member"));
 }
 
@@ -232,7 +234,9 @@ fn rebootstrapped_initial_members_exit_when_a_later_member_connects() {
         std::fs::remove_dir_all(dir.join(name)).expect("a directory");
     }
     let initial = start_initial();
-    wait_until("they serve", || call(first, &["put", "key", "other"]).code == Some(0));
+    wait_until("the members accept writes", || {
+        call(first, &["put", "key", "other"]).code == Some(0)
+    });
 
     let _survivor = Running::start(server("n3", later));
     for mut node in initial {

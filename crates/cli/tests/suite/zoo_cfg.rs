@@ -49,7 +49,9 @@ fn an_ensemble_starts_from_its_zoo_cfg_and_each_node_from_its_myid() {
     let _nodes = [1, 2].map(|id| start(&home.join(id.to_string()), id, &lines, &[]));
     let mut sessions = Vec::new();
     for port in [client1, client2, client1] {
-        wait_until("a session begins", || connect(port).map(|it| sessions.push(it)).is_some());
+        wait_until("a session is established", || {
+            connect(port).map(|it| sessions.push(it)).is_some()
+        });
     }
     assert!(sessions.iter().all(|(timeout_ms, _)| *timeout_ms == 6000), "{sessions:?}");
     assert!(sessions.is_sorted_by(|a, b| a.1 < b.1), "the nodes share no log: {sessions:?}");
@@ -75,7 +77,7 @@ fn with_users_enabled_only_root_creates_the_keyspace() {
     assert_eq!(connect(client), None);
     logged(&dir.join("log"), "trimaran keyspace create zookeeper");
     as_root(&["keyspace", "create", "zookeeper"]).ok();
-    wait_until("a session begins", || connect(client).is_some());
+    wait_until("a session is established", || connect(client).is_some());
 }
 
 /// Returns a `multi` that creates `count` znodes, with paths as long as those that ClickHouse uses.
@@ -98,7 +100,7 @@ fn jute_maxbuffer_bounds_a_request() {
     let _node = start(&dir, 1, &lines, &[]);
     let mut client = Client::connect(port, 0, None);
     let large = "x".repeat(0x9f_ff00);
-    client.set("/large", &large).expect("it fits");
+    client.set("/large", &large).expect("request within limit");
     assert!(client.text("/large") == Ok(large));
     let parent =
         client.create(&format!("/{}", "table".repeat(12)), "", PERSISTENT).expect("a znode");
@@ -124,9 +126,9 @@ fn a_single_server_is_standalone_and_honours_the_settings_of_container_images() 
     assert_eq!(client.text("/secret"), Ok("open".into()));
     logged(&dir.join("log"), "/secret");
     assert_eq!(client.call(16, &[&[0xff; 20]]), Err(-123), "reconfig is off");
-    let srvr = word(port, "srvr").expect("an answer");
+    let srvr = word(port, "srvr").expect("a response");
     assert!(srvr.contains(", built on ") && srvr.contains("\nMode: standalone\n"), "{srvr}");
-    let mut socket = TcpStream::connect(("127.0.0.1", metrics)).expect("it listens");
+    let mut socket = TcpStream::connect(("127.0.0.1", metrics)).expect("connect");
     socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("a request");
     assert!(std::io::read_to_string(socket).expect("a response").contains("znode_count"));
 }

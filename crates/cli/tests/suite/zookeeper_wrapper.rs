@@ -203,7 +203,7 @@ fn each_start_command_forwards_its_properties() {
     server.args(["-Xmx1g", ISRO, "-Da=b"]);
     for start in [wrapper, direct, server] {
         let _node = Running::start(start);
-        wait_until("it answers", || word(site.port, "isro").is_ok_and(|it| it == "rw"));
+        wait_until("the server responds", || word(site.port, "isro").is_ok_and(|it| it == "rw"));
     }
     assert!(run(&["server", ISRO]).err.contains("require --zookeeper-config"));
 }
@@ -221,9 +221,9 @@ fn zookeeper_3_4_probes_work_unless_a_whitelist_disables_them() {
     let site = Installation::new("wrapper-words");
     let responded = |options: &[&str]| {
         let _node = Running::start(site.java(options));
-        wait_until("it answers", || word(site.port, "srvr").is_ok());
+        wait_until("the server responds", || word(site.port, "srvr").is_ok());
         let mut words = vec!["ruok", "isro", "mntr", "conf", "cons", "dump", "envi"];
-        words.retain(|it| !word(site.port, it).expect("an answer").contains("whitelist"));
+        words.retain(|it| !word(site.port, it).expect("a response").contains("whitelist"));
         words.join(" ")
     };
     let jar = "bin/../zookeeper-3.4.10.jar:conf";

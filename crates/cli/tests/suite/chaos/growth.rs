@@ -80,15 +80,15 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
         let (number, mut server) = fleet.servers.pop_first().expect("a server");
         fleet.tell_clients();
         fleet.output(&["member", "remove", &format!("n{number}")]).ok();
-        wait_until("the removed node ends", || {
-            server.process.try_wait().expect("its state").is_some()
+        wait_until("the removed node exits", || {
+            server.process.try_wait().expect("poll child").is_some()
         });
     }
     fleet.wait_until_whole();
     report(&fleet, "5 nodes");
     load.finish();
     fleet.servers.clear();
-    std::fs::remove_dir_all(&fleet.dir).expect("the directory goes");
+    std::fs::remove_dir_all(&fleet.dir).expect("remove directory");
 }
 
 impl Fleet {
@@ -116,13 +116,13 @@ impl Fleet {
         server.args(self.servers.get(&0).iter().flat_map(|first| ["--join", &first.endpoint]));
         let log = File::create(self.dir.join(format!("{name}.log"))).expect("a log");
         server.stdout(log.try_clone().expect("the same log")).stderr(log);
-        let process = server.spawn().expect("the program runs");
+        let process = server.spawn().expect("spawn process");
         self.servers.insert(number, Server { process, endpoint, zookeeper, consul });
     }
 
     fn tell_clients(&self) {
         let servers = || self.servers.values();
-        *self.shared.targets.write().expect("nobody panics here") = Targets {
+        *self.shared.targets.write().expect("lock poisoned") = Targets {
             etcd: servers().map(|it| it.endpoint.clone()).collect(),
             zookeeper: servers().map(|it| it.zookeeper).collect(),
             consul: servers().map(|it| it.consul).collect(),
@@ -140,7 +140,7 @@ impl Fleet {
     /// Waits until the members are exactly the running nodes, the number of voters is at its
     /// maximum, and votes and shards are spread out.
     fn wait_until_whole(&self) {
-        wait_until("the cluster is whole", || {
+        wait_until("the cluster recovers", || {
             std::thread::sleep(Duration::from_millis(300));
             self.has_its_members() && self.has_spread_shards()
         });

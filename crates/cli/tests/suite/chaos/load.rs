@@ -58,7 +58,7 @@ impl Shared {
     fn targets(&self) -> Targets {
         let is_hurried = self.uses_short_timeouts.load(Ordering::Relaxed);
         let timeout = if is_hurried { Duration::from_secs(5) } else { TIMEOUT };
-        Targets { timeout, ..self.targets.read().expect("nobody panics here").clone() }
+        Targets { timeout, ..self.targets.read().expect("lock poisoned").clone() }
     }
 }
 
@@ -108,14 +108,14 @@ impl Load {
 
     /// Panics if any client has detected an error.
     pub(crate) fn check(&self) {
-        assert!(!self.clients.iter().any(JoinHandle::is_finished), "a client has failed");
+        assert!(!self.clients.iter().any(JoinHandle::is_finished), "a client failed");
     }
 
     /// Stops the clients. Each one verifies all of its keys before it exits.
     pub(crate) fn finish(mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         for client in mem::take(&mut self.clients) {
-            client.join().expect("no client saw anything wrong");
+            client.join().expect("a client found an error");
         }
     }
 }
@@ -145,7 +145,7 @@ fn count(number: usize, kind: usize, burst: usize, store: &mut dyn Store, shared
     let mut steps = 0usize..;
     let mut turns = number / STORES.len()..;
     let mut connect = |store: &mut dyn Store| {
-        store.connect(&shared.targets(), turns.next().expect("it has no end"));
+        store.connect(&shared.targets(), turns.next().expect("infinite iterator"));
     };
     while !shared.stop.load(Ordering::Relaxed) {
         connect(store);
@@ -166,12 +166,12 @@ fn count(number: usize, kind: usize, burst: usize, store: &mut dyn Store, shared
     // Every key must have its last acknowledged value, or the next value if that write had an
     // unknown outcome.
     for (name, value) in acknowledged {
-        wait_until("the cluster is whole again", || {
+        wait_until("the cluster recovers", || {
             let Some(seen) = read(store, &name) else {
                 connect(store);
                 return false;
             };
-            assert!((value..=value + 1).contains(&seen), "{name} is {seen}, and was {value}");
+            assert!((value..=value + 1).contains(&seen), "{name} changed from {value} to {seen}");
             true
         });
     }
@@ -187,11 +187,11 @@ fn add(store: &mut dyn Store, name: &str, known: &mut Known) -> bool {
 
 fn look(store: &mut dyn Store, name: &str, known: &Known) -> bool {
     let Some(seen) = read(store, name) else { return false };
-    assert_eq!(seen, known.value, "{name} is not what was written last");
+    assert_eq!(seen, known.value, "{name} does not match the last write");
     true
 }
 
 fn read(store: &mut dyn Store, name: &str) -> Option<u64> {
     let text = store.read(name)?;
-    Some(if text.is_empty() { 0 } else { text.parse().expect("a number that was written") })
+    Some(if text.is_empty() { 0 } else { text.parse().expect("parse number") })
 }

@@ -79,7 +79,7 @@ impl ChaosRun {
 
     fn tell_clients(&self) {
         let [zookeeper, consul] = ["zookeeper", "consul"].map(|api| self.cluster.ports(api));
-        *self.shared.targets.write().expect("nobody panics here") =
+        *self.shared.targets.write().expect("lock poisoned") =
             Targets { etcd: self.cluster.endpoints(), zookeeper, consul, ..Targets::default() };
     }
 
@@ -88,7 +88,7 @@ impl ChaosRun {
         let endpoints = self.cluster.endpoints().join(",");
         let mut command = command();
         command.args(["--endpoints", &endpoints, "--command-timeout", "60s"]).args(words);
-        crate::harness::Output::from(command.output().expect("the program runs")).ok()
+        crate::harness::Output::from(command.output().expect("run command")).ok()
     }
 
     /// Returns a random number from Knuth's generator. The seed determines the sequence of faults,
@@ -118,7 +118,7 @@ impl ChaosRun {
         // A killed process keeps its sockets and files until its last sync has returned.
         let end = |signal| {
             send(*pid, signal);
-            wait_until("the node ends", || !crate::harness::lives(*pid));
+            wait_until("the node exits", || !crate::harness::lives(*pid));
         };
         let what = match if orderly { 4 + 2 * self.roll(2) } else { self.roll(7) } {
             0 | 1 => {
@@ -176,7 +176,7 @@ impl ChaosRun {
             nodes == 4 && !line.contains("(moving)")
         };
         let all = || self.output(&["shard", "list", NAME]);
-        wait_until("all shards are whole", || all().lines().skip(1).all(whole));
+        wait_until("all shards are fully replicated", || all().lines().skip(1).all(whole));
     }
 }
 

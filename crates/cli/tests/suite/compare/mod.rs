@@ -41,7 +41,7 @@ fn single_node_output_matches_etcd() {
 #[test]
 #[ignore = "needs etcd"]
 fn every_format_and_flag_matches_etcd() {
-    let (with_both, _) = FORMATS.split_once("\n# members").expect("a part about members");
+    let (with_both, _) = FORMATS.split_once("\n# members").expect("a section about members");
     let script = if Programs::find().is_current { FORMATS } else { with_both };
     compare("formats", 1, &script.replace("\n$ ", "\n$ [new] "));
 }
@@ -82,7 +82,7 @@ fn every_known_difference_from_etcd_is_documented() {
     for example in known::KNOWN {
         assert!(
             PAGE.contains(&format!("`{example}`")),
-            "docs/etcd/differences.md lacks `{example}`"
+            "docs/etcd/differences.md is missing `{example}`"
         );
     }
     let examples: Vec<Example> =
@@ -94,7 +94,7 @@ fn every_known_difference_from_etcd_is_documented() {
                 known::KNOWN.contains(&line),
                 "`{line}` is documented, but not known to differ"
             );
-            assert!(examples.iter().any(|it| it.line == line), "`{line}` is in no script");
+            assert!(examples.iter().any(|it| it.line == line), "`{line}` is not in any script");
         }
     }
 }
@@ -118,11 +118,15 @@ fn compare(name: &str, nodes: usize, text: &str) {
         let others: Vec<_> = pairs.map(|pair| (pair, scope.spawn(move || output(pair)))).collect();
         let measure = output(Pair::THEIRS);
         let others =
-            others.into_iter().map(|(pair, heard)| (pair, heard.join().expect("it was played")));
+            others.into_iter().map(|(pair, heard)| (pair, heard.join().expect("join thread")));
         (measure, others.collect::<Vec<_>>())
     });
     for (example, right) in examples.iter().zip(&measure) {
-        assert!(!right.was_unresponsive(), "etcd says fewer lines than expected: {}", example.line);
+        assert!(
+            !right.was_unresponsive(),
+            "etcd printed fewer lines than expected: {}",
+            example.line
+        );
     }
     let mut faults = Vec::new();
     for (pair, heard) in others {

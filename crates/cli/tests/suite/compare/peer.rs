@@ -23,7 +23,8 @@ const ETCD_TIMING_FLAGS: &[&str] = &["--heartbeat-interval=100", "--election-tim
 impl Programs {
     pub(crate) fn find() -> Self {
         let etcd = std::env::var_os("TRIMARAN_ETCD").map(PathBuf::from);
-        let etcd = etcd.expect("TRIMARAN_ETCD must name etcd; `cargo xtask test` installs it");
+        let etcd = etcd
+            .expect("TRIMARAN_ETCD must be the path to etcd, which `cargo xtask test` installs");
         let version = harness::output(Command::new(&etcd), &["--version"]).ok();
         let is_current = version.starts_with("etcd Version: 3.7.");
         Self { etcdctl: etcd.with_file_name("etcdctl"), etcd, is_current }
@@ -86,8 +87,8 @@ impl Server {
         Runtime::new().expect("a runtime").block_on(async {
             let client = Client::new([self.endpoints()]).expect("a client");
             let members = client.send(MemberListRequest { linearizable: true }).await;
-            let leases = client.send(LeaseLeasesRequest {}).await.expect("its leases").leases;
-            let members = members.expect("its members").members;
+            let leases = client.send(LeaseLeasesRequest {}).await.expect("list leases").leases;
+            let members = members.expect("list members").members;
             (members.iter().map(|it| it.id).collect(), leases.iter().map(|it| it.id).collect())
         })
     }
@@ -150,7 +151,7 @@ fn members(endpoints: &[String]) -> (Vec<Node>, u64) {
         found = runtime.block_on(query(endpoints));
         found.is_some()
     });
-    found.expect("it was waited for")
+    found.expect("query result")
 }
 
 async fn query(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {

@@ -44,7 +44,7 @@ struct Requester<'a> {
 impl Requester<'_> {
     fn one(&mut self, example: &Example, mask: &mut Mask) -> ExampleOutput {
         let mut child = self.start(&example.words, mask);
-        let mut stdin = child.stdin.take().expect("its stdin is a pipe");
+        let mut stdin = child.stdin.take().expect("piped stdin");
         let out = match example.line.contains("-w protobuf") {
             true => message(child.stdout.take(), self.server.cluster_id),
             false => lines(child.stdout.take()),
@@ -108,7 +108,7 @@ impl Requester<'_> {
         let (variables, arguments) = words.split_at(count);
         command.envs(variables.iter().filter_map(|word| word.split_once('='))).args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().expect("the program starts")
+        command.spawn().expect("spawn process")
     }
 }
 
@@ -131,7 +131,7 @@ fn message(stream: Option<ChildStdout>, cluster_id: u64) -> Receiver<String> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
-        stream.expect("a pipe").read_to_end(&mut bytes).expect("it is read");
+        stream.expect("a pipe").read_to_end(&mut bytes).expect("read output");
         let text = || String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect();
         let lines: Vec<String> = fields(&bytes, cluster_id).unwrap_or_else(text);
         lines.into_iter().try_for_each(|line| sender.send(line))
@@ -168,7 +168,7 @@ fn fields(mut bytes: &[u8], cluster_id: u64) -> Option<Vec<String>> {
 fn end(child: &mut Child) -> Option<i32> {
     let until = Instant::now() + SILENCE;
     while Instant::now() < until {
-        if let Some(status) = child.try_wait().expect("it is a child") {
+        if let Some(status) = child.try_wait().expect("poll child") {
             return status.code();
         }
         std::thread::sleep(Duration::from_millis(2));

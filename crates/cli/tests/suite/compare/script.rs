@@ -46,8 +46,8 @@ pub(crate) fn parse(text: &str) -> Vec<Example> {
         let last = examples.last_mut();
         match sign {
             "$" => examples.push(example(rest)),
-            "<" => last.expect("an example first").input.push(rest.to_owned()),
-            "!" => last.expect("an example first").meanwhile.push(split(rest)),
+            "<" => last.expect("a preceding example").input.push(rest.to_owned()),
+            "!" => last.expect("a preceding example").meanwhile.push(split(rest)),
             "" | "#" => (),
             _ => panic!("no example: {line:?}"),
         }

@@ -57,7 +57,7 @@ impl Agent {
 
     /// Writes a file in the agent's directory.
     pub(crate) fn write(&self, name: &str, content: &str) {
-        fs::write(self.path(name), content).expect("room for a file");
+        fs::write(self.path(name), content).expect("write file");
     }
 
     fn command(&self) -> Command {
@@ -81,12 +81,12 @@ impl Agent {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        send(self.process.as_ref().expect("it runs").pid(), signal);
+        send(self.process.as_ref().expect("process is running").pid(), signal);
     }
 
     /// Waits for the agent to exit and returns its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
-        self.process.take().expect("it runs").wait()
+        self.process.take().expect("process is running").wait()
     }
 
     /// Stops the agent with a signal and returns its exit code.
@@ -109,7 +109,7 @@ impl Agent {
     }
 
     pub(crate) fn wait_until_heard(&self) {
-        wait_until("the servers hear the agent", || self.is_heard());
+        wait_until("the servers receive the agent's heartbeat", || self.is_heard());
     }
 
     /// Returns the address of the agent's HTTP listener.

@@ -27,7 +27,7 @@ impl SlowDisk {
         let program = delay.with_extension("slowsync");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/harness/slowsync.c");
         let built = Command::new("cc").args(["-O1", "-o", text(&program), source]).status();
-        assert!(built.expect("there is a C compiler").success(), "{source} does not compile");
+        assert!(built.expect("run C compiler").success(), "{source} does not compile");
         let disk = Self { delay: delay.to_owned(), program };
         disk.delay(Duration::ZERO);
         disk
@@ -42,7 +42,7 @@ impl SlowDisk {
     pub(crate) fn delay(&self, delay: Duration) {
         // Replace the file atomically, so that a concurrent sync never sees it empty.
         let next = self.delay.with_extension("next");
-        std::fs::write(&next, delay.as_millis().to_string()).expect("a small file can be written");
+        std::fs::write(&next, delay.as_millis().to_string()).expect("write file");
         std::fs::rename(&next, &self.delay).expect("a file can be replaced");
     }
 }

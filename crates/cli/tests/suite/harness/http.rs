@@ -37,6 +37,6 @@ impl<'a> Request<'a> {
 
 /// Sends a `GET` and returns the entire response.
 pub(crate) fn page(at: &str, path: &str) -> String {
-    let socket = Request::new(&format!("GET {path}")).send(at).expect("it listens");
-    io::read_to_string(socket).expect("it responds")
+    let socket = Request::new(&format!("GET {path}")).send(at).expect("send request");
+    io::read_to_string(socket).expect("read response")
 }

@@ -102,7 +102,7 @@ pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
     program.args(words).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = spawn(&mut program);
     let pid = Pid::from_child(&child);
-    with_deadline(pid, || child.wait_with_output()).expect("it ends").into()
+    with_deadline(pid, || child.wait_with_output()).expect("wait for child").into()
 }
 
 /// Starts a program. Panics if the program is not installed.
@@ -120,7 +120,7 @@ fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
     });
     let result = wait();
     drop(done);
-    assert!(watchdog.join().expect("it ends").is_none(), "waited in vain for the process {pid}");
+    assert!(watchdog.join().expect("join thread").is_none(), "timed out waiting for process {pid}");
     result
 }
 
@@ -128,7 +128,7 @@ fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < until, "waited in vain until {what}");
+        assert!(Instant::now() < until, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -168,7 +168,7 @@ pub(crate) fn directory(name: &str) -> PathBuf {
     if dir.exists() {
         // Clean up after an earlier run that was interrupted.
         let _ = run(&["dev", "--dir", text(&dir), "stop"]);
-        std::fs::remove_dir_all(&dir).expect("the old directory goes");
+        std::fs::remove_dir_all(&dir).expect("remove directory");
     }
     dir
 }
@@ -184,7 +184,7 @@ pub(crate) fn port() -> u16 {
         let name = SocketAddr::from_abstract_name(format!("trimaran-test-port-{port}"))?;
         let reservation = UnixDatagram::bind_addr(&name)?;
         TcpListener::bind(("127.0.0.1", *port))?;
-        RESERVED.lock().expect("nothing panics under this lock").push(reservation);
+        RESERVED.lock().expect("lock poisoned").push(reservation);
         Ok(())
     };
     (9_000..11_000).find(|port| reserve(port).is_ok()).expect("a free port")
@@ -195,7 +195,7 @@ pub(crate) fn ports<const N: usize>() -> [u16; N] {
 }
 
 pub(crate) fn text(path: &Path) -> &str {
-    path.to_str().expect("test directories have plain names")
+    path.to_str().expect("UTF-8 path")
 }
 
 /// Reads a field of `/proc/PID/status`, such as `Threads`. Memory is in KiB. Returns `None` if the
@@ -297,11 +297,11 @@ impl Cluster {
     /// Waits for a leader and returns it.
     pub(crate) fn leader(&self) -> Node {
         let mut found = None;
-        wait_until("somebody leads", || {
+        wait_until("a leader is elected", || {
             found = self.ps().into_iter().find(|node| node.leads);
             found.is_some()
         });
-        found.expect("it was found")
+        found.expect("a leader")
     }
 
     pub(crate) fn pids(&self) -> Vec<i32> {
@@ -332,7 +332,7 @@ impl Cluster {
             let log = std::fs::read_to_string(&path).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             let end = lines.iter().skip(lines.len().saturating_sub(20));
-            println!("the end of {}:", path.display());
+            println!("last lines of {}:", path.display());
             end.for_each(|line| println!("  {line}"));
         }
     }
@@ -341,7 +341,7 @@ impl Cluster {
 fn parse_line(line: &str) -> Node {
     let words: Vec<&str> = line.split_whitespace().collect();
     let [name, state, pid, endpoint, _peer, leads @ ..] = words.as_slice() else {
-        panic!("no line of ps: {line:?}");
+        panic!("unexpected ps output: {line:?}");
     };
     Node {
         name: (*name).to_owned(),
@@ -363,7 +363,7 @@ impl Running {
     pub(crate) fn start(mut command: Command) -> Self {
         command.stdout(Stdio::piped());
         let mut child = spawn(&mut command);
-        let stdout = child.stdout.take().expect("its stdout is a pipe");
+        let stdout = child.stdout.take().expect("piped stdout");
         Self { child, lines: BufReader::new(Box::new(stdout)) }
     }
 
@@ -375,7 +375,7 @@ impl Running {
     pub(crate) fn line(&mut self) -> String {
         let mut line = String::new();
         let pid = Pid::from_child(&self.child);
-        with_deadline(pid, || self.lines.read_line(&mut line)).expect("it says something");
+        with_deadline(pid, || self.lines.read_line(&mut line)).expect("read line");
         line.trim_end().to_owned()
     }
 
@@ -388,19 +388,21 @@ impl Running {
                 line.contains(part)
             })
         });
-        assert!(found, "it ended before it said {part:?}: {lines:?}");
+        assert!(found, "the process exited before printing {part:?}: {lines:?}");
         lines
     }
 
     /// Writes a line to the process's stdin.
     pub(crate) fn tell(&mut self, line: &str) {
-        let stdin = self.child.stdin.as_mut().expect("its stdin is a pipe");
-        writeln!(stdin, "{line}").expect("it listens");
+        let stdin = self.child.stdin.as_mut().expect("piped stdin");
+        writeln!(stdin, "{line}").expect("write to stdin");
     }
 
     /// Waits for the process to exit and returns its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
-        with_deadline(Pid::from_child(&self.child), || self.child.wait()).expect("it ends").code()
+        with_deadline(Pid::from_child(&self.child), || self.child.wait())
+            .expect("wait for child")
+            .code()
     }
 }
 

@@ -62,22 +62,22 @@ pub(crate) fn in_namespaces(argument: &str, body: impl FnOnce(&str)) {
         std::process::exit(BODY_PASSED);
     }
     assert!(std::path::Path::new("/dev/net/tun").exists(), "this test needs /dev/net/tun");
-    let test = thread::current().name().expect("the thread has its test's name").to_owned();
+    let test = thread::current().name().expect("test thread name").to_owned();
     let mut command = Command::new("unshare");
     if !rustix::process::getuid().is_root() {
         command.args(["--user", "--map-root-user"]);
     }
     command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(std::env::current_exe().expect("this program is a file"));
+    command.arg(std::env::current_exe().expect("test binary path"));
     let dir = directory(&test.replace("::", "-"));
     std::fs::create_dir_all(&dir).expect("a new directory");
     command.args([&test, "--exact", "--include-ignored", "--nocapture"]);
     command.env(ARGUMENT, argument).current_dir(&dir);
     let path = std::env::var("PATH").unwrap_or_default();
     let status = spawn(command.env("PATH", format!("{path}:/usr/sbin:/sbin"))).wait();
-    let code = status.expect("it ends").code();
+    let code = status.expect("wait for child").code();
     assert_eq!(code, Some(BODY_PASSED), "{argument:?}: see above, and the files in {}", text(&dir));
-    std::fs::remove_dir_all(&dir).expect("its files can be removed");
+    std::fs::remove_dir_all(&dir).expect("remove directory");
 }
 
 /// The properties of a link in one direction.
@@ -303,7 +303,7 @@ fn read(from: &Iface, links: &[(usize, Arc<Link>)]) {
 fn device(end: usize) -> Iface {
     let name = format!("t{end}");
     let device = Iface::without_packet_info(&name, Mode::Tun)
-        .expect("an interface can be made: run it as root, with the right to open /dev/net/tun");
+        .expect("failed to create an interface; run as root with access to /dev/net/tun");
     let mut ip = "ip".to_owned();
     if end != SELF {
         sh(&format!("ip netns add n{end} && ip link set {name} netns n{end}"));
@@ -319,5 +319,5 @@ fn device(end: usize) -> Iface {
 
 fn sh(script: &str) {
     let status = Command::new("sh").args(["-c", script]).status();
-    assert!(status.expect("there is a shell").success(), "`{script}` failed");
+    assert!(status.expect("run shell").success(), "`{script}` failed");
 }

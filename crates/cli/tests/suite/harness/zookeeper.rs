@@ -38,7 +38,7 @@ impl Client {
     /// Retries until the node accepts the client. If `session` is `None`, creates a new session.
     pub(crate) fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
         let mut client = None;
-        wait_until("the node takes a client", || {
+        wait_until("the node accepts a client", || {
             client = Self::try_connect(port, zxid, session, TIMEOUT * 5).ok();
             client.is_some()
         });

@@ -148,7 +148,7 @@ impl Fleet {
             let [high, low] = port().to_be_bytes();
             self.unused_ips.extend((1..255).rev().map(|host| format!("127.{high}.{low}.{host}")));
         }
-        self.unused_ips.pop().expect("it was filled")
+        self.unused_ips.pop().expect("an unused IP address")
     }
 
     /// Kills a server and assigns it this address for all later starts.
@@ -233,7 +233,7 @@ impl Fleet {
         command.stderr(log);
         assert!(self.running.insert(server, Running::start(command)).is_none());
         self.started_last = server;
-        *self.clients.targets.write().expect("nobody panics here") = self.targets();
+        *self.clients.targets.write().expect("lock poisoned") = self.targets();
     }
 
     pub(crate) fn start_until_ready(&mut self, servers: &[usize]) {
@@ -258,7 +258,7 @@ impl Fleet {
 
     /// Returns a server's log output since its last start.
     pub(crate) fn log(&self, server: usize) -> String {
-        let log = fs::read(self.log_path(server)).expect("it has been started");
+        let log = fs::read(self.log_path(server)).expect("read file");
         String::from_utf8_lossy(&log[self.machines[server - 1].log_offset..]).into_owned()
     }
 
@@ -273,7 +273,7 @@ impl Fleet {
     /// Waits for a server to exit and returns its exit code.
     pub(crate) fn wait_for_exit(&mut self, server: usize) -> Option<i32> {
         wait_until(&format!("n{server} exits"), || !lives(self.pid(server)));
-        self.running.remove(&server).expect("it was started").wait()
+        self.running.remove(&server).expect("server is running").wait()
     }
 
     pub(crate) fn kill(&mut self, server: usize) {
@@ -285,7 +285,7 @@ impl Fleet {
     /// Sends a signal to a server and waits for it to exit.
     pub(crate) fn stop(&mut self, server: usize, signal: Signal) {
         self.note(&format!("  stop n{server} with {signal:?}"));
-        let mut process = self.running.remove(&server).expect("it runs");
+        let mut process = self.running.remove(&server).expect("server is running");
         send(process.pid(), signal);
         process.wait();
     }
@@ -293,8 +293,8 @@ impl Fleet {
     /// Kills a server, and deletes its data.
     pub(crate) fn empty(&mut self, server: usize) {
         self.kill(server);
-        fs::remove_dir_all(self.data_dir(server)).expect("it has data");
-        self.note(&format!("  empty n{server}"));
+        fs::remove_dir_all(self.data_dir(server)).expect("remove directory");
+        self.note(&format!("  wipe n{server}"));
     }
 
     /// Kills and wipes a server permanently.
@@ -396,7 +396,7 @@ impl Fleet {
         let time =
             format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
         let line = format!("{time}.{:03} {line}\n", now.subsec_millis());
-        append_to(&self.dir.join("script.log")).write_all(line.as_bytes()).expect("room for a log");
+        append_to(&self.dir.join("script.log")).write_all(line.as_bytes()).expect("write log");
     }
 }
 

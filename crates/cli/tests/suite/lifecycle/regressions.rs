@@ -44,7 +44,7 @@ fn a_member_with_shards_can_be_removed_through_its_own_endpoint() {
     for server in 1..=4 {
         super::fleet::join(&mut fleet);
         let remove = format!("--command-timeout 30s member remove n{server}");
-        trimaran::attempt(&fleet, server, &remove).expect("it is removed");
+        trimaran::attempt(&fleet, server, &remove).expect("remove member");
         fleet.destroy(server);
     }
     fleet.write();
@@ -85,7 +85,7 @@ fn a_learner_of_a_restored_node_is_not_promoted_during_the_copy() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 wait_until("the learner is killed", || {
-                    etcdctl(&url, &promote).expect_err("the learner lacks the data");
+                    etcdctl(&url, &promote).expect_err("learner has not caught up");
                     is_killed.load(Ordering::Relaxed)
                 });
             });
@@ -115,15 +115,15 @@ fn a_removal_names_the_new_member_that_died_during_its_copy() {
         etcd::add_member(&mut fleet, newcomer, "");
         fleet.start(newcomer);
         let url = fleet.client_url(1);
-        wait_until("the copy has begun", || {
+        wait_until("the copy starts", || {
             (1..=3).any(|from| network.bytes((from, newcomer)) > VALUE_BYTES / 2)
         });
         fleet.destroy(newcomer);
         network.shape(network.members(), Shape::default());
 
         let removal = format!("member remove {}", etcd::member_id(&fleet, 1, 3));
-        let error = fleet.retry("etcdctl gets an answer", || {
-            let error = etcdctl(&url, &removal).expect_err("it is blocked");
+        let error = fleet.retry("etcdctl gets a response", || {
+            let error = etcdctl(&url, &removal).expect_err("removal is blocked");
             if error.contains("under way") && error.contains("stopped responding") {
                 Ok(error)
             } else {
@@ -138,10 +138,10 @@ fn a_removal_names_the_new_member_that_died_during_its_copy() {
         command.args(["--endpoints", &url, "member", "remove", "n3"]);
         command.stderr(std::fs::File::create("notes").expect("a file"));
         let _removal = Running::start(command);
-        let notes = || std::fs::read_to_string("notes").expect("it was created");
-        wait_until("the command names n4", || notes().contains("member remove"));
+        let notes = || std::fs::read_to_string("notes").expect("read file");
+        wait_until("the command suggests removing n4", || notes().contains("member remove"));
         trimaran::call(&fleet, 1, &find_command(&notes(), "member remove"));
-        wait_until("both are removed", || {
+        wait_until("both members are removed", || {
             etcdctl(&url, "member list").is_ok_and(|it| it.lines().count() == 2)
         });
     });
@@ -170,7 +170,7 @@ fn restored_node(name: &str) -> Fleet {
         .arg(fleet.data_dir(1));
     let member =
         format!("--name n1 --initial-advertise-peer-urls {peer} --initial-cluster n1={peer}");
-    run_tool(restore, &member).expect("it is restored");
+    run_tool(restore, &member).expect("restore backup");
     fleet.start_until_ready(&[1]);
     fleet
 }
@@ -183,7 +183,7 @@ fn put_large_values(fleet: &mut Fleet, count: u64) {
         std::fs::write("value", value).expect("a file");
         fleet.retry("put a large value", || {
             let mut put = harness::etcdctl();
-            put.stdin(std::fs::File::open("value").expect("it was written"));
+            put.stdin(std::fs::File::open("value").expect("open file"));
             run_tool(put, &format!("--endpoints {url} put large-{key}"))
         });
     }
@@ -192,9 +192,9 @@ fn put_large_values(fleet: &mut Fleet, count: u64) {
 /// Kills the second server during its copy. Its link is then made fast, to keep the test short.
 fn kill_during_copy(fleet: &mut Fleet, network: &Network) {
     wait_until("a third of the store is sent", || network.bytes((1, 2)) > VALUES * VALUE_BYTES / 3);
-    etcdctl(&fleet.client_url(1), "put during copy").expect("writes go on");
+    etcdctl(&fleet.client_url(1), "put during copy").expect("write during copy");
     fleet.kill(2);
-    assert!(network.bytes((1, 2)) < VALUES * VALUE_BYTES, "the write has waited for the copy");
+    assert!(network.bytes((1, 2)) < VALUES * VALUE_BYTES, "the write waited for the copy");
     network.shape(network.members(), Shape::default());
 }
 

@@ -56,8 +56,10 @@ pub(crate) fn run(requested: &str) {
             let what = format!("{name} {}", make.name());
             in_namespaces(&what, |what| {
                 let (name, make) = what.split_once(' ').expect("two words");
-                let scene = SCENES.iter().find(|(it, _)| *it == name).expect("it was asked for");
-                let make = MAKES.iter().find(|it| it.name() == make).expect("it was asked for");
+                let scene =
+                    SCENES.iter().find(|(it, _)| *it == name).expect("known scene or system");
+                let make =
+                    MAKES.iter().find(|it| it.name() == make).expect("known scene or system");
                 scene.1(name, *make);
             });
         }

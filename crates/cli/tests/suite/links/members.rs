@@ -118,10 +118,10 @@ impl Members {
             .args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers])
             .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
+            .stdout(log.try_clone().expect("clone log handle"))
             .stderr(log)
             .spawn()
-            .expect("`nsenter` is there")
+            .expect("run nsenter")
     }
 
     /// Returns a member's disk.
@@ -132,8 +132,8 @@ impl Members {
     /// Kills a member with SIGKILL.
     pub(crate) fn kill(&mut self, member: usize) {
         let node = self.nodes.get_mut(&member).expect("a member");
-        node.child.kill().expect("it runs");
-        node.child.wait().expect("it was killed");
+        node.child.kill().expect("kill process");
+        node.child.wait().expect("wait for child");
     }
 
     /// Restarts a member with its existing data.
@@ -176,7 +176,7 @@ impl Members {
             found = (1..=MEMBERS).find(leads);
             found.is_some()
         });
-        found.expect("it was found")
+        found.expect("a leader")
     }
 
     /// Returns all members except `member`.

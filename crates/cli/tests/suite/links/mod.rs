@@ -54,7 +54,7 @@ fn a_lost_leader_is_replaced_on_slow_disks() {
     in_namespaces("", |_| {
         let mut members = Members::up(Implementation::usual(), Shape::default());
         let back = scenes::leader_lost_on_slow_disks(&mut members, Duration::from_millis(500));
-        assert!(back.is_some(), "no write was taken for a minute");
+        assert!(back.is_some(), "no write succeeded for a minute");
     });
 }
 
@@ -94,7 +94,9 @@ fn peer_connection_dropped_by_a_firewall_is_replaced() {
         let leader = members.leader();
         let [follower, _] = Members::others(leader);
         members.network.forget(vec![(leader, follower), (follower, leader)]);
-        wait_until("both take writes again", || members.writes(leader) && members.writes(follower));
+        wait_until("both members accept writes again", || {
+            members.writes(leader) && members.writes(follower)
+        });
     });
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn writes(
     let count = rate as usize * seconds;
     let plan = Plan { request: Operation::Put(10_000), count, rate, members: all(), timeout };
     let load = Load::start(&members.runtime, &plan);
-    wait_until("half of the writes have begun", || load.begun() >= count / 2);
+    wait_until("half of the writes have started", || load.begun() >= count / 2);
     if !stall.is_zero() {
         members.network.stall(members.network.members(), stall);
     }
@@ -183,7 +183,7 @@ pub(crate) fn cut(members: &Members, long: Duration) -> Option<Duration> {
     let pairs = || members.network.members();
     members.network.shape(pairs(), Shape { cut: true, ..Shape::default() });
     let until = Instant::now() + long;
-    wait_until("the cut is over", || Instant::now() >= until);
+    wait_until("the partition has lasted long enough", || Instant::now() >= until);
     members.network.shape(pairs(), Shape::default());
     first_write(members, all())
 }

@@ -20,7 +20,7 @@ const SERVFAIL: u8 = 2;
 fn soon(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + SOON;
     wait_until(what, || {
-        assert!(Instant::now() < until, "waited in vain until {what}");
+        assert!(Instant::now() < until, "timed out waiting until {what}");
         holds()
     });
 }
@@ -36,7 +36,9 @@ fn signal(site: &Site, signal: Signal, matches: impl Fn(&String) -> bool) {
     let nodes = site.cluster.ps().into_iter().filter(|node| matches(&node.name));
     let pids: Vec<i32> = nodes.filter_map(|node| node.pid).collect();
     pids.iter().for_each(|pid| send(*pid, signal));
-    wait_until("they are gone", || signal != Signal::KILL || !pids.iter().any(|it| lives(*it)));
+    wait_until("the processes exit", || {
+        signal != Signal::KILL || !pids.iter().any(|it| lives(*it))
+    });
 }
 
 pub(super) fn the_zookeeper_and_consul_keyspaces_grow_with_the_cluster(site: &Site) {
@@ -48,7 +50,7 @@ pub(super) fn the_zookeeper_and_consul_keyspaces_grow_with_the_cluster(site: &Si
     for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
         soon("the keyspace has seven replicas", || replicas(keyspace) == 7);
     }
-    soon("Consul's peers are the holders of its keyspace", || {
+    soon("the Consul peers match the keyspace's replicas", || {
         let holders = site.placement(Keyspace::Consul).holders;
         let address = |name: &String| format!("127.0.0.1:{}", site.port(name, "peer"));
         let holders: BTreeSet<String> = holders.iter().map(address).collect();
@@ -73,8 +75,8 @@ pub(super) fn a_killed_member_is_reported_as_failed(site: &Site) {
     };
     soon("the member is passing", || others.iter().all(|at| is_passing(at) && !has_failed(at)));
     signal(site, Signal::KILL, |name| *name == killed);
-    soon("every member shows it as failed", || others.iter().all(has_failed));
-    soon("no member shows it as passing", || !others.iter().any(is_passing));
+    soon("every member reports the node as failed", || others.iter().all(has_failed));
+    soon("no member reports the node as passing", || !others.iter().any(is_passing));
 }
 
 /// Kills two of a keyspace's three replicas, checks the third and a member without a replica, and
@@ -143,7 +145,7 @@ pub(super) fn a_node_without_data_responds_to_dns_with_servfail(site: &Site) {
     site.cluster.dev(&["start", &wiped]).ok();
     signal(site, Signal::KILL, |name| *name != wiped);
     let mut code = None;
-    wait_until("it answers", || {
+    wait_until("the server responds", || {
         code = consul::dns_code(site.port(&wiped, "dns"), "consul", TIMEOUT).ok();
         code.is_some()
     });

@@ -67,7 +67,9 @@ pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_space(site: &Site) {
         site.while_full(keyspace, || {
             for (way, port) in site.ways_in(keyspace) {
                 let range = Range { keyspace, port };
-                wait_until("it is full", || range.call("put /filler x").err.contains("space"));
+                wait_until("the quota is reached", || {
+                    range.call("put /filler x").err.contains("space")
+                });
                 let Output { code, err, .. } = range.call(revert);
                 assert!(
                     code == Some(1) && err.contains("space exceeded"),
@@ -76,7 +78,7 @@ pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_space(site: &Site) {
             }
         });
         assert_eq!(first.values(), "later\n");
-        wait_until("the same command ends", || {
+        wait_until("the same command completes", || {
             // A member that had not yet learned of the new quota may have raised the alarm again.
             first.call("ctl alarm disarm").ok();
             let output = first.call(revert);

@@ -31,7 +31,7 @@ pub(super) fn every_entry_point_writes_reads_watches_locks_and_is_healthy(site: 
             wait_until("the lock is free", || client.try_lock());
             assert!(!other.try_lock(), "{cell}");
             client.unlock();
-            wait_until("it is healthy", || client.is_healthy());
+            wait_until("the cluster is healthy", || client.is_healthy());
             last = cell;
         }
     }
@@ -47,7 +47,9 @@ pub(super) fn the_catalog_matches_the_agent(site: &Site) {
         };
         wait_until(&format!("{way:?} lists only `new`"), || ["old", "new"].map(count) == [0, 1]);
     }
-    wait_until("so does DNS", || ["old", "new"].map(|it| site.agent.count_instances(it)) == [0, 1]);
+    wait_until("DNS lists only `new`", || {
+        ["old", "new"].map(|it| site.agent.count_instances(it)) == [0, 1]
+    });
 }
 
 /// Regression test: a member did not respond, and the proxy reported one shard's revision for all

@@ -47,7 +47,7 @@ pub(super) fn consul_members_and_only_passing_work_at_every_entry_point(site: &S
     check();
     site.while_full(Keyspace::Consul, || {
         let mut value = String::new();
-        wait_until("it is full", || {
+        wait_until("the quota is reached", || {
             value.push('x');
             served(first, "PUT /v1/kv/filler", &value).status == 507
         });

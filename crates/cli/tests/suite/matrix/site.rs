@@ -219,7 +219,7 @@ impl Site {
         match way {
             EntryPoint::Leader => Ok(leader.clone()),
             EntryPoint::Follower => {
-                others.find(|it| holders.contains(it)).ok_or("it has one replica")
+                others.find(|it| holders.contains(it)).ok_or("the shard has only one replica")
             }
             EntryPoint::WithoutReplica => {
                 others.find(|it| !holders.contains(it)).ok_or("every member has a replica")

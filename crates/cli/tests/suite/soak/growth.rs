@@ -30,7 +30,7 @@ impl Series {
     /// Returns the median of each third of the samples.
     fn medians(&self) -> [f64; 3] {
         let third = self.values.len() / 3;
-        assert!(third > 2, "{}: {} values say nothing", self.name, self.values.len());
+        assert!(third > 2, "{}: {} samples are too few", self.name, self.values.len());
         let (first, rest) = self.values.split_at(third);
         let (middle, last) = rest.split_at(third);
         [first, middle, last].map(median)
@@ -94,6 +94,6 @@ mod tests {
         assert!(!grows(|at| f64::from(at.min(90))), "a cache that fills up");
         assert!(!grows(|at| 100.0 + f64::from(at % 50)), "a sawtooth");
         assert!(!grows(|at| if at % 5 == 4 { 900.0 } else { 100.0 }), "peaks");
-        assert!(!grows(|at| 200.0 - f64::from(at) * 0.5), "it shrinks");
+        assert!(!grows(|at| 200.0 - f64::from(at) * 0.5), "a decreasing series");
     }
 }

@@ -82,7 +82,7 @@ impl Mix {
 }
 
 async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
-    let connect = || Client::new(&mix.endpoints).expect("plain endpoints");
+    let connect = || Client::new(&mix.endpoints).expect("valid endpoints");
     let mut client = connect();
     for number in 0u64.. {
         if mix.stop.load(Ordering::Relaxed) {

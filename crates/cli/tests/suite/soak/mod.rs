@@ -64,7 +64,7 @@ fn steady_mixed_workload_causes_no_resource_growth() {
 fn disturb(cluster: &Cluster, number: usize) {
     let victim = if (number / KILL_EVERY).is_multiple_of(2) { "n2" } else { "n3" };
     if number % KILL_EVERY == KILL_EVERY - 1 - AWAY {
-        send(cluster.node(victim).pid.expect("it runs"), Signal::KILL);
+        send(cluster.node(victim).pid.expect("node is running"), Signal::KILL);
     } else if number % KILL_EVERY == KILL_EVERY - 1 {
         cluster.dev(&["start", victim]).ok();
     }
@@ -89,7 +89,7 @@ impl<'a> Measured<'a> {
         let node = cluster.node("n1");
         Self {
             cluster,
-            pid: node.pid.expect("it runs"),
+            pid: node.pid.expect("node is running"),
             endpoint: node.endpoint,
             memory: Series::new("memory", "MiB", 10.0, 16.0),
             // Snapshots are encoded by a thread pool whose threads exit after ten idle seconds.

@@ -48,6 +48,6 @@ pub(crate) fn disk(directory: &Path) -> f64 {
 pub(crate) fn series(endpoint: &str) -> f64 {
     let response = page(endpoint, "/metrics");
     assert!(response.starts_with("HTTP/1.0 200"), "{response:.200}");
-    let (_, body) = response.split_once("\r\n\r\n").expect("a head and a body");
+    let (_, body) = response.split_once("\r\n\r\n").expect("headers and body");
     body.lines().filter(|line| !line.starts_with('#')).count() as f64
 }

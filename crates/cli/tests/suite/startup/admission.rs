@@ -19,7 +19,7 @@ fn admitting_command(log: impl Fn() -> String) -> Option<String> {
             .iter()
             .any(|it| log().contains(it))
     };
-    wait_until("a member answers", || has_joined() || is_rejected());
+    wait_until("the node joins or is rejected", || has_joined() || is_rejected());
     (!has_joined()).then(|| find_command(&log(), "member add"))
 }
 
@@ -37,7 +37,7 @@ fn an_unlisted_host_with_the_same_ca_waits_for_the_admission_command_that_it_pri
     }
     let host = fleet.new_voter();
     fleet.start(host);
-    let command = admitting_command(|| fleet.log(host)).expect("the stranger must not join");
+    let command = admitting_command(|| fleet.log(host)).expect("the unknown node must not join");
     fleet.retry("ruok", || zookeeper::expect(&fleet, host, "ruok", "imok"));
     assert!(zookeeper::expect(&fleet, host, "srvr", "Mode: ").is_err());
     let list = trimaran::attempt(&fleet, 1, "--user root:secret ctl member list").unwrap();
@@ -54,7 +54,7 @@ fn a_wiped_member_stays_admitted_even_if_no_file_lists_it() {
     fleet.bootstrap(2);
     let new = fleet.new_voter();
     fleet.start(new);
-    trimaran::call(&fleet, 1, &admitting_command(|| fleet.log(new)).expect("it waits"));
+    trimaran::call(&fleet, 1, &admitting_command(|| fleet.log(new)).expect("admission command"));
     assert_serves(&fleet);
     fleet.empty(new);
     fleet.start(new);
@@ -73,11 +73,11 @@ fn joining_a_closed_cluster_fails_and_prints_the_admission_command() {
         fleet.start_with(new, program);
     };
     start(&mut fleet);
-    let command = admitting_command(|| fleet.log(new)).expect("it must not join");
+    let command = admitting_command(|| fleet.log(new)).expect("the node must not join");
     assert_eq!(fleet.wait_for_exit(new), Some(1));
     trimaran::call(&fleet, 1, &command);
     start(&mut fleet);
-    wait_until("it has started", || members(&fleet).contains(", n2, "));
+    wait_until("the server starts", || members(&fleet).contains(", n2, "));
 }
 
 /// Adds a server to a Consul cluster, and returns true if that required an administrator. The

@@ -97,7 +97,7 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_move_back() {
     let doctor = wait_for_doctor(&fleet, 3, "give it a certificate for that address");
     assert_eq!(count_fixes(&doctor), 1, "{doctor}");
     let confirmation = format!("member update {id} --peer-urls {}", etcd::peer_url(&fleet, 3));
-    fleet.retry("the confirmation names its obstacle", || {
+    fleet.retry("the confirmation reports why it is blocked", || {
         let error = trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
         if error.contains("give it a certificate") { Ok(()) } else { Err(error) }
     });
@@ -201,7 +201,7 @@ fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
     first.wait_for_status("GET /v1/kv/k", 200);
     let second = start(two, "two");
     let log = || std::fs::read_to_string(&second.log).unwrap();
-    wait_until("the second server is answered", || {
+    wait_until("the second server is admitted or rejected", || {
         log().to_lowercase().contains("revoked") || log().contains("ready to serve")
     });
     assert!(!log().contains("ready to serve"), "{}", log());
@@ -254,7 +254,7 @@ fn a_security_variable_that_the_consul_symlink_cannot_honor_prevents_startup() {
         command.env(variable, "file");
         let mut host = Host::start_with(command, &dir, "127.77.22.1", flags);
         let log = || std::fs::read_to_string(&host.log).unwrap();
-        wait_until("it starts or fails", || {
+        wait_until("the server starts or fails", || {
             log().contains(why) || log().contains("ready to serve")
         });
         assert!(log().contains(variable), "{}", log());

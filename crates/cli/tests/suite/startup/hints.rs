@@ -37,11 +37,11 @@ pub(crate) fn find_command(text: &str, part: &str) -> String {
             }
         }
     }
-    panic!("no command with {part:?} is advised:\n{text}");
+    panic!("no command containing {part:?} is suggested:\n{text}");
 }
 
 pub(super) fn perform(program: Command, hint: &str) -> Output {
-    let words = shlex::split(hint).expect("a shell can read it");
+    let words = shlex::split(hint).expect("valid shell syntax");
     output(program, &Vec::from_iter(words.iter().map(String::as_str)))
 }
 
@@ -185,7 +185,7 @@ fn a_node_that_moves_before_it_can_vote_prints_how_to_start_over() {
     fleet.kill(2);
     fleet.kill(3);
     fleet.start(new);
-    fleet.retry("it runs", || trimaran::attempt(&fleet, new, "ctl endpoint status"));
+    fleet.retry("the server is running", || trimaran::attempt(&fleet, new, "ctl endpoint status"));
     fleet.change_ip(new);
     fleet.start(new);
     wait_until_logged(&fleet, new, "before it became a voter");

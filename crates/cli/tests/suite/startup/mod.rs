@@ -90,7 +90,7 @@ fn wait_until_logged(fleet: &Fleet, server: usize, part: &str) {
 
 /// Repeats `doctor` until it prints `part`, and returns that output.
 fn wait_for_doctor(fleet: &Fleet, at: usize, part: &str) -> String {
-    fleet.retry(&format!("doctor says {part:?} at n{at}"), || {
+    fleet.retry(&format!("doctor prints {part:?} at n{at}"), || {
         let output = run(&["--endpoints", &fleet.client_url(at), "doctor"]);
         let report = output.out + &output.err;
         if report.contains(part) { Ok(report) } else { Err(report) }

@@ -20,7 +20,7 @@ fn late_member_keeps_its_id(name: &str, flags: &[&str]) -> bool {
     fleet.start(first);
     fleet.start(second);
     let id_of_late = |list: &str| {
-        let line = list.lines().find(|it| it.contains(", n3, ")).expect("it is listed");
+        let line = list.lines().find(|it| it.contains(", n3, ")).expect("n3 is listed");
         line.split(',').next().unwrap().to_owned()
     };
     let original = id_of_late(&fleet.retry("list the initial members", || {

@@ -57,7 +57,7 @@ fn assert_rejects_strangers(name: &str, advertised_host: &str) {
     let _node = crate::zoo_cfg::start(&directory(name), 1, &lines, &flags);
     Client::connect(client, 0, None).set("/kept", "old").unwrap();
 
-    let own = call(peer, &with_message(QUESTION, &())).expect("the ids are public");
+    let own = call(peer, &with_message(QUESTION, &())).expect("IDs are public");
     for node in [NodeId(7), own.node] {
         for disk in [None, Some(own.incarnation), Some(Incarnation(!own.incarnation.0))] {
             let link = Hello {

@@ -177,7 +177,7 @@ fn checker_detects_a_lease_that_expires_early() {
     let lease = |renewals| Leased { key: "t/b".into(), revision: 3, ttl: 30, renewals };
     let mut history = good();
     history.leases.push(lease(vec![(0, 5)]));
-    assert_eq!(faults(&history), Vec::<String>::new(), "it lived its time");
+    assert_eq!(faults(&history), Vec::<String>::new(), "the lease lasted for its full TTL");
     shows("renewed until 50", |history| history.leases.push(lease(vec![(0, 5), (20, 25)])));
     shows("renewed after that", |history| history.leases.push(lease(vec![(0, 5), (39, 44)])));
 }

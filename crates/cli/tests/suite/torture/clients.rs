@@ -72,14 +72,14 @@ impl World {
         let mut endpoints = self.endpoints.clone();
         endpoints.rotate_left(first % self.endpoints.len());
         let brief = Duration::from_secs(2);
-        Client::builder(&endpoints).timeout(brief).build().expect("endpoints are fine")
+        Client::builder(&endpoints).timeout(brief).build().expect("valid endpoints")
     }
 
     /// Returns a client that uses only one node.
     fn client_of(&self, at: usize) -> Client {
         let endpoint = self.endpoints.get(at % self.endpoints.len()).expect("a node");
         let brief = Duration::from_secs(2);
-        Client::builder([endpoint]).timeout(brief).build().expect("the endpoint is fine").plain()
+        Client::builder([endpoint]).timeout(brief).build().expect("valid endpoint").plain()
     }
 
     fn wrote(&self, key: &str, value: Option<String>, begun: u64, outcome: Outcome) {
@@ -191,7 +191,7 @@ pub(crate) async fn count(world: Shared, number: usize) {
         } else if let Some((value, revision)) = look(&world, &client, &key, true).await.flatten() {
             let number = value.split('.').next().and_then(|text| text.parse().ok());
             at = revision;
-            counted = number.expect("our own number");
+            counted = number.expect("a valid number");
         }
         sleep(PAUSE).await;
     }
@@ -248,11 +248,8 @@ pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
 /// have stopped.
 pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
     let endpoint = world.endpoints.get(at).expect("a node");
-    let client = Client::builder([endpoint])
-        .timeout(LONG_TIMEOUT)
-        .build()
-        .expect("the endpoint is fine")
-        .plain();
+    let client =
+        Client::builder([endpoint]).timeout(LONG_TIMEOUT).build().expect("valid endpoint").plain();
     let shared = (0..SHARED_KEYS).map(|key| format!("{PREFIX}shared/{key}"));
     for key in shared.chain((0..own).map(|key| format!("{COUNTERS}{key}"))) {
         for linearizable in [true, false] {
@@ -293,7 +290,7 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
             ..WatchCreateRequest::default()
         };
         let mut watch = world
-            .client(number + usize::try_from(prng.below(3)).expect("small"))
+            .client(number + usize::try_from(prng.below(3)).expect("fits in integer"))
             .send_watch(request);
         let life = 20 + prng.below(400);
         for _ in 0..life {
@@ -359,7 +356,8 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
             return;
         }
         let begun = world.notes.now();
-        let request = LeaseGrantRequest { ttl: i64::try_from(ttl).expect("small"), id: 0 };
+        let request =
+            LeaseGrantRequest { ttl: i64::try_from(ttl).expect("fits in integer"), id: 0 };
         let Ok(granted) = client.send(request).await else {
             sleep(Duration::from_millis(100)).await;
             continue;
@@ -376,7 +374,7 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
         };
         world.wrote(&key, Some(value), begun, outcome);
         let revision = if let Outcome::Done(revision) = outcome { revision } else { 0 };
-        let granted_ttl = u64::try_from(granted.ttl).expect("a life") * 1_000_000;
+        let granted_ttl = u64::try_from(granted.ttl).expect("non-negative TTL") * 1_000_000;
         let mut lease = Leased { key, revision, ttl: granted_ttl, renewals };
         if kept {
             renew(&world, &client, granted.id, &mut lease).await;

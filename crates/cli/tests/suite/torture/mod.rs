@@ -63,7 +63,10 @@ fn writes_resume_while_the_old_leader_is_paused() {
         progress(&world, &mut nodes);
         let leader = nodes.wait_for_a_leader(&runtime);
         let gap = froze(&world, &nodes, leader);
-        println!("round {round}: n{leader} frozen, writes were out for {} ms", gap.as_millis());
+        println!(
+            "round {round}: n{leader} paused, writes were unavailable for {} ms",
+            gap.as_millis()
+        );
         late += u64::from(gap > STOP_GAP_MAX);
         nodes.resume(leader);
     }
@@ -88,7 +91,7 @@ fn froze(world: &Shared, nodes: &Nodes, leader: usize) -> Duration {
         });
         first.is_some()
     });
-    let ended = first.expect("it was waited for");
+    let ended = first.expect("a completed write");
     Duration::from_micros(ended - at)
 }
 
@@ -119,7 +122,9 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
     world.stop.store(true, Ordering::Relaxed);
     tasks.into_iter().for_each(|task| runtime.block_on(task).expect("no client panics"));
     // All faults are over and no lease is being renewed, so all leases must expire.
-    wait_until("dead leases took their keys", || runtime.block_on(no_leased_key(&world)));
+    wait_until("the keys of expired leases are deleted", || {
+        runtime.block_on(no_leased_key(&world))
+    });
     for at in 0..NODES {
         runtime.block_on(clients::look_at_the_end(world.clone(), at, OWN));
     }
@@ -130,7 +135,7 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
     assert!(found.is_empty(), "seed {seed}:\n{}", found.join("\n"));
     assert!(hashes.iter().all(|hash| Some(hash) == hashes.first()), "{hashes:?}");
     let missing = proof.missing(rounds);
-    assert!(missing.is_empty(), "all is well, but {}: {proof}", missing.join(", "));
+    assert!(missing.is_empty(), "no faults were found, but {}: {proof}", missing.join(", "));
 }
 
 fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
@@ -184,7 +189,7 @@ fn one_round(
     long_for_sure: bool,
 ) -> String {
     let leader = nodes.wait_for_a_leader(runtime);
-    let other = 1 + usize::try_from(prng.below(2)).expect("small");
+    let other = 1 + usize::try_from(prng.below(2)).expect("fits in integer");
     let victim = if prng.chance(1, 2) { leader } else { (leader + other) % NODES };
     let who = if victim == leader { "the leader" } else { "a follower" };
     // Sometimes the victim returns before the other nodes react.
@@ -203,7 +208,7 @@ fn one_round(
             let enough = world.acknowledged.load(Ordering::Relaxed) + PROGRESS;
             let filled = world.ballast.load(Ordering::Relaxed) + if long { BALLAST } else { 0 };
             world.flood.store(long, Ordering::Relaxed);
-            wait_until("writes go on without it", || {
+            wait_until("writes continue without the node", || {
                 world.acknowledged.load(Ordering::Relaxed) >= enough
                     && world.ballast.load(Ordering::Relaxed) >= filled
             });
@@ -228,7 +233,7 @@ async fn no_leased_key(world: &Shared) -> bool {
         count_only: true,
         ..Default::default()
     };
-    let response = client.expect("endpoints are fine").send(request).await;
+    let response = client.expect("valid endpoints").send(request).await;
     response.is_ok_and(|response| response.count == 0)
 }
 
@@ -237,13 +242,13 @@ async fn no_leased_key(world: &Shared) -> bool {
 async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
     let client = client::Client::builder(nodes.endpoints()).timeout(clients::LONG_TIMEOUT).build();
     let request = client::wire::RangeRequest { key: "x".into(), ..Default::default() };
-    let client = client.expect("endpoints are fine");
-    let newest = client.send(request.clone()).await.expect("all is well again");
+    let client = client.expect("valid endpoints");
+    let newest = client.send(request.clone()).await.expect("read after recovery");
     let revision = newest.header.map_or(0, |header| header.revision);
     let mut hashes = Vec::new();
     for endpoint in nodes.endpoints() {
         let one = client::Client::builder([endpoint]).timeout(clients::LONG_TIMEOUT).build();
-        let one = one.expect("the endpoint is fine").plain();
+        let one = one.expect("valid endpoint").plain();
         // A linearizable read ensures that this node has caught up.
         one.send(request.clone()).await.expect("each node serves again");
         let hash = one.send(HashKvRequest { revision }).await.expect("each node has a hash");
@@ -264,6 +269,6 @@ fn report(world: &Shared, rounds: u64, faults: &BTreeMap<String, u64>, proof: &C
         );
     });
     println!(
-        "not tested here: power cuts, sick disks, partitions, clocks, transactions over many keys"
+        "not tested here: power loss, disk faults, partitions, clocks, transactions over many keys"
     );
 }

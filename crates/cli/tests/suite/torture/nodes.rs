@@ -71,14 +71,14 @@ impl Nodes {
     }
 
     fn pid(&self, at: usize) -> i32 {
-        let child = self.children.get(at).and_then(Option::as_ref).expect("it runs");
+        let child = self.children.get(at).and_then(Option::as_ref).expect("node is running");
         i32::try_from(child.id()).expect("a pid")
     }
 
     /// Kills a node with SIGKILL and waits for it to exit.
     pub(crate) fn kill(&mut self, at: usize) {
-        let mut child = self.children.get_mut(at).and_then(Option::take).expect("it runs");
-        child.kill().expect("it is a child");
+        let mut child = self.children.get_mut(at).and_then(Option::take).expect("node is running");
+        child.kill().expect("kill process");
         let _ = child.wait();
     }
 
@@ -130,11 +130,11 @@ impl Nodes {
 
     pub(crate) fn wait_for_a_leader(&self, runtime: &tokio::runtime::Runtime) -> usize {
         let mut leader = None;
-        wait_until("somebody leads", || {
+        wait_until("a leader is elected", || {
             leader = runtime.block_on(self.leader());
             leader.is_some()
         });
-        leader.expect("it was waited for")
+        leader.expect("a leader")
     }
 }
 

@@ -38,7 +38,7 @@ impl Coverage {
     /// Collects the counts from the client history and the node logs.
     pub(crate) fn of(world: &World, nodes: &Nodes) -> Self {
         let count = |counter: &std::sync::atomic::AtomicU64| {
-            usize::try_from(counter.load(Ordering::Relaxed)).expect("small")
+            usize::try_from(counter.load(Ordering::Relaxed)).expect("fits in integer")
         };
         let seen = world.notes.with(|history| seen(history));
         Self {

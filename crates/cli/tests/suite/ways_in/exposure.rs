@@ -26,7 +26,7 @@ fn is_of_member(listener: &Listener) -> bool {
 impl Claims {
     pub(super) fn of(site: &Site) -> Self {
         let mut report = Value::Null;
-        wait_until("all members tell their listeners", || {
+        wait_until("all members report their listeners", || {
             let doctor = output(site.at_socket(FIRST_MEMBER, "doctor -w json"), &[]);
             report = serde_json::from_str(&doctor.out).expect(&doctor.err);
             report["unlisted"].as_array().is_some_and(Vec::is_empty)

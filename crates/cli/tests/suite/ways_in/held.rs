@@ -55,7 +55,7 @@ impl HeldCalls {
                 half_sent: Vec::new(),
                 blocking_query: None,
             };
-            held.begin_calls(site).await.expect("the listener takes calls");
+            held.begin_calls(site).await.expect("start calls");
             all.push(held);
         }
         all

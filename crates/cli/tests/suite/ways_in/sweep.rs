@@ -228,7 +228,7 @@ pub(super) async fn race(
     let attack = join_all(entrances.iter().map(|it| it.race(site, phase, findings)));
     tokio::select! {
         result = tokio::task::spawn_blocking(change) => result.unwrap(),
-        _ = attack => panic!("{phase}: nothing is forbidden"),
+        _ = attack => panic!("{phase}: no request was denied"),
     }
 }
 

@@ -106,8 +106,7 @@ impl HistoryBuilder {
     fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
         let requested = self.ops.len();
         self.line(Some(requested), number, from + 5, &command);
-        let reply =
-            self.model.apply(number, from + 5, &command).expect("the number is the next one");
+        let reply = self.model.apply(number, from + 5, &command).expect("apply next command");
         self.op(
             Operation::Write(command, number),
             from,
@@ -173,7 +172,7 @@ fn good() -> Evidence {
     scribe.write(Some((9, 1)), 600, numbered);
     scribe.read(620, range(all.clone(), None), Consistency::EVENTUAL);
     scribe.write(None, 640, Command::Put(put("k", "lost")));
-    let lost = scribe.ops.last_mut().expect("it was asked");
+    let lost = scribe.ops.last_mut().expect("last operation");
     lost.outcome = Outcome::Unknown;
     lost.complete = None;
     scribe.line(None, None, 1_510, &Command::LeaseExpire { ids: vec![7] });
@@ -211,14 +210,14 @@ fn says(damage: impl FnOnce(&mut Evidence)) -> String {
 fn respond(evidence: &mut Evidence, op: usize) -> &mut etcd::Response {
     match &mut evidence.history.ops[op].outcome {
         Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) => reply,
-        other => panic!("{other:?} is no answer of the keyspace"),
+        other => panic!("{other:?} is not a keyspace response"),
     }
 }
 
 fn pairs(evidence: &mut Evidence, op: usize) -> &mut Vec<KeyValue> {
     match &mut respond(evidence, op).result {
         Ok(OpResult::Range(range)) => &mut range.kvs,
-        other => panic!("{other:?} is no range"),
+        other => panic!("{other:?} is not a range response"),
     }
 }
 
@@ -246,13 +245,13 @@ fn lost_write_is_detected() {
         says(|it| lose(it, WROTE_B)).contains("linear: an acknowledged write is not in the log")
     );
     let seen = says(|it| lose(it, 8));
-    assert!(seen.contains("watch: "), "its fate is unknown, and a watch told of it: {seen}");
+    assert!(seen.contains("watch: "), "a watch reported a write with an unknown outcome: {seen}");
     let unseen = says(|it| {
         lose(it, 8);
         it.history.watch_histories[0].batches.pop();
         it.history.watch_histories[0].progress.pop();
     });
-    assert_eq!(unseen, "", "what nobody heard of may never have been");
+    assert_eq!(unseen, "", "an unobserved write may never have happened");
 }
 
 #[test]
@@ -279,7 +278,7 @@ fn dirty_read_is_detected() {
     let dirty = says(|it| pairs(it, READ_B)[0].value = "never".into());
     assert!(dirty.contains("does not match any state"), "{dirty}");
     let early = says(|it| it.history.ops[READ_B].applied_then = 1);
-    assert!(early.contains("does not match any state"), "nobody had applied it: {early}");
+    assert!(early.contains("does not match any state"), "no node had applied the write: {early}");
 }
 
 #[test]
@@ -336,7 +335,10 @@ fn decreasing_revision_is_detected() {
         kvs.splice(0..0, old);
         respond(it, READ_ALL).revision = Revision(4);
     });
-    assert!(back.contains("linear") && back.contains("stale"), "a member told more before: {back}");
+    assert!(
+        back.contains("linear") && back.contains("stale"),
+        "a member had already reported a later revision: {back}"
+    );
     let zero = says(|it| respond(it, WROTE_B).revision = Revision(2));
     assert!(zero.contains("wrong response"), "{zero}");
 }
@@ -375,7 +377,7 @@ fn retained_revision_reported_as_compacted_is_detected() {
             watch_history.compacted = Some((Revision(oldest), usize::MAX));
         })
     };
-    assert_eq!(broken(3), "", "a watch of what is gone is told so");
+    assert_eq!(broken(3), "", "a watch on compacted history may fail");
     assert!(broken(4).contains("watch") && broken(4).contains("cancelled as compacted"));
 }
 
@@ -445,7 +447,7 @@ fn premature_progress_notification_is_detected() {
 #[test]
 fn early_lease_expiry_is_detected() {
     let last = |it: &mut Evidence, millis| {
-        let line = it.log.last_mut().expect("the end of the lease");
+        let line = it.log.last_mut().expect("last log entry");
         line.at = at(millis);
         line.entry.log_time = millis;
     };
@@ -455,7 +457,7 @@ fn early_lease_expiry_is_detected() {
         it.history.ops[RENEWED].outcome = Outcome::Unknown;
         it.expiry.quiet = at(510).time;
     });
-    assert_eq!(perhaps, "", "a renewal of unknown fate may have been one");
+    assert_eq!(perhaps, "", "a renewal with an unknown outcome may have succeeded");
 }
 
 #[test]
@@ -463,7 +465,7 @@ fn late_or_missing_lease_expiry_is_detected() {
     let left = says(|it| lose(it, 9));
     assert!(left.contains("lease: these leases never expired"), "{left}");
     let late = says(|it| {
-        let line = it.log.last_mut().expect("the end of the lease");
+        let line = it.log.last_mut().expect("last log entry");
         line.at = at(1_620);
         line.entry.log_time = 1_620;
     });
@@ -487,7 +489,7 @@ fn renewal_of_an_expired_lease_is_detected() {
     assert!(renewed.contains("linear: "), "{renewed}");
     assert!(
         renewed.contains("unversioned: the responses about lease 7"),
-        "without the log too: {renewed}"
+        "should also be detected without the log: {renewed}"
     );
 }
 

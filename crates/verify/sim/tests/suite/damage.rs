@@ -415,14 +415,14 @@ fn checkers_detect_mutations_of_a_valid_history() {
         })
         .map(|report| {
             assert!(report.passed(), "{report}");
-            report.evidence.expect("it was asked for")
+            report.evidence.expect("evidence was requested")
         })
         .collect();
     let mut prng = Prng::new(1);
     let mut out = std::io::stdout();
     let mut missed = Vec::new();
     writeln!(out, "damage that was seen, of {} tries each", TRIES * SEEDS.len() as u64)
-        .expect("room");
+        .expect("write output");
     for EventKind { name, damage, unseen } in kinds() {
         let mut tried = 0;
         let mut seen = 0;
@@ -436,7 +436,7 @@ fn checkers_detect_mutations_of_a_valid_history() {
             }
         }
         let why = unseen.map(|why| format!(" ({why})")).unwrap_or_default();
-        writeln!(out, "  {seen:3} of {tried:3}: {name}{why}").expect("room");
+        writeln!(out, "  {seen:3} of {tried:3}: {name}{why}").expect("write output");
         if tried == 0 || seen == 0 || (unseen.is_none() && seen < tried) {
             missed.push(name);
         }

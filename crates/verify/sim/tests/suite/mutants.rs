@@ -46,16 +46,16 @@ fn switch_on(mutant: Mutant) {
 /// Hunts each in a process of its own, as many at once as there are processors;
 /// returns the survivors.
 fn hunt_apart<'a>(names: &[&'a str]) -> Vec<&'a str> {
-    let test = thread::current().name().expect("the thread has its test's name").to_owned();
+    let test = thread::current().name().expect("test thread name").to_owned();
     let next = Mutex::new(names.iter());
     let survived = Mutex::new(Vec::new());
     let work = || {
         let next = || next.lock().unwrap_or_else(PoisonError::into_inner).next();
         while let Some(name) = next() {
-            let program = std::env::current_exe().expect("this program has a path");
+            let program = std::env::current_exe().expect("test binary path");
             let words = [&test, "--exact", "--ignored", "--nocapture"];
             let done = Command::new(program).args(words).env(NAMED, name).output();
-            let done = done.expect("this program starts once more");
+            let done = done.expect("rerun test binary");
             let output = String::from_utf8_lossy(&done.stdout);
             let lines = output
                 .lines()
@@ -97,7 +97,7 @@ fn hunt(mutant: Mutant) -> bool {
 fn killed(name: &str, by: &str) {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/mutants/killed.txt");
     if let Ok(mut file) = std::fs::OpenOptions::new().append(true).open(file) {
-        file.write_all(format!("{name}\t{by}\n").as_bytes()).expect("room for a line");
+        file.write_all(format!("{name}\t{by}\n").as_bytes()).expect("write line");
     }
 }
 
@@ -114,7 +114,7 @@ fn shrinking_removes_most_steps_of_a_failing_run() {
         ..run_id.options()
     };
     let fails = |run_id: &RunId<'_>| !run(short(run_id)).passed();
-    let run_id = RunId::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
+    let run_id = RunId::all("ReadWithoutQuorum").find(fails).expect("a run with a stale read");
     let shrunk = shrink(&short(&run_id), 400, &mut |_, _| ());
     Mutant::None.choose();
     let shrunk = shrunk.expect("the run fails");

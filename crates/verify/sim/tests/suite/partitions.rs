@@ -33,7 +33,7 @@ fn protocol() -> ProtocolKind {
     if chosen.is_empty() {
         return ProtocolKind::default();
     }
-    ProtocolKind::named(&chosen).expect("a protocol that there is")
+    ProtocolKind::named(&chosen).expect("a known protocol")
 }
 
 /// How one shape ended: how long it took each seed, in hundredths of an election
@@ -47,7 +47,7 @@ struct Totals {
 
 fn shape(name: &str, nodes: usize) -> Totals {
     let text = scenario::text(name).expect("a named scenario");
-    let mut scenario = Scenario::parse(text).expect("a scenario that can be read");
+    let mut scenario = Scenario::parse(text).expect("a valid scenario");
     scenario.name = name.into();
     let nodes = Some(nodes);
     let scenario = Some(scenario);
@@ -90,7 +90,7 @@ fn partial_partitions_settle_on_a_stable_leader() {
     let count = seeds().count();
     let mut failed = 0;
     let head = "| shape | nodes | seeds that settled | median | worst | terms with a leader |";
-    writeln!(out, "\n{head}\n|---|---|---|---|---|---|").expect("a place to write to");
+    writeln!(out, "\n{head}\n|---|---|---|---|---|---|").expect("write output");
     for (name, sizes) in SHAPES {
         for nodes in *sizes {
             let Totals { mut took, elections: terms, failed: seeds } = shape(name, *nodes);
@@ -99,12 +99,11 @@ fn partial_partitions_settle_on_a_stable_leader() {
             let worst = elections(took.last().copied().unwrap_or_default());
             let good = format!("{} of {count}", took.len());
             writeln!(out, "| {name} | {nodes} | {good} | {median} | {worst} | {terms} |")
-                .expect("a place to write to");
+                .expect("write output");
             for (seed, why) in seeds.iter().take(5) {
                 let protocol = protocol().name();
                 let again = format!("{name} --protocol {protocol} --nodes {nodes} --seed {seed}");
-                writeln!(out, "  trimaran sim run {again}\n    {why}")
-                    .expect("a place to write to");
+                writeln!(out, "  trimaran sim run {again}\n    {why}").expect("write output");
             }
             failed += seeds.len();
         }

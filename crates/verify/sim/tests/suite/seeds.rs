@@ -71,7 +71,7 @@ fn disk_that_acknowledges_unsynced_writes_is_detected() {
     println!("{report}");
     assert!(
         run(Options { seed: report.seed, ..Options::default() }).passed(),
-        "the lie is to blame"
+        "the seed should pass with an honest disk"
     );
 }
 
@@ -80,7 +80,7 @@ fn disk_that_acknowledges_unsynced_writes_is_detected() {
 #[ignore = "long"]
 fn cluster_makes_progress_when_the_leaders_disk_hangs() {
     let text = scenario::text("hung-disk").expect("a named scenario");
-    let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
+    let scenario = Some(Scenario::parse(text).expect("a valid scenario"));
     for (seed, nodes) in (0..6).zip([3, 5].into_iter().cycle()) {
         let scenario = scenario.clone();
         let nodes = Some(nodes);
@@ -95,7 +95,7 @@ fn cluster_makes_progress_when_the_leaders_disk_hangs() {
 #[ignore = "long"]
 fn abandoned_leases_expire_despite_frequent_leader_changes() {
     let text = scenario::text("quick-successors").expect("a named scenario");
-    let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
+    let scenario = Some(Scenario::parse(text).expect("a valid scenario"));
     for (seed, protocol) in (0..3).zip(ProtocolKind::ALL.iter().copied().cycle()) {
         let scenario = scenario.clone();
         let report = run(Options { seed, scenario, protocol, ..Options::default() });
@@ -133,9 +133,9 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
     let keep = Capture { evidence: true, ..Capture::default() };
     let mut runs = (0..).map(|seed| Options { seed, keep, ..Options::default() });
     let pipelines = |it: &Options| it.params(&mut Prng::new(it.seed)).load.pipeline.is_some();
-    let report = run(runs.find(pipelines).expect("some seed"));
+    let report = run(runs.find(pipelines).expect("a seed with pipelining"));
     assert!(report.passed() && report.counts.pipelined > 100, "{report}");
-    let ops = report.evidence.expect("it was captured").history.ops;
+    let ops = report.evidence.expect("evidence was captured").history.ops;
     let nodes: Vec<usize> = ops.iter().filter(|op| op.client == 0).map(|op| op.node).collect();
     let reconnects = nodes.windows(2).filter(|pair| pair[0] != pair[1]).count();
     assert!((1..nodes.len() / 10).contains(&reconnects), "{reconnects} in {}", nodes.len());

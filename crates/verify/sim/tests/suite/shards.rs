@@ -24,7 +24,7 @@ const REACHED: &[Mark] = &[
 
 fn swarm(count: u64, options: &Options) -> SwarmReport {
     let report = swarm_with(size::selected_or(1_000..1_000 + count), options, 2, &|_| ());
-    writeln!(std::io::stdout(), "{report}").expect("a place to write to");
+    writeln!(std::io::stdout(), "{report}").expect("write output");
     assert!(report.passed(), "{report}");
     assert!(report.counts.other_entries > 1_000, "the logs of shards were not checked");
     report
@@ -53,7 +53,7 @@ fn a_revoked_permission_has_no_effect() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Users);
         let report = swarm(size::scaled(40), &Options { theme, protocol, ..Options::default() });
-        assert!(per_seed(report.counts.revoked, &report) > 2.5, "rights were hardly taken away");
+        assert!(per_seed(report.counts.revoked, &report) > 2.5, "too few permissions were revoked");
     }
 }
 
@@ -63,7 +63,7 @@ fn a_revoked_permission_has_no_effect() {
 fn node_with_missing_auth_state_rejects_anonymous_requests() {
     for name in ["forgotten-users", "missed-users"] {
         let text = scenario::text(name).expect("a named scenario");
-        let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
+        let scenario = Some(Scenario::parse(text).expect("a valid scenario"));
         for (seed, protocol) in (0..6).zip(ProtocolKind::ALL.iter().copied().cycle()) {
             let scenario = scenario.clone();
             let report = run(Options { seed, scenario, protocol, ..Options::default() });
@@ -79,7 +79,10 @@ fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let report =
             swarm(40, &Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
-        assert!(per_seed(report.counts.revoked, &report) > 0.75, "rights were hardly taken away");
+        assert!(
+            per_seed(report.counts.revoked, &report) > 0.75,
+            "too few permissions were revoked"
+        );
     }
 }
 
@@ -88,8 +91,8 @@ fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
 fn moving_shards_keep_their_guarantees() {
     let report = swarm(40, &Options { theme: Some(Theme::Shards), ..Options::default() });
     size::assert_reached(&report.marks, REACHED);
-    assert!(per_seed(report.counts.reassigned, &report) > 2.5, "shards were hardly moved");
-    assert!(per_seed(report.counts.relayed, &report) > 2.5, "watches were hardly relayed");
+    assert!(per_seed(report.counts.reassigned, &report) > 2.5, "too few shards were moved");
+    assert!(per_seed(report.counts.relayed, &report) > 2.5, "too few watches were relayed");
 }
 
 #[test]
@@ -124,7 +127,7 @@ fn nine_members_with_the_largest_groups_keep_the_guarantees_of_all_apis() {
 #[test]
 #[ignore = "long"]
 fn heartbeat_peers_per_node_do_not_grow_with_cluster_size() {
-    let costs = sim::run::scale::idle_costs(40, 10).expect("a cluster that works");
+    let costs = sim::run::scale::idle_costs(40, 10).expect("a working cluster");
     assert!(costs.neighbours <= 6 && costs.neighbours_max == 39, "{costs:?}");
 }
 
@@ -135,7 +138,7 @@ fn every_read_satisfies_its_reported_consistency_level() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Consistency);
         let report = swarm(size::scaled(10), &Options { theme, protocol, ..Options::default() });
-        assert!(per_seed(report.counts.weak_reads, &report) > 100.0, "hardly any read was weak");
+        assert!(per_seed(report.counts.weak_reads, &report) > 100.0, "too few weak reads");
     }
 }
 
@@ -145,7 +148,7 @@ fn every_read_satisfies_its_reported_consistency_level() {
 #[ignore = "long"]
 fn hundreds_of_deleted_shards_leave_no_state_behind() {
     let text = scenario::text("deleted-keyspaces").expect("a named scenario");
-    let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
+    let scenario = Some(Scenario::parse(text).expect("a valid scenario"));
     for (seed, protocol) in (0..).zip(ProtocolKind::ALL.iter().copied()) {
         let scenario = scenario.clone();
         let report = run(Options { seed, scenario, protocol, ..Options::default() });

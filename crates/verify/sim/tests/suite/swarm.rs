@@ -69,7 +69,7 @@ fn no_seed_violates_a_guarantee() {
     let report = swarm_with(size::selected_or(2_000..2_300), &Options::default(), 2, &|_| ());
     // Past the harness, which hides what a passing test prints: a run that
     // injected little proves little, so everybody sees how much it was.
-    writeln!(std::io::stdout(), "{report}").expect("a place to write to");
+    writeln!(std::io::stdout(), "{report}").expect("write output");
     assert!(report.passed(), "{report}");
     size::assert_reached(&report.marks, REACHED);
     run_until_a_renewal_races_with_the_expiry();

@@ -245,7 +245,7 @@ fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
         token_writes,
         tokens_rejected,
     ];
-    assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+    assert!(!reached.contains(&0), "the seeds did not cover everything:\n{sum}");
     for mark in marks {
         assert!(mark.count() > 0, "no seed has reached {mark:?}");
     }

@@ -264,7 +264,7 @@ fn sessions_keep_their_guarantees_while_they_move_expire_and_lose_leaders() {
     let Counts { lock_handovers, failover_writes, .. } = sum;
     let reached =
         [sessions_expired, sessions_moved, missed_events, lock_handovers, failover_writes];
-    assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+    assert!(!reached.contains(&0), "the seeds did not cover everything:\n{sum}");
     for mark in [Mark::SessionMoved, Mark::EphemeralsDeleted, Mark::MultiUndone, Mark::OutputHeld] {
         assert!(mark.count() > 0, "no seed has reached {mark:?}");
     }

@@ -55,7 +55,7 @@ impl RunId<'static> {
 }
 
 fn scenario(name: &str) -> Option<Scenario> {
-    Some(Scenario::parse(scenario::text(name)?).expect("a scenario that can be read"))
+    Some(Scenario::parse(scenario::text(name)?).expect("a valid scenario"))
 }
 
 impl<'a> RunId<'a> {
@@ -72,7 +72,7 @@ impl<'a> RunId<'a> {
         let theme = Theme::ALL.iter().copied().find(|theme| theme.word() == about);
         let drawn = theme.is_some() || about == "any";
         let scenario = if drawn { None } else { scenario(about) };
-        assert!(drawn || scenario.is_some(), "no world is about {about}");
+        assert!(drawn || scenario.is_some(), "unknown scenario or theme: {about}");
         // Of five, a minority can be more than one.
         let nodes = scenario.is_some().then_some(5);
         // Where single messages are lost, more bugs have their chance.

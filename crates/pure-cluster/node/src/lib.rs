@@ -133,7 +133,7 @@
 //! | quarantined | The files of a damaged log have been renamed, and are no longer part of the WAL. | They are kept until the repair finishes. |
 //! | rolled back | The data directory is intact, but is an older copy. | The log is kept, and repaired once a leader notices. |
 //! | under repair | The node is catching up after damage or a rollback. | It follows the leaders, but does not vote. |
-//! | wiped | The node has returned with an empty disk. | It never votes under its old ID, and rejoins under a new one. |
+//! | wiped | The node has returned with an empty disk. | It rejoins under a new ID and does not vote under its old one, with [one exception](#limits). |
 //! | diverged | A quorum has committed different entries than this node. | The node stops serving and waits for an operator. |
 //!
 //! ## Steps
@@ -231,6 +231,13 @@
 //! (longer on a slow disk). If the node crashes before that and the same write is also damaged, the
 //! node discards the write and keeps voting, even if it had acknowledged it. See
 //! [`mod@journal::recover`].
+//!
+//! A wiped node is recognized because the metadata group has registered a different disk for its
+//! ID. The initial members of a new cluster have to vote before their disks can be registered. If
+//! one of them loses its disk in between, it can return under its old ID and vote again, which can
+//! elect two leaders in one term or lose an acknowledged write. This window normally closes some
+//! tens of milliseconds after the cluster's first election. See "Detecting an earlier disk" in the
+//! `startup` crate.
 //!
 //! A repair needs a quorum of intact voters in every group. A group without an intact quorum elects
 //! no leader. This can result from one damaged log if another voter is down, or if the group has

@@ -101,6 +101,17 @@ pub enum BootstrapMode {
     Alone,
     /// Bootstrap once this many new servers have been discovered. Selected by Consul's
     /// `-bootstrap-expect`.
+    ///
+    /// There is no coordinator. Each server either adopts another server's list of initial members,
+    /// if that list names it and has the expected size, or builds its own. Its own list consists of
+    /// itself and its join addresses, filled up with other new servers that it has found. If there
+    /// are too many join addresses for that, it waits or exits with an error.
+    ///
+    /// If more servers start than expected, their lists can differ. A cluster forms only once every
+    /// server on its list has agreed to that list, so lists that overlap cannot both succeed. A
+    /// server that is left out joins the resulting cluster. If all servers have the same join
+    /// addresses, every list contains those addresses, so all lists overlap. Servers with different
+    /// join addresses can build disjoint lists and form separate clusters.
     Expected(usize),
     /// Bootstrap only if another server includes this node in its list of initial members. This is
     /// the mode of a Consul server that has none of `-bootstrap`, `-dev` and `-bootstrap-expect`.

@@ -44,12 +44,23 @@
 //! Any of the following shows the node that its cluster exists:
 //!
 //! - A server at one of its join addresses belongs to a cluster that has formed.
-//! - A peer lists a member at this node's address, and the peer's cluster has the ID that this
-//!   node's configuration produces, or continues that cluster under the same token.
+//! - A peer lists a member at this node's address, and the peer's cluster either has the ID that
+//!   this node's configuration produces, or is a continuation of that cluster (see below).
 //! - A member of the cluster with that ID contacts the node in search of a missing peer.
 //!
 //! Contact from an unrelated cluster is not enough, because any cluster may once have had a member
 //! at this address.
+//!
+//! A cluster ID is derived from the cluster token and the initial members. If either has changed,
+//! the node's own cluster has a different ID than its flags produce. The node treats a cluster as a
+//! *continuation* of its own in these cases:
+//!
+//! - It was restored from a backup with this node's token. A restore generates a new
+//!   [`ClusterToken`], but that still contains the token that was configured.
+//! - It has this node's token, and the member at this address has run before. This happens when the
+//!   addresses in the flags have changed.
+//! - The peer reports no token, for example after `trimaran recover quorum`, and the member at this
+//!   address has run before.
 //!
 //! The node does not listen first if [`StartPolicy::listens_first`] is false, or if it is one of
 //! several initial members and has a loopback address. A sole initial member listens before it
@@ -66,8 +77,13 @@
 //!
 //! A node that joins votes only after its own incarnation is registered. The initial members of a
 //! new cluster have to vote before that, because registration needs a leader. They rely on the
-//! unanimous confirmation in step 3 instead. A disk that is lost between its first vote and the
-//! commit of its incarnation therefore goes undetected.
+//! unanimous confirmation in step 3 instead.
+//!
+//! This leaves a window in which safety is not guaranteed. If an initial member loses its disk
+//! after its first vote but before its incarnation is committed, its peers may know of no earlier
+//! disk. It then votes again under the same ID, having forgotten its votes and acknowledgements.
+//! That can elect two leaders in one term, or lose a write that was acknowledged during the window.
+//! The window normally closes some tens of milliseconds after the cluster's first election.
 //!
 //! For example, suppose that `n1`, `n2` and `n3` are listed as the initial members:
 //!
@@ -80,17 +96,22 @@
 //!
 //! ## When a second cluster can form
 //!
-//! A wiped initial member that cannot reach the other initial members waits without a vote. A
-//! second cluster forms only if *all* initial members are wiped, they can reach each other, and
-//! none of them learns of the earlier cluster in time. That includes a wiped sole initial member
-//! whose cluster has since grown.
+//! If the configuration lists the initial members, a wiped initial member that cannot reach the
+//! others waits without a vote. A second cluster then forms only if *all* initial members are
+//! wiped, they can reach each other, and none of them learns of the earlier cluster in time. That
+//! includes a wiped sole initial member whose cluster has since grown.
 //!
-//! Two safeguards limit the harm. A newly bootstrapped node stops if a member that joined the
-//! earlier cluster contacts it ([`StartState::Disputed`]). This safeguard ends after 10 minutes, or
-//! as soon as a member joins the new cluster, so that a stray node cannot stop a cluster that is in
-//! use. In addition, each cluster commits a random *cluster identity*, and nodes with different
-//! cluster identities reject each other's connections even if their cluster IDs, which are derived
-//! from the flags, are equal.
+//! The same holds for [`BootstrapMode::Expected`] if every server has the same join addresses and
+//! there are as many of them as expected servers. Otherwise the list is not fixed, and any group of
+//! empty servers of the expected size can form a cluster unless one of them learns of an existing
+//! cluster in time. The group may consist of one wiped member and some new servers.
+//!
+//! Two safeguards limit the harm. A newly bootstrapped node stops if a member that joined an
+//! earlier cluster with the same cluster ID contacts it ([`StartState::Disputed`]). This safeguard
+//! ends after 10 minutes, or as soon as a member joins the new cluster, so that a stray node cannot
+//! stop a cluster that is in use. In addition, each cluster commits a random *cluster identity*,
+//! and nodes with different cluster identities reject each other's connections even if their
+//! cluster IDs, which are derived from the flags, are equal.
 //!
 //! [`StartState`] shows the main transitions of the state machine.
 //!
@@ -102,9 +123,17 @@
 //! progress they saw from this member.
 //!
 //! If the directory is behind, or if another process is running as the same member, the node is a
-//! copy. It records that and exits ([`StartState::Rejected`]). It is admitted if no peer objects and
-//! enough voters have responded, or if an administrator confirms the move. This requires no leader,
-//! so it works even if all members move at once.
+//! copy. It records that and exits ([`StartState::Rejected`]). Otherwise, it is admitted if no peer
+//! objects and one of the following holds:
+//!
+//! - Every majority that includes this member also includes another voter that has agreed to the
+//!   move. With three voters, both of the others must agree. With five, three of the other four
+//!   must.
+//! - The member forms a majority with voters that already have its new address in their metadata or
+//!   configuration. With three voters, one such voter is enough.
+//! - An administrator confirms the move.
+//!
+//! None of this requires a leader, so it works even if all members move at once.
 //!
 //! # Driving the state machine
 //!

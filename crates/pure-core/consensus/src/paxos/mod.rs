@@ -26,7 +26,8 @@
 //!    own promise and then sends `Prepare`.
 //! 3. An acceptor syncs a promise to reject lower ballots. It responds with `Promise`, which lists
 //!    every entry that it has above the proposer's commit index, and the ballot under which it
-//!    accepted each one.
+//!    accepted each one. It grants `Prepare` to only [one proposer per
+//!    round](#one-proposer-per-round).
 //! 4. With complete promises from a quorum, the proposer becomes the leader. It adopts the entries
 //!    that are known to be chosen, proposes all other reported entries again under its own ballot,
 //!    and appends an [`Open`](crate::entry::EntryKind::Open) entry. The exception is a [stale
@@ -53,6 +54,15 @@
 //!
 //! In slot 2, the higher ballot wins. Slot 3 is empty in both promises, so nothing can have been
 //! chosen there, and a no-op closes the gap.
+//!
+//! ## One proposer per round
+//!
+//! A ballot consists of a *round* number and a node ID. In the papers, an acceptor that has
+//! promised `(5, A)` may later promise the higher `(5, E)`, so both proposers can complete phase 1.
+//! Here, it rejects the second `Prepare` with `Nack`, and that proposer retries in a later round. A
+//! round therefore has at most one winner, like a Raft term. [Log repair](crate::repair) depends on
+//! this, because it compares only rounds. Acceptors that still run release 0.2 do not follow this
+//! rule.
 //!
 //! ## Stale entries
 //!
@@ -96,6 +106,8 @@
 //! - An acceptor's promised ballot only increases (I130).
 //! - An entry is never accepted under a lower ballot than the one that first proposed it (I131).
 //! - A ballot has at most one leader (I133).
+//! - An acceptor grants `Prepare` to only one proposer in each round, so a round also has at most
+//!   one leader.
 //! - A new leader proposes every undecided slot under its own ballot (I134), and places new entries
 //!   after all of them (I135).
 //!

@@ -67,6 +67,18 @@
 //! 3. When a quorum has done so, the entire history is committed. The leader announces this with
 //!    `UpToDate` and starts accepting proposals.
 //!
+//! The paper has a follower replace its history and set its accepted epoch atomically. Here those
+//! are separate writes, and a follower can crash between them. That is safe for two reasons:
+//!
+//! - The accepted epoch is written last, and writes become durable in order. A follower that has
+//!   the new accepted epoch after a crash therefore also has the entire history. Until it has
+//!   acknowledged `NewLeader`, it does not count toward a quorum.
+//! - `Diff` truncates the log only where an entry conflicts with the leader's history. Until the
+//!   accepted epoch is written, the log is thus either unchanged, or a prefix of the new history
+//!   that includes everything the old log had in common with it. The new history contains every
+//!   committed entry, so the follower loses none of them, and its log remains valid for its old
+//!   accepted epoch.
+//!
 //! A follower that joins later goes through the same steps while the leader keeps serving.
 //!
 //! Until step 3, the leader rejects proposals with `NotLeader`, and no replica reports a serving

@@ -18,12 +18,11 @@
 //! 3. While the marker exists, the node's replicas are non-voting. They receive entries and
 //!    checkpoints from their leaders, but do not vote or campaign, and do not count towards any
 //!    quorum.
-//! 4. A replica is repaired once all other voters have reported their terms, those that are still
-//!    voting form a quorum, it follows a leader whose term is at least as high as all of them, and it
-//!    has stored that leader's log. Any promise that it may have forgotten is then superseded.
-//! 5. When all replicas are repaired, each durably records a vote in its current term, so that it
-//!    cannot vote twice. Then [`forget`] removes the quarantined files and the marker, and the node
-//!    votes again.
+//! 4. Each replica catches up with its leader, until it can no longer contradict a vote or an
+//!    acknowledgement that it may have forgotten. The `consensus::repair` module gives the exact
+//!    conditions for each protocol, and explains why they are safe.
+//! 5. When all replicas are repaired and their state is durable, [`forget`] removes the quarantined
+//!    files and the marker, and the node votes again.
 //!
 //! A node that is the only voter has no peers to be repaired from, and refuses to start instead. If
 //! a majority is damaged, no leader can be elected and an operator has to recover the cluster. The

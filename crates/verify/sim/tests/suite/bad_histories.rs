@@ -1,9 +1,9 @@
-//! Bad histories first: one good history, made by hand, and what becomes of it
-//! when one thing in it is wrong. The checkers must detect each.
+//! Tests the checkers with invalid histories. Each test starts from the same handwritten valid
+//! history, introduces one error, and asserts that a checker detects it.
 //!
-//! What is judged while a run goes on (two leaders of a term, unequal states,
-//! two entries at one index, no progress) has its bad histories beside it, in
-//! `check/online/agree.rs`, `applied_log.rs` and `check/live.rs`.
+//! The checks that run during a simulation (two leaders in one term, diverging states, conflicting
+//! entries at one index, and lack of progress) have their own tests in `check/online/agree.rs`,
+//! `record/applied_log.rs` and `check/live.rs`.
 #![allow(
     clippy::indexing_slicing,
     clippy::expect_used,
@@ -45,7 +45,7 @@ fn range(range: KeyRange, revision: Option<u64>) -> RangeQuery {
     RangeQuery { revision: revision.map(Revision), ..RangeQuery::of(range) }
 }
 
-/// Takes the lock if nobody has it, and writes down who has.
+/// Returns a transaction that acquires the lock if it is free, and records its owner.
 fn lock(owner: &'static str) -> Command {
     let free = Compare {
         range: KeyRange::One("lock".into()),
@@ -59,7 +59,7 @@ fn lock(owner: &'static str) -> Command {
 
 const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
-/// A history that grows, with the answers of the naive keyspace.
+/// Builds a history, using the reference model to compute the responses.
 #[derive(Default)]
 struct HistoryBuilder {
     model: EtcdModel,
@@ -102,7 +102,8 @@ impl HistoryBuilder {
         self.log.push(AppliedEntry { entry, at: at(time) });
     }
 
-    /// A write that is asked, done 5 ms later and answered 10 ms later.
+    /// Adds a write that is invoked at `from`, applied 5 ms later, and acknowledged after another 5
+    /// ms.
     fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
         let requested = self.ops.len();
         self.line(Some(requested), number, from + 5, &command);
@@ -139,7 +140,7 @@ impl HistoryBuilder {
     }
 }
 
-// The places of the requests in the history.
+// The indexes of the operations in the valid history.
 const WROTE_B: usize = 1;
 const READ_B: usize = 2;
 const LOCKED: usize = 3;
@@ -179,7 +180,7 @@ fn good() -> Evidence {
     scribe.line(None, None, 1_510, &Command::LeaseExpire { ids: vec![7] });
     let mut watch_history = WatchHistory::new(0, all, Some(Revision(2)));
     watch_history.batches = scribe.model.history().to_vec();
-    // At a compacted revision the pair before may be gone; it is told here.
+    // An event at a compacted revision may omit the previous value. This history includes it.
     watch_history.progress = vec![(Revision(4), 3), (Revision(6), 5)];
     let mut ours = WatchHistory::new(1, KeyRange::One("lock".into()), Some(Revision(2)));
     ours.batches = vec![(Revision(4), vec![watch_history.batches[2].1[0].clone()])];
@@ -201,7 +202,8 @@ fn good() -> Evidence {
     }
 }
 
-/// Who sees it, and all that is said.
+/// Applies `damage` to the valid history, and returns the violations that the checkers report, one
+/// per line.
 fn says(damage: impl FnOnce(&mut Evidence)) -> String {
     let mut evidence = good();
     damage(&mut evidence);
@@ -222,7 +224,7 @@ fn pairs(evidence: &mut Evidence, op: usize) -> &mut Vec<KeyValue> {
     }
 }
 
-/// The log without one of its entries.
+/// Removes the log entry at position `place`.
 fn lose(evidence: &mut Evidence, place: usize) {
     drop(evidence.log.remove(place));
     evidence.applied_indexes = vec![Index(evidence.log.len() as u64); 3];

@@ -1,4 +1,5 @@
-//! The client core follows a cluster whose members hang and are replaced. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Tests the client core against a cluster whose members hang and are replaced. Set
+//! `TRIMARAN_SEEDS=from..to` to select other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

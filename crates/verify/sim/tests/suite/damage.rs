@@ -1,7 +1,7 @@
-//! A good run, damaged in one place that a seed chooses: the checkers must detect it.
+//! Tests the checkers by applying random mutations to the history of a passing simulation.
 //!
-//! Some damage cannot be seen, because nobody was promised anything about it;
-//! each such kind says why, and how often it was seen is printed.
+//! Some mutations can produce another valid history, so they cannot always be detected. Each of
+//! those comes with an explanation. The test prints the detection rate for every kind of mutation.
 #![allow(
     clippy::indexing_slicing,
     clippy::expect_used,
@@ -24,18 +24,18 @@ use sim::world::Capture;
 use sim::{Options, run};
 use std::io::Write;
 
-/// Runs that are damaged.
+/// The seeds and themes of the runs whose histories are mutated.
 const SEEDS: [(u64, Option<Theme>); 3] = [(3, None), (11, None), (27, Some(Theme::Leases))];
-/// How often each kind is tried on each of them.
+/// The number of times that each kind of mutation is applied to each run.
 const TRIES: u64 = 8;
 
-/// Damages something; says whether it found anything to damage.
+/// Applies a mutation. Returns false if the history has nothing that it applies to.
 type Damage = fn(&mut Evidence, &mut Prng) -> bool;
 
 struct EventKind {
     name: &'static str,
     damage: Damage,
-    /// Why some of it cannot be seen.
+    /// The reason why this mutation can go undetected, or `None` if it must always be detected.
     unseen: Option<&'static str>,
 }
 
@@ -178,7 +178,8 @@ fn kinds() -> Vec<EventKind> {
             };
             let all: Vec<usize> = (0..it.log.len()).filter(|place| ends(it, *place)).collect();
             let Some(place) = prng.pick(&all).copied() else { return false };
-            // Nothing else is out of order by that.
+            // Delay the later entries slightly, so that the early expiry is the only ordering
+            // violation.
             for line in it.log.iter_mut().skip(place) {
                 line.at.time += Duration::from_millis(1);
             }
@@ -233,13 +234,14 @@ fn kinds() -> Vec<EventKind> {
     ]
 }
 
-/// Which request an entry is for.
+/// Returns the index of the operation that produced the log entry at position `line`.
 fn requested(it: &Evidence, line: usize) -> Option<usize> {
     let envelope = model::machine::entry::envelope(&it.log[line].entry.body).ok()?;
     usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
 }
 
-/// The entries of requests that were acknowledged, or of those of unknown fate.
+/// Returns the log positions of acknowledged writes, or of writes with an unknown outcome if
+/// `acknowledged` is false.
 fn written(it: &Evidence, acknowledged: bool) -> Vec<usize> {
     let of = |line: &usize| {
         let op = requested(it, *line).and_then(|place| it.history.ops.get(place));
@@ -248,7 +250,8 @@ fn written(it: &Evidence, acknowledged: bool) -> Vec<usize> {
     (0..it.log.len()).filter(of).collect()
 }
 
-/// Nobody may notice it by counting entries.
+/// Sets every node's applied index to the length of the log, so that the entry count alone does not
+/// reveal the mutation. Always returns true.
 fn level(it: &mut Evidence) -> bool {
     it.applied_indexes.fill(Index(it.log.len() as u64));
     true
@@ -281,7 +284,7 @@ fn ops(it: &Evidence, which: impl Fn(&Op) -> bool) -> Vec<usize> {
     all.filter(|(_, op)| which(op)).map(|(place, _)| place).collect()
 }
 
-/// One of the answers of the keyspace that fit is changed.
+/// Applies `change` to a random successful response that matches `which`.
 fn reply(
     it: &mut Evidence,
     prng: &mut Prng,
@@ -340,7 +343,7 @@ fn pair(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool {
     true
 }
 
-/// A linearizable read is answered as it would have been one revision before.
+/// Replaces the response to a linearizable read with the result from the previous revision.
 fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
     let replay = Replay::new(&it.log).expect("a log");
     let mut before = Vec::new();
@@ -366,7 +369,7 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
 
 type Batch = sim::record::history::Batch;
 
-/// The batches that fit, of all tales that have some behind and before them.
+/// Returns the watch index and batch index of every batch that matches `which`.
 fn places(it: &Evidence, which: impl Fn(&Batch) -> bool) -> Vec<(usize, usize)> {
     let mut found = Vec::new();
     for (watch_history, batches) in it.history.watch_histories.iter().enumerate() {
@@ -387,7 +390,7 @@ fn watch_history(
         .collect();
     let Some(watch_history) = prng.pick(&long).copied() else { return false };
     let batches = &mut it.history.watch_histories[watch_history].batches;
-    // The last one may be missing where the watch history broke off.
+    // Never pick the last batch. A watch can end at any time, so omitting that batch is valid.
     let place = prng.below(batches.len() as u64 - 1) as usize;
     change(batches, place);
     true

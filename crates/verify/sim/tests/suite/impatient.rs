@@ -1,4 +1,5 @@
-//! A script changes the members, and acts on every reply and probe at once. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Tests an operator script that immediately takes the riskiest action that each response, health
+//! probe or status report allows. Set `TRIMARAN_SEEDS=from..to` to select other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

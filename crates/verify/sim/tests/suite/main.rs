@@ -1,4 +1,5 @@
-//! The integration tests of `sim`, in one program so that they are compiled and linked once.
+//! The integration tests for `sim`. They share one binary so that they are only compiled and linked
+//! once.
 
 mod apis;
 mod bad_histories;

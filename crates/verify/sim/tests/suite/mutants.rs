@@ -1,7 +1,8 @@
-//! Enables one mutant at a time, and requires that some run detects it.
+//! Enables one mutant (a deliberate bug) at a time, and asserts that some simulation detects it.
 //!
-//! Only the build of `cargo xtask mutants` contains the bugs. `mutants.txt` names the run that last detected each, and
-//! the search begins there. `TRIMARAN_MUTANT=Name,Name` selects some of them.
+//! Mutants are only compiled in by `cargo xtask mutants`. The search for each mutant starts with
+//! the run that last detected it, which is listed in `mutants.txt`. Set `TRIMARAN_MUTANT=Name,Name`
+//! to test only some mutants.
 
 use crate::run_id::{self, RunId};
 use base::mutant::Mutant;
@@ -13,13 +14,13 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Which bugs are hunted, if not all.
+/// The environment variable that selects the mutants to test. All are tested by default.
 const NAMED: &str = "TRIMARAN_MUTANT";
 
-/// One bug at a time, whatever else is tested in this process.
+/// Prevents tests in this process from enabling different mutants at the same time.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// A process has one bug at a time, so each is hunted by one of its own.
+/// A process can only enable one mutant at a time, so each mutant is tested in its own process.
 #[test]
 #[ignore = "needs the build of `cargo xtask mutants`"]
 fn every_mutant_is_caught() {
@@ -43,8 +44,8 @@ fn switch_on(mutant: Mutant) {
     assert!(mutant.on(), "this build has no mutants: run `cargo xtask mutants`");
 }
 
-/// Hunts each in a process of its own, as many at once as there are processors;
-/// returns the survivors.
+/// Tests each mutant in a separate process, running one process per CPU. Returns the names of the
+/// mutants that were not detected.
 fn hunt_apart<'a>(names: &[&'a str]) -> Vec<&'a str> {
     let test = thread::current().name().expect("the thread has its test's name").to_owned();
     let next = Mutex::new(names.iter());
@@ -71,8 +72,7 @@ fn hunt_apart<'a>(names: &[&'a str]) -> Vec<&'a str> {
     survived.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Looks for a world that fails with the bug and passes without it; says whether
-/// there is one.
+/// Returns true if some run fails with the mutant enabled and passes without it.
 fn hunt(mutant: Mutant) -> bool {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     switch_on(mutant);
@@ -93,7 +93,7 @@ fn hunt(mutant: Mutant) -> bool {
     true
 }
 
-/// Writes down who is dead, for `cargo xtask mutants`, which prints the sum.
+/// Records that a mutant was detected, for the summary that `cargo xtask mutants` prints.
 fn killed(name: &str, by: &str) {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/mutants/killed.txt");
     if let Ok(mut file) = std::fs::OpenOptions::new().append(true).open(file) {
@@ -101,13 +101,14 @@ fn killed(name: &str, by: &str) {
     }
 }
 
-/// Shrinking leaves the few steps that a bug needs.
+/// Shrinking should keep only the few steps that are needed to trigger the bug.
 #[test]
 #[ignore = "needs the build of `cargo xtask mutants`"]
 fn shrinking_removes_most_steps_of_a_failing_run() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     switch_on(Mutant::ReadWithoutQuorum);
-    // In a long run, 400 attempts do not get rid of what precedes a late failure.
+    // Use a short run. In a long one, 400 attempts are not enough to remove the steps before a late
+    // failure.
     let short = |run_id: &RunId<'_>| Options {
         time: Some(Duration::from_secs(1)),
         nodes: Some(3),

@@ -1,6 +1,6 @@
 //! Tests that the cluster converges under partial network partitions that never heal.
-//! `TRIMARAN_SEEDS=from..to` chooses other seeds, `TRIMARAN_PROTOCOL=zab` whom; a
-//! table is printed.
+//! Set `TRIMARAN_SEEDS=from..to` to select other seeds, and `TRIMARAN_PROTOCOL=zab` to select the
+//! protocol. The results are printed as a table.
 
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// The shapes, and the sizes of the clusters that have them.
+/// The partition scenarios, and the cluster sizes to run each one with.
 const SHAPES: &[(&str, &[usize])] = &[
     ("quorum-loss", &[3, 5]),
     ("constrained", &[3, 5]),
@@ -27,7 +27,7 @@ fn seeds() -> Range<u64> {
     crate::size::selected_or(0..3)
 }
 
-/// What the groups speak.
+/// Returns the consensus protocol selected by `TRIMARAN_PROTOCOL`, or the default.
 fn protocol() -> ProtocolKind {
     let chosen = std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default();
     if chosen.is_empty() {
@@ -36,8 +36,8 @@ fn protocol() -> ProtocolKind {
     ProtocolKind::named(&chosen).expect("a protocol that there is")
 }
 
-/// How one shape ended: how long it took each seed, in hundredths of an election
-/// timeout, and what was wrong with others.
+/// The results for one scenario: the time that each passing seed took to settle, in hundredths of
+/// an election timeout, and the first violation of each failing seed.
 #[derive(Default)]
 struct Totals {
     took: Vec<u64>,
@@ -78,7 +78,8 @@ fn shape(name: &str, nodes: usize) -> Totals {
     sum.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Like 1.25: so many election timeouts.
+/// Formats a percentage of the election timeout as a multiple of it. For example, 125 becomes
+/// "1.25".
 fn elections(percent: u64) -> String {
     format!("{}.{:02}", percent / 100, percent % 100)
 }

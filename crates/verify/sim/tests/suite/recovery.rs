@@ -1,4 +1,5 @@
-//! Recovery after damage to most logs keeps everything that is readable. `TRIMARAN_SEEDS=from..to` selects other seeds.
+//! Tests that recovery keeps all readable data after a majority of the logs have been damaged. Set
+//! `TRIMARAN_SEEDS=from..to` to select other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

@@ -1,4 +1,5 @@
-//! One seed is one world; what once failed passes; and a disk that lies is found out.
+//! Tests that runs are deterministic, that seeds which failed in the past now pass, and that
+//! specific disk and leader faults are handled or detected.
 
 use base::prng::Prng;
 use sim::faults::scenario;
@@ -46,8 +47,8 @@ fn regression_seeds_pass() {
     }
 }
 
-/// Clusters of an even number are none that a seed draws: they survive no more than those
-/// with one node less.
+/// Random runs never choose an even cluster size, because it tolerates no more failures than a
+/// cluster with one node fewer. This test covers those sizes explicitly.
 #[test]
 #[ignore = "long"]
 fn clusters_of_two_and_four_nodes_pass() {
@@ -61,7 +62,7 @@ fn theme(word: &str) -> Theme {
     Theme::ALL.iter().copied().find(|theme| theme.word() == word).expect("a theme")
 }
 
-/// The disk says "synced" when the write was only begun; then the power goes.
+/// The disk acknowledges a sync before the data is durable, and the node then loses power.
 #[test]
 #[ignore = "long"]
 fn disk_that_acknowledges_unsynced_writes_is_detected() {
@@ -75,7 +76,7 @@ fn disk_that_acknowledges_unsynced_writes_is_detected() {
     );
 }
 
-/// A disk that does not answer is the leader's: the others go on without it.
+/// When the leader's disk hangs, the other nodes must continue without it.
 #[test]
 #[ignore = "long"]
 fn cluster_makes_progress_when_the_leaders_disk_hangs() {
@@ -89,8 +90,8 @@ fn cluster_makes_progress_when_the_leaders_disk_hangs() {
     }
 }
 
-/// Once every new leader gave all leases their full time again, and those of dead holders
-/// never ended while leaders died more often.
+/// Regression test: every new leader reset all leases to their full TTL, so abandoned leases never
+/// expired if the leader changed more often than that.
 #[test]
 #[ignore = "long"]
 fn abandoned_leases_expire_despite_frequent_leader_changes() {
@@ -103,8 +104,8 @@ fn abandoned_leases_expire_despite_frequent_leader_changes() {
     }
 }
 
-/// More disks lose something than a minority: nobody leads who might have forgotten
-/// a promise, and what was acknowledged is never contradicted.
+/// If a majority of disks lose data, the group may become unavailable. However, it must not elect a
+/// leader that may have forgotten a promise, or contradict an acknowledged write.
 #[test]
 #[ignore = "long"]
 fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
@@ -141,8 +142,10 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
     assert!((1..nodes.len() / 10).contains(&reconnects), "{reconnects} in {}", nodes.len());
 }
 
-/// Shrinking relies on this. Scripts once lacked the time of the healing and the requests after it, so a violation
-/// that showed after the healing was not repeated.
+/// Shrinking relies on a script reproducing its run.
+///
+/// Regression test: scripts did not record when the faults ended or which requests followed, so
+/// they could not reproduce a violation that appeared after that point.
 #[test]
 #[ignore = "long"]
 fn a_recorded_script_gives_the_clients_the_same_outcomes() {
@@ -155,7 +158,7 @@ fn a_recorded_script_gives_the_clients_the_same_outcomes() {
         let second = run_script(seed, first.params.clone(), keep, first.steps.clone());
         let [first, second] = [first, second].map(|report| {
             let ops = report.evidence.expect("the run passes").history.ops.into_iter();
-            // A script omits the requests that the API layer rejects at once.
+            // Scripts omit the requests that the API layer rejects immediately.
             let sent = ops.filter(|op| op.complete.is_none_or(|at| op.invoke.time < at.time));
             sent.map(|op| (op.invoke.time, op.complete.map(|at| at.time), op.outcome))
                 .collect::<Vec<_>>()

@@ -1,5 +1,4 @@
-//! What is spread over several shards: a keyspace that moves all the time, and what a user may do with one, while
-//! everything else goes wrong.
+//! Tests sharded keyspaces under faults, including shard moves, rebuilds and permission changes.
 
 use crate::size;
 use base::check::Mark;
@@ -11,7 +10,7 @@ use sim::swarm::{SwarmReport, swarm_with};
 use sim::{Options, run};
 use std::io::Write;
 
-/// What these seeds must get to, or they prove little.
+/// The code paths that the seeds must reach between them for the test to be meaningful.
 const REACHED: &[Mark] = &[
     Mark::ElectionWon,
     Mark::HistoryPulled,
@@ -30,7 +29,7 @@ fn swarm(count: u64, options: &Options) -> SwarmReport {
     report
 }
 
-/// The average of a total for each seed.
+/// Returns `total` divided by the number of seeds in the report.
 fn per_seed(total: u64, report: &SwarmReport) -> f64 {
     total as f64 / report.seeds.clone().count() as f64
 }
@@ -45,8 +44,9 @@ fn shards_survive_the_loss_of_their_checkpoints_and_of_the_log() {
     }
 }
 
-/// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a node that has
-/// not heard of it, and no write that was on its way.
+/// Once a revocation has been acknowledged, no operation that needs the permission may succeed.
+/// This includes requests to nodes that have not applied the revocation yet, and writes that were
+/// already in flight.
 #[test]
 #[ignore = "long"]
 fn a_revoked_permission_has_no_effect() {
@@ -57,7 +57,8 @@ fn a_revoked_permission_has_no_effect() {
     }
 }
 
-/// A node that was empty or behind once let a caller without a user disable authentication.
+/// Regression test: a node that was wiped or lagging allowed an anonymous client to disable
+/// authentication.
 #[test]
 #[ignore = "long"]
 fn node_with_missing_auth_state_rejects_anonymous_requests() {
@@ -72,7 +73,8 @@ fn node_with_missing_auth_state_rejects_anonymous_requests() {
     }
 }
 
-/// The same on far and narrow links and slow disks, where progress is demanded all the time.
+/// Revokes permissions in a cluster with high latency, low bandwidth and slow disks. The cluster
+/// must make progress throughout the run.
 #[test]
 #[ignore = "long"]
 fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
@@ -128,7 +130,7 @@ fn heartbeat_peers_per_node_do_not_grow_with_cluster_size() {
     assert!(costs.neighbours <= 6 && costs.neighbours_max == 39, "{costs:?}");
 }
 
-/// Sessions move between nodes, shards move under them, and clocks drift.
+/// Checks reads while sessions move between nodes, shards are reassigned and clocks drift.
 #[test]
 #[ignore = "long"]
 fn every_read_satisfies_its_reported_consistency_level() {
@@ -139,8 +141,9 @@ fn every_read_satisfies_its_reported_consistency_level() {
     }
 }
 
-/// The file that says where the log begins once named every shard that ever was. When it was too large to be
-/// written all nodes stopped, and did so again at every start.
+/// Regression test: the file that records where the log starts listed every shard that had ever
+/// existed. Once it became too large to write, all nodes stopped, and they stopped again after
+/// every restart.
 #[test]
 #[ignore = "long"]
 fn hundreds_of_deleted_shards_leave_no_state_behind() {

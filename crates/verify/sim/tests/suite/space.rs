@@ -1,4 +1,5 @@
-//! Finite disks fill, and only the printed remedies free them. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Tests that full disks can be freed just by following the hints that the nodes print. Set
+//! `TRIMARAN_SEEDS=from..to` to select other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};
@@ -20,14 +21,16 @@ fn assert_passes(seed: u64) {
     assert!(report.passed(), "{report}");
 }
 
-/// A checkpoint that was only tried because the disk was full did not fit, and so the disk stayed full.
+/// Regression test: a node attempted a checkpoint only because its disk was full. The checkpoint
+/// did not fit, and that failure kept the disk marked as full.
 #[test]
 #[ignore = "long"]
 fn a_small_disk_serves_again_once_the_other_files_are_removed() {
     assert_passes(506);
 }
 
-/// It took writes until its first measurement, or until its checkpoint had failed again.
+/// Regression test: a restarted node accepted writes until it first measured its free space, or
+/// until its checkpoint failed again.
 #[test]
 #[ignore = "long"]
 fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
@@ -35,23 +38,27 @@ fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
     assert_passes(824);
 }
 
-/// The removal of the lost members began repairs and second copies, which took the room of the new shards.
+/// Regression test: removing the lost members started repairs and additional copies, which used up
+/// the space that the new shards needed.
 #[test]
 #[ignore = "long"]
 fn a_recovery_keeps_the_room_with_which_it_was_admitted() {
     assert_passes(443);
 }
 
-/// Deletions took the reserve for the log, no checkpoint fitted, and the deletion of all keys was rejected.
+/// Regression test: deletions used up the space reserved for the log. No checkpoint could be
+/// written, and a request to delete all keys was rejected.
 #[test]
 #[ignore = "long"]
 fn deleting_data_frees_disks_after_deletions_have_used_up_the_reserve() {
     assert_passes(1);
-    // The same free space admitted two segments, and then not even an empty checkpoint fitted.
+    // Regression test: the same free space was counted for two segments, which left too little for
+    // even an empty checkpoint.
     assert_passes(66);
 }
 
-/// A node filled up before the others, and its data had not shrunk enough for a copy to fit beside it.
+/// Regression test: one node filled up before the others, and had too little space to receive a
+/// checkpoint while it still kept its old state.
 #[test]
 #[ignore = "long"]
 fn a_replica_is_discarded_if_its_copy_fits_only_in_its_place() {

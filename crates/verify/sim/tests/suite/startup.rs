@@ -1,4 +1,5 @@
-//! Nodes begin on empty disks, and are emptied, moved and copied. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Tests nodes that start with empty disks and are then wiped, moved and cloned. Set
+//! `TRIMARAN_SEEDS=from..to` to select other seeds.
 
 use crate::size;
 use base::Time;
@@ -13,7 +14,7 @@ use startup::{
 };
 use std::ops::Range;
 
-/// The protocols take turns.
+/// Runs each seed and asserts that it passes. Consecutive seeds use different protocols.
 fn assert_pass(seeds: Range<u64>) {
     for seed in seeds {
         let protocol = ProtocolKind::ALL
@@ -45,13 +46,15 @@ fn arbitrary_questions_answers_and_records_cause_no_panic() {
         Startup::new(StartConfig::default(), FoundDirectory::default(), process, Time::ZERO);
     let mut records = 0;
     for _ in 0..5_000 {
-        // Small numbers are valid tags and lengths, so the decoders get further.
+        // Prefer small bytes. They are valid tags and lengths, so they exercise more of the
+        // decoders.
         let bound = 2 << prng.below(8);
         let bytes = Vec::from_iter((0..prng.below(100)).map(|_| prng.below(bound) as u8));
         drop(Question::decode(&bytes[..]));
         drop(QueryResponse::decode(&bytes[..]));
 
-        // The bytes are the claim, which is field 2 of the introduction in field 8.
+        // Embed the random bytes in a query as the announcement, which is field 2 of the
+        // introduction (field 8).
         let length = bytes.len() as u8;
         let question = [&[0x42, length + 2, 0x12, length], &bytes[..]].concat();
         let question = Question {

@@ -1,4 +1,5 @@
-//! Hundreds of worlds, each from its seed. `TRIMARAN_SEEDS=from..to` chooses others.
+//! Runs hundreds of random simulations, each generated from a seed. Set `TRIMARAN_SEEDS=from..to`
+//! to select other seeds.
 
 use crate::size;
 use base::check::Mark;
@@ -11,7 +12,7 @@ use sim::{Options, run};
 use std::io::Write;
 use std::time::Duration;
 
-/// What the seeds must reach together, or they prove little.
+/// The code paths that the seeds must reach between them for the test to be meaningful.
 const REACHED: &[Mark] = &[
     Mark::ElectionWon,
     Mark::PreVoteRejected,
@@ -67,16 +68,17 @@ const REACHED: &[Mark] = &[
 #[ignore = "long"]
 fn no_seed_violates_a_guarantee() {
     let report = swarm_with(size::selected_or(2_000..2_300), &Options::default(), 2, &|_| ());
-    // Past the harness, which hides what a passing test prints: a run that
-    // injected little proves little, so everybody sees how much it was.
+    // Write directly to stdout, because the test harness hides the output of passing tests. The
+    // report shows whether enough faults were injected for the result to be meaningful.
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
     size::assert_reached(&report.marks, REACHED);
     run_until_a_renewal_races_with_the_expiry();
 }
 
-/// A renewal rarely arrives between the proposal of its lease's expiry and the commit, even in this theme. So the
-/// test runs seeds until one does, instead of trusting that a fixed range has such a seed after every change.
+/// Runs seeds until a lease renewal arrives after the lease's expiry was proposed but before it is
+/// committed. This is rare even in the lease theme, so a fixed range of seeds could stop covering
+/// it after any code change.
 fn run_until_a_renewal_races_with_the_expiry() {
     let before = Mark::LeaseEnding.count();
     let reached = (0..2_000).any(|seed| {
@@ -105,7 +107,8 @@ fn both_known_bad_runs_are_detected() {
     assert!(!blind.caught() && blind.to_string().contains("NOT DETECTED"));
 }
 
-/// With these seeds a keyspace applies one entry and serves one read in a turn.
+/// These seeds limit each keyspace to one entry or read per turn, so the remaining work is
+/// deferred.
 #[test]
 #[ignore = "long"]
 fn work_that_waits_for_its_turn_violates_no_guarantee() {

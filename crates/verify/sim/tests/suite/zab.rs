@@ -1,11 +1,11 @@
-//! The same worlds under Zab: every promise is the same.
+//! Runs the random simulations under Zab, which must provide the same guarantees as Raft.
 
 use base::check::Mark;
 use sim::Options;
 use sim::params::ProtocolKind;
 use sim::swarm::swarm_with;
 
-/// What these seeds must get to, or they prove little.
+/// The code paths that the seeds must reach between them for the test to be meaningful.
 const REACHED: &[Mark] = &[
     Mark::ElectionWon,
     Mark::QuorumLost,

@@ -1,4 +1,5 @@
-//! Consul's API in the simulator: each checker is shown wrong histories, and then some seeds run.
+//! Tests the Consul API in the simulator. Each checker is tested with invalid histories, and the
+//! last test runs full simulations.
 
 use base::check::Mark;
 use base::{Revision, Time};
@@ -63,9 +64,13 @@ fn token_use(token: u64, ms: u64, is_rejected: bool) -> TokenUse {
     }
 }
 
-/// A session expires, a check expires and is revived, and a lock changes hands twice. A result changes at the
-/// revisions 3 and 5, and its index also rises at 6. The revision `n` is applied after `10 n` ms. The service has
-/// healthy instances from 3 until 6. The token 1 expires after 50 ms, and the token 2 is deleted.
+/// Returns a valid history in which:
+///
+/// - A session expires, a check expires and recovers, and a lock changes owner twice.
+/// - A query result changes at revisions 3 and 5, and its index also increases at revision 6.
+///   Revision `n` is applied at `10 * n` ms.
+/// - The service has healthy instances from revision 3 until revision 6.
+/// - Token 1 expires at 50 ms, and token 2 is deleted.
 fn good() -> (History, Log) {
     let renewal =
         |id: &str, from, until| Renewal { id: id.into(), from: at(from), until: at(until) };
@@ -218,7 +223,8 @@ fn delayed_heartbeat_that_undoes_force_leave_is_detected() {
 #[ignore = "long"]
 fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     let mut sum = Counts::default();
-    // Only about one run in fifteen has an agent that stays silent until its sessions end.
+    // Only about one run in fifteen has an agent that is unresponsive for long enough to lose its
+    // sessions.
     let marks =
         [Mark::LockLostWithSession, Mark::LockDelayed, Mark::AgentFailed, Mark::HostRebooted];
     for (protocol, seed) in ProtocolKind::ALL.iter().copied().cycle().zip(0..150) {

@@ -10,7 +10,8 @@ use sim::record::counts::Counts;
 use sim::{Options, run};
 use std::time::Duration;
 
-/// One short run with faults. `work` counts what only the clients of this theme do.
+/// Runs one short simulation with faults. `work` returns a counter that must be nonzero, to show
+/// that the theme was exercised.
 fn simulate(theme: Theme, protocol: ProtocolKind, work: fn(&Counts) -> u64) {
     let time = Some(Duration::from_secs(2));
     let report = run(Options {
@@ -81,7 +82,7 @@ fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
     assert!(Mark::BatchSplit.count() > 0);
 }
 
-/// With these seeds, small reads run on snapshots too.
+/// With these seeds, even small reads are served from snapshots.
 #[test]
 #[ignore = "long"]
 fn reads_on_snapshots_keep_the_guarantees_of_every_api() {

@@ -1,4 +1,5 @@
-//! ZooKeeper's API in the simulator: each checker is shown wrong histories, and then some seeds run.
+//! Tests the ZooKeeper API in the simulator. Each checker is tested with invalid histories, and the
+//! last test runs full simulations.
 
 use base::check::Mark;
 use base::{Revision, Time};
@@ -63,7 +64,7 @@ fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
     ConnectionHistory { client, session: Some(session), calls, events, trusted_until: Time(6) }
 }
 
-/// The commands of [`good`], with the zxids 1 to 8.
+/// Returns the commands for [`good`], which have zxids 1 to 8.
 fn commands(writes: &[Call]) -> Vec<Logged<Command>> {
     let connect =
         |id| Command::Connect { id, secret: "".into(), timeout_ms: 1, seen: 0, source: 0 };
@@ -87,7 +88,8 @@ fn commands(writes: &[Call]) -> Vec<Logged<Command>> {
         .collect()
 }
 
-/// A writer creates two ephemeral znodes and expires. A reader watches them, and moves while they go.
+/// Returns a valid history. A writer creates two ephemeral znodes, and then its session expires. A
+/// reader watches the znodes, and is reconnecting when they are deleted.
 fn good() -> (History, Log) {
     let writes = vec![
         create(3, "/q", Mode::Persistent),
@@ -149,7 +151,7 @@ fn lost_duplicate_reordered_or_rejected_but_applied_write_is_detected() {
     assert_found("writes", |_, log| log.transactions.extend_from_within(2..));
     assert_found("writes", |_, log| log.transactions.swap(1, 2));
     assert_found("writes", |history, _| history.connections[0].calls[2].reply = None);
-    // A gap among the writes without a response.
+    // Of several unacknowledged writes, the first is lost but the later ones are applied.
     assert_found("writes", |history, log| {
         history.connections[0]
             .calls
@@ -157,7 +159,7 @@ fn lost_duplicate_reordered_or_rejected_but_applied_write_is_detected() {
             .for_each(|it| (it.responded, it.reply) = (None, None));
         log.transactions.remove(0);
     });
-    // A read shows the write that follows it.
+    // A read observes a write that the client only sends afterwards.
     assert_found("writes", |history, _| history.connections[0].calls.insert(1, children(4, 1)));
 }
 
@@ -168,7 +170,7 @@ fn response_with_an_out_of_order_zxid_is_detected() {
     assert_found("zxids", |history, _| history.connections[1].calls[2].newest = Revision(7));
     assert_found("zxids", |history, _| history.connections[0].calls[0].newest = Revision(4));
     assert_found("zxids", |history, _| history.connections[2].calls.push(children(9, 0)));
-    // It goes back behind an event.
+    // A response has a lower zxid than an event that was delivered before it.
     assert_found("zxids", |history, _| {
         history.connections[1].calls[1].reply = children(3, 0).reply;
     });
@@ -226,11 +228,12 @@ fn lost_late_duplicate_or_unwatched_event_is_detected() {
     // A one-shot watch fires twice.
     assert_found("watch", |history, _| history.connections[1].calls[1].events.push(event(5)));
     assert_found("watch", |history, _| history.connections[0].events.push(event(7)));
-    // The watch that is set again does not report what it has missed.
+    // A re-registered watch does not report the event that it missed.
     assert_found("watch", |history, _| {
         history.connections[2].calls[0].reply.as_mut().unwrap().outcomes = vec![Outcome::Done];
     });
-    // The same, because the client was told a zxid whose events it has not had.
+    // The event is also missed if the client re-registers with a zxid whose events it never
+    // received.
     assert_found("watch", |history, _| {
         let again = Read::Watch { path: "/q".into(), kind: WatchKind::Children, since: 7 };
         history.connections[2].calls[0] =

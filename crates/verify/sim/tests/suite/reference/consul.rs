@@ -1,4 +1,5 @@
-//! Compares Consul's state machine with its reference model, and checks the indexes of queries against their results.
+//! Compares the Consul state machine with its reference model, and checks that each query's index
+//! is consistent with its result.
 
 use super::{KEYSPACE, Reached, apply, pick, restart, some};
 use base::Revision;
@@ -34,7 +35,8 @@ fn text(prng: &mut Prng, all: &[&str]) -> String {
     pick(prng, all).into()
 }
 
-/// Also those of the management policy and the anonymous token.
+/// Returns a random ID. The range includes the IDs of the management policy and the anonymous
+/// token.
 fn id(prng: &mut Prng) -> Uuid {
     Uuid(prng.between(1, 5).into())
 }
@@ -139,7 +141,7 @@ fn session(prng: &mut Prng) -> Session {
     }
 }
 
-/// The ids or names of policies or roles.
+/// Returns random references to policies or roles, by ID or by name.
 fn links(prng: &mut Prng) -> Vec<String> {
     let link = |prng: &mut Prng| {
         if prng.chance(1, 3) { id(prng).to_string() } else { text(prng, &["p", "Q"]) }
@@ -147,7 +149,8 @@ fn links(prng: &mut Prng) -> Vec<String> {
     if prng.chance(1, 3) { Vec::new() } else { some(prng, 2, link) }
 }
 
-/// Sometimes so many that a token and its role exceed their limit.
+/// Returns random service identities. Sometimes there are so many that a token and its role
+/// together exceed the limit.
 fn service_identities(prng: &mut Prng) -> Vec<String> {
     if prng.chance(1, 5) {
         vec!["db".into(); 130]
@@ -334,7 +337,7 @@ fn read(prng: &mut Prng, machine: &Machine) -> Read {
     pick(prng, &all)
 }
 
-/// Removes what the reference model omits.
+/// Clears the parts of a response that the reference model does not produce.
 fn plain(mut response: Response) -> Response {
     response.index = response.revision;
     for row in response.rows.iter_mut().filter(|row| row.pair().is_none()) {
@@ -348,7 +351,7 @@ fn plain(mut response: Response) -> Response {
     response
 }
 
-/// A blocking query, and its last result.
+/// A blocking query and its most recent result.
 struct Blocked {
     read: Read,
     index: Revision,
@@ -376,14 +379,16 @@ impl Blocked {
         reads.map(|read| Self { read, index: Revision::ZERO, rows: Vec::new() }).into()
     }
 
-    /// The index never falls, and is the newest revision if the last command has changed the result.
+    /// Runs the query again and checks its index. The index must never decrease, and must equal the
+    /// latest revision if the last command changed the result.
     fn follow(&mut self, machine: &Machine, model: &ConsulModel, context: &dyn Fn() -> String) {
         let query = self.read.clone().into();
         let response = machine.query(&query);
         let index = response.index;
         let response = plain(response);
         assert_eq!(response, model.query(&query), "{}: {query:?}", context());
-        // These lists have the nodes only to select by them.
+        // These queries only include node rows for filtering, so changes to those rows do not
+        // count.
         let lists_nodes = !matches!(self.read, Read::Services | Read::Checks);
         let rows = response.rows.iter().filter(|row| lists_nodes || row.node().is_none());
         let rows: Vec<Row> = rows.map(|row| awaited(row)).collect();
@@ -399,7 +404,7 @@ impl Blocked {
     }
 }
 
-/// The part of a row whose change must end a blocking query.
+/// Returns a copy of the row without the fields whose changes need not wake a blocking query.
 fn awaited(row: &Row) -> Row {
     let mut row = row.clone();
     match &mut row.value {
@@ -417,7 +422,7 @@ fn compare(seed: u64, reached: &mut Reached) {
     let mut blocked = Blocked::all();
     let mut log_time = 0;
     for step in 0..STEPS {
-        // Round times make deadlines meet.
+        // Advance by round amounts, so that the log time often equals a deadline exactly.
         log_time += pick(&mut prng, &[0, 0, 0, 1, 250, 1000]);
         let before = model.revision();
         let command = Command { token: caller(&mut prng), action: action(&mut prng, &machine) };
@@ -434,7 +439,8 @@ fn compare(seed: u64, reached: &mut Reached) {
         let query = Query { token: caller(&mut prng), read: read(&mut prng, &machine) };
         let response = plain(machine.query(&query));
         let mut expected = model.query(&query);
-        // The product also says so where the rules alone may hide rows.
+        // The production code also sets this flag if the ACL rules could hide rows, even if none
+        // were hidden.
         expected.is_filtered |= response.is_filtered && query.token.is_some();
         assert_eq!(response, expected, "{}: {query:?}", context());
         written.failures.iter().chain(&response.failures).for_each(|it| reached.add(&it.why));

@@ -1,5 +1,6 @@
-//! Differential tests: random commands and queries of every kind must get the same responses from a production state
-//! machine and from its reference model, also across checkpoints.
+//! Differential tests, which send random commands and queries to a production state machine and its
+//! reference model. Both must return the same responses, even after the state machine has been
+//! restored from a checkpoint.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -16,7 +17,7 @@ use std::fmt::Debug;
 
 const KEYSPACE: KeyspaceId = KeyspaceId(2);
 
-/// Applies a command through its encoding for the log.
+/// Encodes a command as a log entry and applies it.
 fn apply<M: DataModel>(
     machine: &mut Machine<M>,
     command: &M::Command,
@@ -26,7 +27,8 @@ fn apply<M: DataModel>(
     machine.apply(machine.applied().next(), log_time, &body, &|| true).unwrap().unwrap().unwrap()
 }
 
-/// Checks the invariants of a state, and replaces it by what its checkpoint restores.
+/// Simulates a restart by writing a checkpoint and restoring the state machine from it. Checks the
+/// invariants before and after.
 fn restart<M: DataModel>(machine: &mut Machine<M>) {
     machine.validate();
     let mut frozen = Frozen::of(machine);
@@ -44,12 +46,13 @@ fn pick<T: Clone>(prng: &mut Prng, items: &[T]) -> T {
     prng.pick(items).unwrap().clone()
 }
 
-/// Up to `most` items.
+/// Generates up to `most` random items.
 fn some<T>(prng: &mut Prng, most: u64, mut item: impl FnMut(&mut Prng) -> T) -> Vec<T> {
     (0..prng.between(0, most)).map(|_| item(prng)).collect()
 }
 
-/// The variants of enums that a test has seen, so that it cannot pass with requests that all fail alike.
+/// The names of the enum variants that a test has seen. Checking them prevents a test from passing
+/// because all of its requests fail in the same way.
 #[derive(Default)]
 struct Reached(BTreeSet<String>);
 

@@ -1,4 +1,4 @@
-//! Compares ZooKeeper's state machine with its reference model.
+//! Compares the ZooKeeper state machine with its reference model.
 
 use super::{KEYSPACE, Reached, apply, pick, restart, some};
 use base::Revision;
@@ -14,7 +14,7 @@ use zookeeper::{
 
 const STEPS: u64 = 500;
 
-/// `-` sorts before `/`, and `0` directly after it.
+/// These paths test key ordering: `-` sorts before `/`, and `0` sorts immediately after it.
 const PATHS: [&str; 12] = [
     "/a",
     "/a",
@@ -119,7 +119,7 @@ fn op(prng: &mut Prng) -> Op {
     }
 }
 
-/// Gives `/a` a quota.
+/// Returns the operations that set a quota on `/a`.
 fn quota(prng: &mut Prng) -> Vec<Op> {
     let create = |name| Op::Create {
         path: format!("/zookeeper/quota/a{name}").into(),
@@ -139,7 +139,7 @@ fn transaction(prng: &mut Prng) -> Vec<Op> {
     }
 }
 
-/// One of the newest attachments. Its session may have moved or ended.
+/// Picks one of the most recent attachments. Its session may have moved or ended since.
 fn session(prng: &mut Prng, attachments: &[Attachment]) -> Attachment {
     let back = pick(prng, &[0, 0, 0, 0, 1, 1, 2, 3]);
     attachments.iter().rev().nth(back).copied().unwrap_or(Attachment { id: 1, owner: Revision(1) })
@@ -222,7 +222,7 @@ fn compare(seed: u64, reached: &mut Reached) {
     let mut attachments = Vec::new();
     let mut log_time = 0;
     for step in 0..STEPS {
-        // Round times make deadlines meet.
+        // Advance by round amounts, so that the log time often equals a deadline exactly.
         log_time += pick(&mut prng, &[0, 0, 1, 125, 500, 2000]);
         let before = model.zxid();
         let command = command(&mut prng, &attachments, before);

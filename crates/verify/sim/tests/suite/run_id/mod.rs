@@ -1,4 +1,4 @@
-//! The runs in which a mutant is searched for, beginning with the one that last detected it.
+//! Lists the runs to try when testing a mutant, starting with the one that last detected it.
 
 use core::fmt;
 use sim::Options;
@@ -6,22 +6,23 @@ use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
 use sim::params::{Network, ProtocolKind, Theme};
 
-/// Seeds that a bug may survive in each kind of world.
+/// The number of seeds to try for each combination of theme and protocol.
 const SEEDS: u64 = 300;
-/// The same in the kind in which it died last.
+/// The number of seeds to try with the protocol and theme or scenario that last detected the
+/// mutant.
 const NEAR: u64 = 6000;
 
-/// A world, written `raft/checkpoints/177`.
+/// Identifies a simulation run. The text format is `raft/checkpoints/177`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunId<'a> {
     protocol: ProtocolKind,
-    /// A theme, `any` if the seed chooses it, or a scenario if what the bug breaks is
-    /// demanded only there.
+    /// The name of a theme, or `any` to let the seed choose one. It can also name a scenario, for
+    /// mutants that violate a requirement that only this scenario checks.
     about: &'a str,
     seed: u64,
 }
 
-/// Each bug that worlds catch, and where.
+/// Returns the mutants in `mutants.txt`, each with the run that last detected it.
 pub(crate) fn table() -> impl Iterator<Item = (&'static str, RunId<'static>)> {
     let lines = include_str!("../../../mutants.txt").lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| {
@@ -33,8 +34,8 @@ pub(crate) fn table() -> impl Iterator<Item = (&'static str, RunId<'static>)> {
 }
 
 impl RunId<'static> {
-    /// Every place where a bug may be, the likeliest first: where it died last, worlds
-    /// of the same kind, and then all kinds.
+    /// Returns the runs that may detect a mutant, most likely first: the run that last detected it,
+    /// then other seeds with the same settings, and then all themes and protocols.
     pub(crate) fn all(name: &str) -> impl Iterator<Item = Self> {
         let last = table().find(|(known, _)| *known == name).map(|(_, run_id)| run_id);
         let near =
@@ -42,7 +43,8 @@ impl RunId<'static> {
         last.into_iter().chain(near).chain((0..SEEDS).flat_map(Self::kinds))
     }
 
-    /// The worlds of a seed.
+    /// Returns the runs for one seed: every theme under every protocol. The first three seeds also
+    /// run the scenarios that have a `settle` requirement.
     fn kinds(seed: u64) -> impl Iterator<Item = Self> {
         let demanding = scenario::named().into_iter().map(|(name, _)| name);
         let demanding = demanding
@@ -66,16 +68,16 @@ impl<'a> RunId<'a> {
         Some(Self { protocol, about, seed: words.next()?.parse().ok()? })
     }
 
-    /// What to run.
+    /// Returns the simulator options for this run.
     pub(crate) fn options(self) -> Options {
         let Self { protocol, about, seed } = self;
         let theme = Theme::ALL.iter().copied().find(|theme| theme.word() == about);
         let drawn = theme.is_some() || about == "any";
         let scenario = if drawn { None } else { scenario(about) };
         assert!(drawn || scenario.is_some(), "no world is about {about}");
-        // Of five, a minority can be more than one.
+        // Run scenarios with five nodes, so that a minority can have more than one node.
         let nodes = scenario.is_some().then_some(5);
-        // Where single messages are lost, more bugs have their chance.
+        // Dropping individual messages exposes more bugs.
         let network = Some(Network::Lossy);
         Options { seed, theme, protocol, nodes, scenario, network, ..Options::default() }
     }

@@ -42,7 +42,7 @@ use crate::members::{Change, ChangeError, Members};
 use crate::message::ProtocolMessage;
 use alloc::vec::Vec;
 use base::limits::{HELD_BYTES, PINNED_BYTES_MAX, TAIL_BYTES, TAIL_ENTRIES};
-use base::{Ballot, Index, Lsn, NodeId, RequestId};
+use base::{Ballot, Index, Lsn, NodeId, RequestId, invariant};
 use bytes::Bytes;
 use core::fmt;
 
@@ -385,8 +385,15 @@ impl Outbox {
         self.write(Write::Again { first: index, last: index, accepted, committed })
     }
 
-    /// Queues a message that must not be sent until the write `after` is durable.
+    /// Queues a message that must not be sent until the write `after` is durable. That write must
+    /// already have been issued.
     pub fn send(&mut self, to: NodeId, message: ProtocolMessage, after: Lsn) {
+        invariant!(
+            I25,
+            after <= self.lsn,
+            "message waits for {after}, but the last write is {}",
+            self.lsn
+        );
         self.parcels.push(Parcel { to, message, after });
     }
 

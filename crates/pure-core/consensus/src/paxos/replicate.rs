@@ -20,11 +20,7 @@ use bytes::Bytes;
 impl Replicate for Paxos {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
-        invariant!(
-            I106,
-            leader.transfer.is_none(),
-            "appended an entry during a leadership transfer"
-        );
+        leader.assert_may_append();
         let core = &mut self.core;
         let index = core.end().next();
         let before = core.entry(index.prev()).map_or(core.log.log_time(), |entry| entry.log_time);

@@ -181,12 +181,6 @@ impl Core {
         after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(
-            I25,
-            after <= out.lsn,
-            "message waits for {after}, but the last write is {}",
-            out.lsn
-        );
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Paxos(Message { ballot, non_voting, content }), after);
     }

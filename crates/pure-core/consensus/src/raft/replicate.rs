@@ -19,11 +19,7 @@ use bytes::Bytes;
 impl Replicate for Raft {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
-        invariant!(
-            I106,
-            leader.transfer.is_none(),
-            "appended an entry during a leadership transfer"
-        );
+        leader.assert_may_append();
         let log = &mut self.core.log;
         let log_time = leader.log_time(now, log.log_time());
         let ballot = Ballot::new(self.core.state.term, self.core.me);

@@ -124,12 +124,6 @@ impl Core {
         after: Lsn,
         out: &mut Outbox,
     ) {
-        invariant!(
-            I25,
-            after <= out.lsn,
-            "message waits for {after}, but the last write is {}",
-            out.lsn
-        );
         let non_voting = self.non_voting && content.counts();
         out.send(to, ProtocolMessage::Raft(Message { term, non_voting, content }), after);
     }

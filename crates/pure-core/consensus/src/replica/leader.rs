@@ -85,6 +85,16 @@ impl<P: PeerState> Leader<P> {
         self.established && self.opening.index <= log.commit()
     }
 
+    /// Asserts that no leadership transfer is in progress. The transferee must catch up with the
+    /// leader's log, so the log must not grow in the meantime.
+    pub(crate) fn assert_may_append(&self) {
+        base::invariant!(
+            I106,
+            self.transfer.is_none(),
+            "appended an entry during a leadership transfer"
+        );
+    }
+
     /// Returns the log time for a new entry, given the log time `before` of the preceding entry.
     /// Log time never decreases, even if the nodes' clocks disagree.
     pub(crate) fn log_time(&self, now: Time, before: u64) -> u64 {

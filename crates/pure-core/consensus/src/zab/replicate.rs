@@ -25,11 +25,7 @@ impl Replicate for Zab {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I144, leader.established, "appended an entry before the history was committed");
-        invariant!(
-            I106,
-            leader.transfer.is_none(),
-            "appended an entry during a leadership transfer"
-        );
+        leader.assert_may_append();
         let log = &mut self.core.log;
         let log_time = leader.log_time(now, log.log_time());
         let ballot = self.core.state.promised;

@@ -165,12 +165,6 @@ impl ProtocolState for ZabState {
 impl Core {
     /// Sends a message under the promised epoch, once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
-        invariant!(
-            I25,
-            after <= out.lsn,
-            "message waits for {after}, but the last write is {}",
-            out.lsn
-        );
         let non_voting = self.non_voting && content.counts();
         out.send(
             to,

@@ -150,15 +150,7 @@ pub(crate) async fn serve(
             trusted_proxies: Arc::clone(&options.trusted_proxies),
         }
     };
-    let shared = context_of(&Endpoint::socket());
-    tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
-    for (listener, endpoint) in listeners.http {
-        let shared = context_of(&endpoint);
-        let slots = slots.clone();
-        tasks.spawn(listen::accept(listener, move |socket, from| {
-            serve_connection(socket, from, shared, slots)
-        }));
-    }
+    serve_http(&mut tasks, listeners.http, administrators, &slots, context_of);
     zookeeper::serve(
         &mut tasks,
         listeners.zookeeper,
@@ -172,6 +164,26 @@ pub(crate) async fn serve(
     dispatcher.closing().await;
     drop((tasks, slots, consul));
     let _ = closed.recv().await;
+}
+
+/// Spawns the tasks that accept gRPC and plain HTTP connections, both on the listeners and from
+/// administrators.
+fn serve_http(
+    tasks: &mut JoinSet<()>,
+    listeners: Vec<(Listener, Endpoint)>,
+    administrators: mpsc::Receiver<AdminConnection>,
+    slots: &ConnectionSlots,
+    context_of: impl Fn(&Endpoint) -> ServiceContext,
+) {
+    let shared = context_of(&Endpoint::socket());
+    tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
+    for (listener, endpoint) in listeners {
+        let shared = context_of(&endpoint);
+        let slots = slots.clone();
+        tasks.spawn(listen::accept(listener, move |socket, from| {
+            serve_connection(socket, from, shared, slots)
+        }));
+    }
 }
 
 fn start_warnings(tasks: &mut JoinSet<()>, dispatcher: &Dispatcher) {

@@ -152,6 +152,7 @@ impl JobScheduler {
     }
 
     /// Dispatches a job's result to the component that is waiting for it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of result")]
     pub(crate) fn on_done(
         &mut self,
         host: &mut ReplicaHost,

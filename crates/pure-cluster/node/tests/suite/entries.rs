@@ -231,6 +231,7 @@ fn changes_of_users() -> Vec<UsersChange> {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one line for each kind of change")]
 fn golden_metadata_entries_are_unchanged() {
     let node = NodeId(9);
     let group = GroupId(2);

@@ -292,31 +292,36 @@ impl PendingMove {
             );
             "it moved before it became a voter".into()
         } else {
-            let missing =
-                Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");
-            let doubt = match self.unverified(cx) {
-                Some(url) => format!(
-                    "the TLS handshake with {url} fails, either because that member does not \
-                     trust this member's certificate or because a process with different \
-                     certificates is running there"
-                ),
-                None => {
-                    format!(
-                        "it is waiting for {missing} to confirm that its data directory is not \
-                         an outdated copy. If other members have also moved, add their new \
-                         addresses to this member's configuration"
-                    )
-                }
-            };
-            format!(
-                "{doubt}. As a last resort, if this is the member's only data directory and it \
-                 is up to date, confirm the move from its machine (no login is required)"
-            )
+            self.describe_missing_confirmation(cx)
         };
         Some(StartProblem {
             what: format!("{AWAITS_MOVE} {urls}, and is not serving requests yet: {why}"),
             hint,
         })
+    }
+
+    /// Explains which members have not confirmed the move, when nothing else is blocking it.
+    fn describe_missing_confirmation(&self, cx: &StartContext) -> String {
+        let missing =
+            Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");
+        let doubt = match self.unverified(cx) {
+            Some(url) => format!(
+                "the TLS handshake with {url} fails, either because that member does not \
+                 trust this member's certificate or because a process with different \
+                 certificates is running there"
+            ),
+            None => {
+                format!(
+                    "it is waiting for {missing} to confirm that its data directory is not \
+                     an outdated copy. If other members have also moved, add their new \
+                     addresses to this member's configuration"
+                )
+            }
+        };
+        format!(
+            "{doubt}. As a last resort, if this is the member's only data directory and it \
+             is up to date, confirm the move from its machine (no login is required)"
+        )
     }
 }
 

@@ -70,6 +70,13 @@ pub(super) fn respond(
     if has_proven_urls && let Some(change) = admission(cx, view, question, token) {
         return Some(correct_own_url(cx, view, question).unwrap_or(change));
     }
+    reject_unknown(question, is_missing_address, response);
+    None
+}
+
+/// Rejects a node that is not a member and cannot be admitted, with a hint on how to add it.
+fn reject_unknown(question: &Question, is_missing_address: bool, response: &mut QueryResponse) {
+    let urls = &question.peer_urls;
     let list = urls.join(",");
     let hint = admission_hint(urls);
     match question.number {
@@ -105,7 +112,6 @@ pub(super) fn respond(
             ),
         ),
     }
-    None
 }
 
 /// Returns the members that have either the name or the address of a joining Consul server, but not

@@ -15,6 +15,7 @@ use consensus::kind::ProtocolKind;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use node::event::{AutomaticStep, Note};
+use node::lane::Lane;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The checkers that are active in every run, regardless of its workloads.
@@ -158,20 +159,7 @@ impl Invariants {
                 self.agreement.checkpoint(node, *group, index, hash)
             }
             Note::Ready if host.lost_as.is_some() => {
-                let votes = |group| lane.members(group).is_some_and(|it| it.votes(host.id));
-                if host.lost_as == Some(host.id) {
-                    wrong(
-                        "replacement",
-                        "reported ready under the same ID after losing its disk".into(),
-                    )
-                } else if host.is_standby() || votes(GroupId::METADATA) && votes(GroupId::DEFAULT) {
-                    None
-                } else {
-                    wrong(
-                        "replacement",
-                        "reported ready after losing its disk, but is not a voter".into(),
-                    )
-                }
+                wrong("replacement", premature_ready(host, lane)?.into())
             }
             Note::Assigned { group, .. } => {
                 let keyspace = lane.metadata()?.keyspaces().of_shard(*group)?;
@@ -218,5 +206,18 @@ impl Invariants {
         counts.states = self.agreement.states() as u64;
         counts.checkpoints = self.agreement.checkpoints();
         counts.other_entries = self.logs.entries_outside_default();
+    }
+}
+
+/// Checks a node that reports ready after losing its disk. It must have a new ID by then and,
+/// unless it is a standby, be a voter again. Returns a description of what is wrong, if anything.
+fn premature_ready(host: &Host, lane: &Lane) -> Option<&'static str> {
+    let votes = |group| lane.members(group).is_some_and(|it| it.votes(host.id));
+    if host.lost_as == Some(host.id) {
+        Some("reported ready under the same ID after losing its disk")
+    } else if host.is_standby() || votes(GroupId::METADATA) && votes(GroupId::DEFAULT) {
+        None
+    } else {
+        Some("reported ready after losing its disk, but is not a voter")
     }
 }

@@ -392,6 +392,7 @@ pub fn new_identity(owner: Owner, name: &str, bootstrap: &Bootstrap) -> Identity
     }
 }
 
+/// Builds the lane from the recovered log and checkpoints, with one replica for each group.
 fn assemble(
     log: OpenedLog,
     states: BTreeMap<GroupId, Restored>,
@@ -417,27 +418,7 @@ fn assemble(
     let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
-    let factory = Factory {
-        owner,
-        protocol: bootstrap.protocol,
-        timing: options.timing,
-        retention: retention(options),
-        backlog_bytes: backlog_bytes(options),
-        space: space_limits(options),
-        limits: Limits {
-            service: model::Limits {
-                session_ttl_min: session_ttl_min(options.timing.election),
-                keep_history: options.keep_history,
-                keep_revisions: options.keep_revisions,
-                large_value_bytes: options.large_value_bytes,
-            },
-            checkpoint_bytes: options.checkpoint_bytes,
-            sweep_per_turn: options.sweep_per_turn,
-            work_per_turn: options.work_per_turn.max(1),
-            read_work_inline: options.read_work_inline,
-            pending_bytes: options.pending_bytes,
-        },
-    };
+    let factory = replica_factory(owner, bootstrap.protocol, options);
     for (group, state) in states {
         // A shard's initial members are stored in its first checkpoint, and a joining node learns
         // the earlier configurations from the log. Neither uses the bootstrap voters.
@@ -481,6 +462,31 @@ fn assemble(
 
     let control = ControlPlane::new(options.repair, shards, repair);
     Ok(Lane::new(host, control, keys, options.access))
+}
+
+/// Derives the settings that all replicas on this node share.
+fn replica_factory(owner: Owner, protocol: ProtocolKind, options: &BootOptions) -> Factory {
+    Factory {
+        owner,
+        protocol,
+        timing: options.timing,
+        retention: retention(options),
+        backlog_bytes: backlog_bytes(options),
+        space: space_limits(options),
+        limits: Limits {
+            service: model::Limits {
+                session_ttl_min: session_ttl_min(options.timing.election),
+                keep_history: options.keep_history,
+                keep_revisions: options.keep_revisions,
+                large_value_bytes: options.large_value_bytes,
+            },
+            checkpoint_bytes: options.checkpoint_bytes,
+            sweep_per_turn: options.sweep_per_turn,
+            work_per_turn: options.work_per_turn.max(1),
+            read_work_inline: options.read_work_inline,
+            pending_bytes: options.pending_bytes,
+        },
+    }
 }
 
 const fn space_limits(options: &BootOptions) -> SpaceLimits {

@@ -463,32 +463,17 @@ impl Cluster {
                     }
                     self.peers[at] = known;
                 }
-                Action::Halt(Halt::Removed) => {
-                    self.removed.push(at);
-                    self.nodes[at] = None;
-                }
-                Action::Halt(
-                    why @ (Halt::EtcdInUse | Halt::AuthDisabled | Halt::MissingCheckpoints(_)),
-                ) => {
-                    self.halts.push((at, why));
-                    self.kill_and_deliver(at);
-                }
                 Action::Halt(Halt::Rejoin(joining)) => rejoin = Some(*joining),
-                Action::Halt(Halt::Version(why)) => {
-                    self.unsupported.push((at, why));
-                    self.kill_and_deliver(at);
-                }
+                Action::Halt(why) => self.on_halt(at, why),
                 Action::Client { id, output } => {
                     self.outputs.entry(id).or_default().push_back(output)
                 }
                 Action::Watch { key, event, .. } => self.watched.push((key, event)),
-                Action::Halt(why) if self.sick.is_some() => self.halts.push((at, why)),
-                Action::Halt(why) if self.disks_work => panic!("{at} stopped: {why:?}"),
                 Action::Note(Note::Assigned { why: Reason::Dead { node }, .. }) => {
                     assert_ne!(node, me, "nobody finds itself silent");
                 }
                 Action::Note(note) => self.notes.push((at, note)),
-                Action::Halt(_) | Action::Identity(_) | Action::Protection(_) => {}
+                Action::Identity(_) | Action::Protection(_) => {}
             }
         }
         if let Some(joining) = rejoin {
@@ -496,6 +481,26 @@ impl Cluster {
             self.start_as(at, joining);
         }
         self.judge_rounds(at);
+    }
+
+    /// Records why a node halted. Panics if the test did not inject a fault that explains it.
+    fn on_halt(&mut self, at: usize, why: Halt) {
+        match why {
+            Halt::Removed => {
+                self.removed.push(at);
+                self.nodes[at] = None;
+            }
+            Halt::EtcdInUse | Halt::AuthDisabled | Halt::MissingCheckpoints(_) => {
+                self.halts.push((at, why));
+                self.kill_and_deliver(at);
+            }
+            Halt::Version(why) => {
+                self.unsupported.push((at, why));
+                self.kill_and_deliver(at);
+            }
+            _ if self.sick.is_some() => self.halts.push((at, why)),
+            _ => assert!(!self.disks_work, "{at} stopped: {why:?}"),
+        }
     }
 
     fn send(&mut self, at: usize, to: NodeId, class: Class, frame: Event) {

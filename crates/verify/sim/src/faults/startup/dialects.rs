@@ -74,16 +74,7 @@ pub(super) fn settings(
     policy.has_seeds = !seeds.is_empty();
     policy.listens_first = true;
     policy.is_advertised = true;
-    policy.permission = match dialect {
-        Dialect::Listed | Dialect::Signalled if !is_initial_member => BootstrapMode::Never,
-        Dialect::Listed | Dialect::Numbered => BootstrapMode::Listed,
-        Dialect::Signalled => BootstrapMode::OnSignal,
-        Dialect::Invited if position > 0 => BootstrapMode::Invited,
-        Dialect::Invited if initial_members == 1 => BootstrapMode::Alone,
-        Dialect::Invited | Dialect::Expected | Dialect::TwoSeeds => {
-            BootstrapMode::Expected(initial_members)
-        }
-    };
+    policy.permission = bootstrap_mode(dialect, position, initial_members);
     if is_consul {
         policy.after_removal = Return::AtStart;
     } else if policy.permission == BootstrapMode::Never {
@@ -99,4 +90,22 @@ pub(super) fn settings(
         config.number = Some(position as u64 + 1);
     }
     Settings { config, seeds, servers }
+}
+
+/// Returns the condition under which the member at `position` may bootstrap the cluster.
+const fn bootstrap_mode(
+    dialect: Dialect,
+    position: usize,
+    initial_members: usize,
+) -> BootstrapMode {
+    match dialect {
+        Dialect::Listed | Dialect::Signalled if position >= initial_members => BootstrapMode::Never,
+        Dialect::Listed | Dialect::Numbered => BootstrapMode::Listed,
+        Dialect::Signalled => BootstrapMode::OnSignal,
+        Dialect::Invited if position > 0 => BootstrapMode::Invited,
+        Dialect::Invited if initial_members == 1 => BootstrapMode::Alone,
+        Dialect::Invited | Dialect::Expected | Dialect::TwoSeeds => {
+            BootstrapMode::Expected(initial_members)
+        }
+    }
 }

@@ -64,7 +64,7 @@ pub async fn run(
         let (End::Removed { returns }, Some(path)) = (&end, config.removed_dir.clone()) else {
             return Err(error_of(end, &config.data_dir));
         };
-        info!(directory = %path.display(), "this member was removed from its cluster; quarantining its data");
+        info!(directory = %path.display(), "this member was removed from its cluster; moving its data to a separate directory");
         quarantine(&config.data_dir, &path).map_err(|why| DirectoryError::Io { path, why })?;
         if !returns {
             return Ok(());

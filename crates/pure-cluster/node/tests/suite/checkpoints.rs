@@ -261,7 +261,7 @@ fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
         assert!(disk.rot(&names[0], 70, 0x40));
         let booted = boot(&mut disk, &options, cluster.now).unwrap();
         let told = booted.report.contains(&names[0]);
-        let newest = booted.report.contains("passed over");
+        let newest = booted.report.contains("skipped a damaged checkpoint");
         assert_eq!(told, newest, "{}", booted.report);
         reported += usize::from(told);
     }

@@ -362,7 +362,8 @@ fn a_hung_log_keeps_the_entry_that_contradicts_an_installed_checkpoint() {
     cluster.start(node);
     let Booted { report, .. } = cluster.nodes[node].as_ref().unwrap();
     assert!(
-        report.contains("the log of g1 now begins there") || harness::protocol().has_gaps(),
+        report.contains("the log of g1 now starts at its checkpoint")
+            || harness::protocol().has_gaps(),
         "{report}"
     );
     cluster.run(in_step);

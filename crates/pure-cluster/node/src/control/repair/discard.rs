@@ -127,7 +127,7 @@ impl ControlPlane {
         if !is_safe && now < until {
             return Discard::Polling { target, until };
         }
-        let why = format!("its replica of {group} was discarded to make room for a current copy");
+        let why = format!("its replica of {group} was discarded to free up space for a new copy");
         let begins = is_safe && self.repair.begin_for_discard(why, out);
         let ctx = host.prng.next();
         host.with_replica(now, out, group, |replica, turn| {

@@ -364,10 +364,10 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
             line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
         }
         if repairing.is_none() && stables.get(group).is_some_and(|it| it.restore_unwritten) {
-            line.push_str(&format!("; the log of {group} now begins there"));
+            line.push_str(&format!("; the log of {group} now starts at its checkpoint"));
         }
         for damaged in &state.damaged {
-            line.push_str(&format!("; a damaged checkpoint of {group} was passed over, {damaged}"));
+            line.push_str(&format!("; skipped a damaged checkpoint of {group}: {damaged}"));
         }
     }
     line

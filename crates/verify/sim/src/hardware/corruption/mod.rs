@@ -203,7 +203,7 @@ impl Checkpoints {
         // Two separate faults, one per slot, can have the same effect as `Corruption::Both`.
         self.lost_data |= noticed && self.groups.values().any(|group| group.damaged.len() == 2);
         // A node that discards a replica to free space marks its own log for repair.
-        let is_discard = report.contains("was discarded to make room");
+        let is_discard = report.contains("was discarded to free up space");
         let unwritten = noticed && !self.lost_data && !is_discard;
         self.lost_data &= heals;
         if heals {
@@ -211,7 +211,8 @@ impl Checkpoints {
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
         for (id, group) in &mut self.groups {
-            group.spare &= !report.contains(&format!("the log of {id} now begins there"));
+            group.spare &=
+                !report.contains(&format!("the log of {id} now starts at its checkpoint"));
         }
         if blind || unwritten {
             let what = if blind {
@@ -243,7 +244,7 @@ impl Checkpoints {
 
 /// Checks a startup report for checkpoint damage that was missed or falsely reported.
 fn wrong(known: &GroupCheckpoints, group: GroupId, report: &str) -> Option<Violation> {
-    let prefix = format!("a damaged checkpoint of {group} was passed over, ");
+    let prefix = format!("skipped a damaged checkpoint of {group}: ");
     let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&prefix)).collect();
     let slots = ["a", "b"].map(|suffix| format!("state-{}-{suffix}", group.0));
     let is_of = |named: &&str, slot: &String| named.starts_with(slot.as_str());
@@ -332,16 +333,16 @@ mod tests {
         disk.begin(DiskOp::Replace { file, content }, Time(1), &mut Prng::new(2));
     }
 
-    fn passed_over(names: &[&str]) -> String {
-        let prefix = |it: &&str| format!("; a damaged checkpoint of g0 was passed over, {it}: x");
+    fn report_skipping(names: &[&str]) -> String {
+        let prefix = |it: &&str| format!("; skipped a damaged checkpoint of g0: {it}: x");
         let names: String = names.iter().map(prefix).collect();
         format!("3 records; g0 from a checkpoint at i7{names}")
     }
 
     #[test]
     fn corruption_must_be_reported_once_and_only_if_it_exists() {
-        let reported = &passed_over(&["state-0-b.manifest"]);
-        let other = &passed_over(&["state-0-a-12.chunk"]);
+        let reported = &report_skipping(&["state-0-b.manifest"]);
+        let other = &report_skipping(&["state-0-a-12.chunk"]);
         let unresponsive = "3 records; g0 from a checkpoint at i9";
         assert!(known(Damaged::Nothing).on_start(unresponsive).is_none());
         assert!(known(Damaged::Nothing).on_start(reported).is_some());
@@ -349,7 +350,7 @@ mod tests {
         for damaged in [Damaged::Nothing, Damaged::Observed, Damaged::Perhaps] {
             assert!(known(damaged).on_start(other).is_some(), "that slot is not damaged");
             assert!(
-                known(damaged).on_start(&passed_over(&["x"])).is_some(),
+                known(damaged).on_start(&report_skipping(&["x"])).is_some(),
                 "x is not a checkpoint file"
             );
         }
@@ -375,7 +376,7 @@ mod tests {
         );
         let reported = |slots: &[&str]| {
             let heals = "; the log was damaged; it will be repaired from peers";
-            passed_over(slots) + heals
+            report_skipping(slots) + heals
         };
         assert!(
             known.clone().on_start(&reported(&["state-0-a"])).is_some(),

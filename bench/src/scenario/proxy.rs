@@ -1,4 +1,5 @@
-//! Runs `trimaran proxy` and `etcd grpc-proxy` in front of a cluster, and compares their CPU time per call.
+//! Runs `trimaran proxy` and `etcd grpc-proxy` in front of a cluster, and compares their CPU time
+//! per call.
 
 use crate::harness::cluster::{Cluster, System, client};
 use crate::harness::setup::Setup;

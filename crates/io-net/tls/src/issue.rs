@@ -12,7 +12,8 @@ use rustls::pki_types::pem::PemObject;
 use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is behind.
+/// The allowance for clock skew, so that a new certificate is valid on a machine whose clock is
+/// behind.
 const CLOCK_SKEW: Duration = Duration::hours(1);
 
 /// The validity period of a CRL, in days. It is long enough that the CRL does not expire before it

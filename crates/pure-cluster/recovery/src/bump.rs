@@ -1,9 +1,11 @@
 //! How far a restore or a recovery raises revisions.
 //!
-//! Both lose writes that clients have seen. If those revisions were used again, watchers would miss changes and a fencing token
-//! could be issued twice. A fixed increment does not prevent that, because restoring the same backup twice would start at the same
-//! revision. The default is therefore [`RevisionBump::To`] a clock that counts microseconds. No shard commits a million writes per
-//! second, so revisions never overtake that clock, and each restore starts above everything before it.
+//! Both lose writes that clients have seen. If those revisions were used again, watchers would miss
+//! changes and a fencing token could be issued twice. A fixed increment does not prevent that,
+//! because restoring the same backup twice would start at the same revision. The default is
+//! therefore [`RevisionBump::To`] a clock that counts microseconds. No shard commits a million
+//! writes per second, so revisions never overtake that clock, and each restore starts above
+//! everything before it.
 
 use core::fmt;
 

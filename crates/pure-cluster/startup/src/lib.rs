@@ -102,9 +102,9 @@
 //! progress they saw from this member.
 //!
 //! If the directory is behind, or if another process is running as the same member, the node is a
-//! copy. It records that and exits ([`StartState::Rejected`]). It is admitted if no peer objects and
-//! enough voters have responded, or if an administrator confirms the move. This requires no leader,
-//! so it works even if all members move at once.
+//! copy. It records that and exits ([`StartState::Rejected`]). It is admitted if no peer objects
+//! and enough voters have responded, or if an administrator confirms the move. This requires no
+//! leader, so it works even if all members move at once.
 //!
 //! # Driving the state machine
 //!

@@ -301,7 +301,8 @@ impl Startup {
         };
     }
 
-    /// Advances an initial member to `Bootstrapped` once it may vote, and to `Member` once its cluster is in use.
+    /// Advances an initial member to `Bootstrapped` once it may vote, and to `Member` once its
+    /// cluster is in use.
     fn advance_bootstrap(&mut self, origin: &Origin, view: &LaneView) {
         let cx = &mut self.cx;
         let has_grown = view.incarnations.keys().any(|id| !origin.lists(*id));
@@ -391,8 +392,8 @@ impl Startup {
         }
     }
 
-    /// Handles the result of a [`StartAction::Query`] that was sent at time `requested`. The driver must
-    /// drop the results of queries that were sent before the last boot.
+    /// Handles the result of a [`StartAction::Query`] that was sent at time `requested`. The driver
+    /// must drop the results of queries that were sent before the last boot.
     pub fn on_outcome(
         &mut self,
         now: Time,

@@ -45,8 +45,8 @@ pub struct Question {
     /// The URL that the sender connected to.
     #[prost(string, tag = "4")]
     pub dialled_url: String,
-    /// True if the sender only needs [`QueryResponse::has_begun`] and the cluster token. The response also
-    /// shows whether its certificate is accepted.
+    /// True if the sender only needs [`QueryResponse::has_begun`] and the cluster token. The
+    /// response also shows whether its certificate is accepted.
     #[prost(bool, tag = "5")]
     pub requests_cluster: bool,
     /// The sender's member ID, if it needs [`QueryResponse::is_removed`].

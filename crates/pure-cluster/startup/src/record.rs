@@ -178,8 +178,8 @@ impl StartRecord {
 impl StartState {
     /// Returns true if the transition from `before` to this state is allowed.
     ///
-    /// Only a new data directory can be in `Probing` or enter `Bootstrapping`, so a node that knows that
-    /// its cluster exists never bootstraps another.
+    /// Only a new data directory can be in `Probing` or enter `Bootstrapping`, so a node that knows
+    /// that its cluster exists never bootstraps another.
     pub(crate) const fn may_follow(&self, before: &Self) -> bool {
         match self {
             Self::Probing | Self::Bootstrapping => false,

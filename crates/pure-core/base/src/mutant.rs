@@ -102,8 +102,8 @@ mutants! {
     /// A follower commits entries beyond those that the append matched (copycat issue 265,
     /// `ScyllaDB` issue 9965). Breaks P1 and P2.
     CommitBeyondMessage,
-    /// A follower commits its entry at the leader's commit index without comparing terms (tinykv issue 191). Breaks P1
-    /// and P2.
+    /// A follower commits its entry at the leader's commit index without comparing terms (tinykv
+    /// issue 191). Breaks P1 and P2.
     CommitOfAnyEntry,
     /// A heartbeat advances a follower's commit index beyond its match index (tinykv issue 191).
     /// Breaks P1 and P2.
@@ -139,7 +139,8 @@ mutants! {
     OwnAcceptedIgnored,
     /// A follower commits slots that it accepted under a different ballot from the leader's.
     CommitOfAnyBallot,
-    /// A proposer commits its own value in a slot that a peer reports as committed (copycat issue 265).
+    /// A proposer commits its own value in a slot that a peer reports as committed (copycat issue
+    /// 265).
     CommitWithoutComparing,
     /// Slots that were accepted under one ballot are treated as accepted under the next (Keeper
     /// issue 102629).
@@ -201,8 +202,8 @@ mutants! {
     DivergenceIgnored,
     /// A vote is lost when its log segment is removed.
     VoteDroppedWithSegment,
-    /// Installing a checkpoint that keeps the log releases segments that are still needed (Keeper issue 112101). Breaks
-    /// P1.
+    /// Installing a checkpoint that keeps the log releases segments that are still needed (Keeper
+    /// issue 112101). Breaks P1.
     RestoreReleasesKeptLog,
     /// The log is released up to the latest checkpoint instead of the older one.
     LogReleasedToNewest,
@@ -238,7 +239,8 @@ mutants! {
     DiscardWithoutQuorum,
     /// A discarded replica keeps voting.
     DiscardedReplicaVotes,
-    /// A node keeps both checkpoints and the log between them, although deletions have used up the reserve.
+    /// A node keeps both checkpoints and the log between them, although deletions have used up the
+    /// reserve.
     ExhaustedLogKeepsFallback,
     /// A voter reports that it is ready although it has no disk space to catch up.
     ReadyWithoutSpace,
@@ -283,7 +285,8 @@ mutants! {
     StaleSlotRecovered,
 
     // Reads and writes.
-    /// A read is served before its read index is applied (the wait in etcd's `linearizableReadLoop`). Breaks P2.
+    /// A read is served before its read index is applied (the wait in etcd's
+    /// `linearizableReadLoop`). Breaks P2.
     ReadNotApplied,
     /// A restarted node serves serializable reads from an older state than it served before the
     /// restart. Breaks P2.
@@ -296,7 +299,8 @@ mutants! {
     /// A read is treated as linearizable based on a read index that was requested before the read
     /// arrived.
     EarlierReadIndexCounts,
-    /// A write gets the response of whichever entry is applied at its index (copycat issue 265). Breaks P1.
+    /// A write gets the response of whichever entry is applied at its index (copycat issue 265).
+    /// Breaks P1.
     WriteMatchedByIndexAlone,
     /// A leader reports a forwarded write as not proposed although it has proposed it.
     ProposedReportedAsRejected,
@@ -313,8 +317,8 @@ mutants! {
     RequestToOldProcessExecuted,
     /// A retry with the same sequence number is executed again.
     RetryNotDeduplicated,
-    /// An error is not cached under its sequence number, so a late duplicate is executed (Raft dissertation, 6.3).
-    /// Breaks P3.
+    /// An error is not cached under its sequence number, so a late duplicate is executed (Raft
+    /// dissertation, 6.3). Breaks P3.
     ErrorNotCached,
     /// A replica caches a truncated version of a large response if no client is waiting for it
     /// there.
@@ -323,7 +327,8 @@ mutants! {
     // The etcd data model and API.
     /// A transaction may read any amount of data.
     TxnUnbounded,
-    /// A read in a transaction does not see the transaction's earlier writes (etcd issue 14490). Breaks P2.
+    /// A read in a transaction does not see the transaction's earlier writes (etcd issue 14490).
+    /// Breaks P2.
     TxnIgnoresOwnWrites,
     /// The quota check ignores the failure branch of a transaction (etcd issue 14352). Breaks P9.
     QuotaIgnoresFailureBranch,

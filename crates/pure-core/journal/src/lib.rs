@@ -42,8 +42,8 @@
 //!    first unreadable record, and uses those statements to classify it. A record that was never
 //!    known to be durable is a *torn write* and is discarded. A record that was known to be durable
 //!    is *damaged*.
-//! 3. [`quarantine`] describes what happens to a damaged log. The node quarantines it, stops voting, and
-//!    is repaired from its peers.
+//! 3. [`quarantine`] describes what happens to a damaged log. The node quarantines it, stops
+//!    voting, and is repaired from its peers.
 //! 4. [`checkpoint`] describes how the state of a group is saved, so that old log segments can be
 //!    deleted.
 //!

@@ -18,9 +18,9 @@ pub enum Call {
     /// Keeps the agent alive. The response contains the index of the node's rows, or a later index
     /// if the heartbeat required a log entry.
     ///
-    /// This is the only call whose response can contain a failure: [`consul::Rejection::Stale`] tells
-    /// the agent to retry with the revision from that response. A 0.2 agent sends no `context`, and
-    /// never receives this failure.
+    /// This is the only call whose response can contain a failure: [`consul::Rejection::Stale`]
+    /// tells the agent to retry with the revision from that response. A 0.2 agent sends no
+    /// `context`, and never receives this failure.
     Heartbeat { node: Box<Node>, started_ms: u64, context: Option<HeartbeatContext> },
     /// Updates the catalog. See [`consul::Action::Reconcile`].
     Reconcile { agent: AgentRun, sequence: u64, update: Update },

@@ -111,7 +111,8 @@ impl MissingReferences {
         self.0.next().map(|(shard, query)| (shard, query.into()))
     }
 
-    /// Handles the response to [`MissingReferences::next`], or to the [`ReferenceStep::Write`] that followed it.
+    /// Handles the response to [`MissingReferences::next`], or to the [`ReferenceStep::Write`] that
+    /// followed it.
     pub fn on_response(
         &mut self,
         known: &mut References,

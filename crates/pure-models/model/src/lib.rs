@@ -1,7 +1,8 @@
 //! The interface that every data model implements, and the building blocks that data models share.
 //!
 //! ```text
-//!   log entry --> Machine: decode the envelope, check the fence, filter duplicates --> DataModel::apply
+//!   log entry --> Machine: decode the envelope, check the fence, filter duplicates
+//!             --> DataModel::apply
 //! ```
 //!
 //! A data model implements the traits in [`contract`]. It is wrapped in a [`machine::Machine`],

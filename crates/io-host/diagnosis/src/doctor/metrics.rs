@@ -57,8 +57,8 @@ pub struct Clock {
 }
 
 impl MemberMetrics {
-    /// Parses a metrics page. `requested` and `responded` are the request and response times, in seconds
-    /// since the Unix epoch.
+    /// Parses a metrics page. `requested` and `responded` are the request and response times, in
+    /// seconds since the Unix epoch.
     pub fn read(page: &str, requested: f64, responded: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");

@@ -164,7 +164,8 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     granted
 }
 
-/// Ensures that the cluster has a signing secret. The first login after a restore or a removal creates it.
+/// Ensures that the cluster has a signing secret. The first login after a restore or a removal
+/// creates it.
 async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     for _ in 0..PAUSES_MAX {
         if !dispatcher.gate.authenticator.is_missing_secret() {

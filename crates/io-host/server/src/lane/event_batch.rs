@@ -38,7 +38,8 @@ impl EventBatch {
     }
 }
 
-/// Caches the last batch sent. One entry suffices, because watches that share a batch are notified consecutively.
+/// Caches the last batch sent. One entry suffices, because watches that share a batch are notified
+/// consecutively.
 #[derive(Debug, Default)]
 pub(crate) struct LastBatch(Option<Arc<EventBatch>>);
 

@@ -1,4 +1,5 @@
-//! The response queue of one connection. The lane appends to it and wakes the connection once per turn.
+//! The response queue of one connection. The lane appends to it and wakes the connection once per
+//! turn.
 
 use base::{GroupId, RequestId};
 use futures_util::task::AtomicWaker;

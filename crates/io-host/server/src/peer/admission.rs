@@ -1,5 +1,5 @@
-//! Checks that a peer's TLS certificate was issued for a node. A valid signature is not enough, because clients may
-//! use the same certificate authority.
+//! Checks that a peer's TLS certificate was issued for a node. A valid signature is not enough,
+//! because clients may use the same certificate authority.
 
 use crate::auth::probe::Probe;
 use crate::transport::certificates::{PeerTls, TlsContexts};
@@ -13,7 +13,8 @@ use tracing::error;
 /// How often the node tests its own peer certificate. Each test runs both sides of a TLS handshake.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Checks the certificate against the allowed names or, if there are none, against the hosts in `urls`.
+/// Checks the certificate against the allowed names or, if there are none, against the hosts in
+/// `urls`.
 pub(super) fn check<'a>(
     peer: Option<&Peer>,
     tls: &PeerTls,

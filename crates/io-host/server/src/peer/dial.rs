@@ -133,7 +133,8 @@ async fn open(
     }
 }
 
-/// Tries the peer's addresses until a handshake succeeds. Each attempt starts with a different address.
+/// Tries the peer's addresses until a handshake succeeds. Each attempt starts with a different
+/// address.
 async fn attempt(
     peers: &PeerConnections,
     class: Class,

@@ -1,4 +1,5 @@
-//! Reads and writes peer frames: length, checksum, payload. See docs/internals/formats.md, "On the wire".
+//! Reads and writes peer frames: length, checksum, payload. See docs/internals/formats.md, "On the
+//! wire".
 
 use base::checksum::crc32c;
 use base::limits::FRAME_BYTES_MAX;

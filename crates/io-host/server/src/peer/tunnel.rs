@@ -2,8 +2,8 @@
 //! had arrived on its own admin socket.
 //!
 //! ```text
-//! local node     the hello `TUNNEL` | hello and introduction, as for a link |            | client bytes
-//! remote member                     | hello and introduction                | `ACCEPTED` | server bytes
+//! local node     the hello `TUNNEL` | hello and introduction |            | client bytes
+//! remote member                     | hello and introduction | `ACCEPTED` | server bytes
 //! ```
 //!
 //! This gives a member no additional privileges, because it can already forward requests on behalf

@@ -1,4 +1,5 @@
-//! Starts and stops a server, and runs its threads: lane, log and background jobs. May use every other folder.
+//! Starts and stops a server, and runs its threads: lane, log and background jobs. May use every
+//! other folder.
 
 pub(crate) mod check;
 mod driver;

@@ -393,7 +393,8 @@ impl Server {
         self.ended.lock().await.recv().await.unwrap_or(ServerError::ThreadPanicked("lane"))
     }
 
-    /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
+    /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has
+    /// stopped.
     pub fn stop(mut self) {
         let _request =
             self.probe.as_ref().map(|it| it.dispatcher.node_view().stop_requests.subscribe());

@@ -181,8 +181,8 @@ pub struct MemberStatus {
     pub identity: Option<String>,
 }
 
-/// Returns the status of the responding member. Works without a leader. To query a specific member, create a client
-/// with only that endpoint.
+/// Returns the status of the responding member. Works without a leader. To query a specific member,
+/// create a client with only that endpoint.
 impl Call for wire::StatusRequest {
     type Response = MemberStatus;
 

@@ -35,8 +35,8 @@ impl Client {
     }
 }
 
-/// Renews a lease once. A TTL of 0 in the response means that the lease does not exist. Renewal is safe to repeat, so
-/// it is retried like a read.
+/// Renews a lease once. A TTL of 0 in the response means that the lease does not exist. Renewal is
+/// safe to repeat, so it is retried like a read.
 impl Call for LeaseKeepAliveRequest {
     type Response = LeaseKeepAliveResponse;
 

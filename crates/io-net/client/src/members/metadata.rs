@@ -1,4 +1,5 @@
-//! Attaches gRPC metadata to calls: keyspace, shard, sequence number, consistency, session and auth token.
+//! Attaches gRPC metadata to calls: keyspace, shard, sequence number, consistency, session and auth
+//! token.
 
 use crate::driver::{SessionState, now};
 use crate::members::login::{SharedLogin, TOKEN};

@@ -296,8 +296,8 @@ const fn is_deletion(event: &Event) -> bool {
     matches!(event, Event::Delete(_))
 }
 
-/// Waits for a `wanted` event. Also returns if the history is compacted or the watch does not open in time, so the
-/// caller must read the state again.
+/// Waits for a `wanted` event. Also returns if the history is compacted or the watch does not open
+/// in time, so the caller must read the state again.
 async fn wait_for(watch: WatchRequest, wanted: fn(&Event) -> bool) -> Result<(), Error> {
     let waited = async {
         let mut watch = watch.await?;

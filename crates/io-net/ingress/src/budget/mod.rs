@@ -1,4 +1,5 @@
-//! Divides a resource among clients so that no connection, user or address can take all of it. Uses `network`.
+//! Divides a resource among clients so that no connection, user or address can take all of it. Uses
+//! `network`.
 
 mod account;
 mod pool;

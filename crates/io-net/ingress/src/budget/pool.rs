@@ -15,7 +15,8 @@ pub trait Owner: Default {
     fn over_budget() -> Self::Error;
 }
 
-/// The charges of one account. They share one reservation, which grows and shrinks in geometric steps.
+/// The charges of one account. They share one reservation, which grows and shrinks in geometric
+/// steps.
 #[derive(Debug)]
 pub struct Pool<O> {
     /// The account that holds the pool's reservation.
@@ -187,7 +188,8 @@ impl<O> Drop for Charge<O> {
     }
 }
 
-/// Attaches `guard` to the data, so that it is dropped when the HTTP library has written or discarded the last byte.
+/// Attaches `guard` to the data, so that it is dropped when the HTTP library has written or
+/// discarded the last byte.
 pub fn guarded(data: Bytes, guard: impl Send + 'static) -> Bytes {
     struct Guarded<T> {
         data: Bytes,

@@ -57,7 +57,8 @@ impl std::fmt::Debug for ReloadState {
     }
 }
 
-/// Accepts a connection, with TLS if `security` is given. The caller must enforce a handshake timeout.
+/// Accepts a connection, with TLS if `security` is given. The caller must enforce a handshake
+/// timeout.
 pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::Result<Stream> {
     let Some(security) = security else { return Ok(Stream::Plain(socket)) };
     plaintext::check(&mut socket).await?;

@@ -22,8 +22,8 @@ fn listed(ids: &[u64]) -> DiscoveryEvent {
     DiscoveryEvent::Listed(MemberListing { voters: voters(ids), ..MemberListing::default() })
 }
 
-/// Runs the next discovery round, completing its request with `event`. `response` is called with the
-/// ID of each probed address.
+/// Runs the next discovery round, completing its request with `event`. `response` is called with
+/// the ID of each probed address.
 fn round(
     discovery: &mut Discovery,
     members: &mut Members<String>,

@@ -102,7 +102,8 @@ impl Load {
         self.choices = 0;
     }
 
-    /// Records that the member was unreachable, could not serve a call, or was overtaken by a hedged attempt.
+    /// Records that the member was unreachable, could not serve a call, or was overtaken by a
+    /// hedged attempt.
     pub(crate) fn fail(&mut self, now: Time) {
         if self.ejection.is_some_and(|it| now < it.until) {
             return;

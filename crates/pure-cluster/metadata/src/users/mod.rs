@@ -17,7 +17,8 @@ pub use model::Need;
 /// The name of both the superuser and the role that permits everything.
 pub const ROOT: &[u8] = b"root";
 
-/// The origin of a request. A caller from the network is [`Caller::Anonymous`] until it is authenticated.
+/// The origin of a request. A caller from the network is [`Caller::Anonymous`] until it is
+/// authenticated.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Caller {
     /// A client that has not authenticated.

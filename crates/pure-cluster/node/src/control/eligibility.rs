@@ -65,9 +65,9 @@ impl Eligibility {
         matches!(self, Self::Querying { heard, .. } if !heard.contains(&peer))
     }
 
-    /// Handles a peer's response. `requested` is the incarnation from the query, and `known` is the one
-    /// that the peer has on record. Returns true if the response shows that this node has lost a
-    /// disk.
+    /// Handles a peer's response. `requested` is the incarnation from the query, and `known` is the
+    /// one that the peer has on record. Returns true if the response shows that this node has lost
+    /// a disk.
     pub(crate) fn on_response(
         &mut self,
         from: NodeId,

@@ -143,8 +143,8 @@ impl Job {
         matches!(self.kind, JobKind::Save(_) | JobKind::Install(_))
     }
 
-    /// Returns the next operation, or `None` once the job has finished or failed. The caller must report the result
-    /// to [`Job::on_done`] before calling this again.
+    /// Returns the next operation, or `None` once the job has finished or failed. The caller must
+    /// report the result to [`Job::on_done`] before calling this again.
     pub fn next_op(&mut self) -> Option<DiskOp> {
         if self.failed.is_some() {
             return None;

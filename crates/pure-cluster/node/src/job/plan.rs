@@ -1,4 +1,5 @@
-//! The job that computes shard placement. It runs in the background because it is slow with many nodes and shards.
+//! The job that computes shard placement. It runs in the background because it is slow with many
+//! nodes and shards.
 
 use super::outcome::{Outcome, Unplanned};
 use alloc::collections::BTreeMap;

@@ -36,8 +36,8 @@
 //!
 //! All responses go into one queue, which the lane drains. On the way out, a response may have to
 //! wait for large values to be loaded from disk ([`values`]) or for a background job
-//! ([`expensive_reads`]). When a stage needs the result of another request, it queues a *subrequest*
-//! along with a continuation that receives the response ([`subrequests`]).
+//! ([`expensive_reads`]). When a stage needs the result of another request, it queues a
+//! *subrequest* along with a continuation that receives the response ([`subrequests`]).
 //!
 //! Watches are managed by the [`watch_table`], and ZooKeeper's ordered connections by
 //! [`connection`].

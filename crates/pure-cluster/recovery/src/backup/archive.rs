@@ -31,8 +31,9 @@ pub struct ShardOf {
     pub holders: Vec<String>,
 }
 
-/// Decodes the single chunk of the metadata group's backup. Returns the shards of all keyspaces except `default`, and
-/// whether the metadata [restricts access](metadata::state::AccessControl::is_restricted).
+/// Decodes the single chunk of the metadata group's backup. Returns the shards of all keyspaces
+/// except `default`, and whether the metadata [restricts
+/// access](metadata::state::AccessControl::is_restricted).
 pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     let metadata =
         Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "cluster metadata" })?;

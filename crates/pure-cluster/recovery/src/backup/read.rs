@@ -13,7 +13,8 @@ use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, Contents};
 
-/// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to [`Self::take`].
+/// An incremental backup decoder. The caller passes [`Self::wants`] bytes at a time to
+/// [`Self::take`].
 #[derive(Debug, Default)]
 pub struct Reading {
     stage: ReadStage,

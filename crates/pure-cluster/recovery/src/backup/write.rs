@@ -33,7 +33,8 @@ pub trait Encoder: Send {
     fn next_part(&mut self) -> Option<Bytes>;
 }
 
-/// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between calls.
+/// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between
+/// calls.
 #[derive(Debug)]
 pub struct Writing {
     /// A second copy of the snapshot, used for measuring. The receiver needs the size in advance,

@@ -1,11 +1,12 @@
 //! The layout of bbolt's pages, format version 2. Numbers are little-endian.
 //!
 //! ```text
-//! page     id u64 | kind u16 | count u16 | further pages u32 | count elements | their keys and values
+//! page     id u64 | kind u16 | count u16 | further pages u32 | count elements
+//!          | their keys and values
 //! branch   offset from the element u32 | key bytes u32 | child u64
 //! leaf     flags u32 | offset from the element u32 | key bytes u32 | value bytes u32
-//! meta     magic u32 | version u32 | page bytes u32 | 0 u32 | root bucket | free list u64 | pages u64
-//!          | transaction u64 | FNV-1a of all that u64
+//! meta     magic u32 | version u32 | page bytes u32 | 0 u32 | root bucket | free list u64
+//!          | pages u64 | transaction u64 | FNV-1a of all that u64
 //! bucket   root page u64 | sequence u64 | if the root is 0, a leaf page
 //! ```
 

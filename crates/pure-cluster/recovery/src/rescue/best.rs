@@ -1,4 +1,5 @@
-//! Recovers the most recent state of each group from several data directories, and reports what is kept and lost.
+//! Recovers the most recent state of each group from several data directories, and reports what is
+//! kept and lost.
 
 use super::copy::GroupCopy;
 use super::history::History;

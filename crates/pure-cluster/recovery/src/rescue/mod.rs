@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   directory --look--> Survivor --+
-//!   directory --look--> Survivor --+--choose--> one history for each group --make--> a new directory
+//!   directory --look--> Survivor --+--choose--> one history per group --make--> a new directory
 //! ```
 //!
 //! Recovery uses all readable data: the newest intact checkpoints, and the intact parts of damaged

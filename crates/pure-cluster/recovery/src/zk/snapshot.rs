@@ -1,7 +1,8 @@
 //! Reads a ZooKeeper snapshot.
 //!
 //! ```text
-//! snapshot  "ZKSN" | 2 | database id | sessions | ACLs by number | znodes, parents first | "/" | Adler-32 | "/" | …
+//! snapshot  "ZKSN" | 2 | database id | sessions | ACLs by number | znodes, parents first
+//!           | "/" | Adler-32 | "/" | …
 //! znode     path | data | number of its ACL | Stat
 //! ```
 

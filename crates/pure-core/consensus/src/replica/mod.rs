@@ -39,8 +39,8 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
     /// most handlers only see messages from the current ballot.
     fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox);
 
-    /// Performs the protocol-specific part of `normalize_timing`: normalizes the candidate state, and
-    /// renumbers LSNs relative to `zero`.
+    /// Performs the protocol-specific part of `normalize_timing`: normalizes the candidate state,
+    /// and renumbers LSNs relative to `zero`.
     fn normalize(&mut self, now: Time, zero: Lsn);
 
     /// Processes one input.

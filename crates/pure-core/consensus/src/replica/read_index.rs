@@ -156,7 +156,8 @@ impl Rounds {
         begun
     }
 
-    /// Completes the rounds that a quorum has confirmed, and calls `response` for each of their reads.
+    /// Completes the rounds that a quorum has confirmed, and calls `response` for each of their
+    /// reads.
     pub(crate) fn end_responded<T: AsRef<Progress>>(
         &mut self,
         members: &Members,

@@ -215,8 +215,8 @@ impl<S: ProtocolState> Core<S> {
         *self.read_ctx.insert(ctx)
     }
 
-    /// Sends a common message. Only `TransferLeadership` depends on the promise, so it is the only one that
-    /// waits for a write.
+    /// Sends a common message. Only `TransferLeadership` depends on the promise, so it is the only
+    /// one that waits for a write.
     pub(crate) fn send_common(&self, to: NodeId, message: CommonMessage, out: &mut Outbox) {
         let after =
             if message == CommonMessage::TransferLeadership { self.promise_lsn } else { Lsn::ZERO };

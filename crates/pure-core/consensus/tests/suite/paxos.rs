@@ -85,7 +85,8 @@ fn an_acceptor_promises_each_round_to_only_one_proposer() {
     assert!(prepare(25, 3));
 }
 
-/// A proposer otherwise repeats its ballot forever, although a needed acceptor will never promise it.
+/// A proposer otherwise repeats its ballot forever, although a needed acceptor will never promise
+/// it.
 #[test]
 fn a_proposer_whose_round_is_taken_wins_a_later_one() {
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);

@@ -19,8 +19,8 @@
 //!    checkpoints from their leaders, but do not vote or campaign, and do not count towards any
 //!    quorum.
 //! 4. A replica is repaired once all other voters have reported their terms, those that are still
-//!    voting form a quorum, it follows a leader whose term is at least as high as all of them, and it
-//!    has stored that leader's log. Any promise that it may have forgotten is then superseded.
+//!    voting form a quorum, it follows a leader whose term is at least as high as all of them, and
+//!    it has stored that leader's log. Any promise that it may have forgotten is then superseded.
 //! 5. When all replicas are repaired, each durably records a vote in its current term, so that it
 //!    cannot vote twice. Then [`forget`] removes the quarantined files and the marker, and the node
 //!    votes again.

@@ -38,7 +38,8 @@ pub enum DiskOp {
         /// The number of bytes to read, at most [`base::limits::DISK_FILE_BYTES_MAX`].
         length: usize,
     },
-    /// Creates a file of `size` zero bytes, replacing any file of that name, and syncs the file and the directory.
+    /// Creates a file of `size` zero bytes, replacing any file of that name, and syncs the file and
+    /// the directory.
     Create {
         /// The name of the file.
         file: String,

@@ -81,8 +81,8 @@ impl MemoryDisk {
         op_id
     }
 
-    /// Limits the total size of all files. An operation that would exceed it fails with [`DiskError::full`] and
-    /// changes nothing. Replacing a file needs space for both versions.
+    /// Limits the total size of all files. An operation that would exceed it fails with
+    /// [`DiskError::full`] and changes nothing. Replacing a file needs space for both versions.
     pub const fn limit(&mut self, capacity: Option<u64>) {
         self.capacity = capacity;
     }

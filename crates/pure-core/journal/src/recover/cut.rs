@@ -102,7 +102,8 @@ mod tests {
         assert_eq!(spans.iter().map(|(start, end)| end - start).sum::<usize>(), content.len() - 8);
     }
 
-    /// Only bytes up to the last header of this generation are zeroed, not the rest of a recycled file.
+    /// Only bytes up to the last header of this generation are zeroed, not the rest of a recycled
+    /// file.
     #[test]
     fn torn_tail_excludes_records_of_an_earlier_generation() {
         let mut rest = vec![1u8; DISK_OP_BYTES_MAX + 4096];

@@ -138,7 +138,8 @@ fn open_segment(block: &[u8], number: u64, options: &Options) -> Result<Segment,
     }
 }
 
-/// Returns the decrypted record at the start of `stored` and its hash, if it is intact and authentic.
+/// Returns the decrypted record at the start of `stored` and its hash, if it is intact and
+/// authentic.
 fn open_record(stored: &Bytes, segment: &Segment) -> Option<(RecordLink, Record, u64)> {
     let DecodedRecord::Good { link, mut record, hash, .. } = decode(stored, &segment.seal) else {
         return None;

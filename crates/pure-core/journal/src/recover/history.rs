@@ -66,7 +66,8 @@ pub struct GroupRecovered {
     /// The index up to which entries have been discarded. The group needs a checkpoint at this
     /// index or later.
     pub released: Index,
-    /// The lowest and highest index of the entries that were skipped because a checkpoint covers them.
+    /// The lowest and highest index of the entries that were skipped because a checkpoint covers
+    /// them.
     pub below: Option<(Index, Index)>,
     /// The index up to which the entries in this log are known to be committed.
     pub committed: Index,

@@ -46,7 +46,8 @@ pub(crate) struct Maintenance {
 
 #[derive(Debug)]
 enum MaintenanceTask {
-    /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
+    /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is
+    /// full.
     Prepare { size: u64, next: Option<u64>, spare: Option<RetiredSegment> },
     /// Writes a new log start. The segments before it remain part of the log until the write
     /// completes.

@@ -484,7 +484,8 @@ impl Wal {
         }
     }
 
-    /// Handles the result of an operation and returns the durable LSN. An error stops the log permanently.
+    /// Handles the result of an operation and returns the durable LSN. An error stops the log
+    /// permanently.
     pub fn on_done(&mut self, now: Time, done: DiskDone) -> Result<Lsn, DiskError> {
         let in_flight = self.in_flight.take();
         match (done, in_flight) {

@@ -144,7 +144,8 @@ impl SegmentIndex {
         }
     }
 
-    /// Allows the entries of `group` up to `index` to be discarded. The released index never decreases.
+    /// Allows the entries of `group` up to `index` to be discarded. The released index never
+    /// decreases.
     pub(crate) fn release(&mut self, group: GroupId, index: Index) {
         let released = self.released.entry(group).or_default();
         self.settled &= index <= *released;

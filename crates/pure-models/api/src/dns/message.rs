@@ -215,8 +215,8 @@ pub(super) fn name_bytes(name: &Name<'_>) -> usize {
     name.as_bytes().map(|label| 1 + label.len()).sum::<usize>() + 1
 }
 
-/// Truncates a response to the records that fit in `capacity` bytes. This is safe because compression
-/// pointers only point backwards.
+/// Truncates a response to the records that fit in `capacity` bytes. This is safe because
+/// compression pointers only point backwards.
 fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], capacity: usize) -> Option<()> {
     let mut end = end_of_name(bytes, HEADER_BYTES)? + 4;
     let mut kept = 0;

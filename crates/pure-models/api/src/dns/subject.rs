@@ -13,7 +13,8 @@ use simple_dns::Name;
 pub(super) enum Subject {
     /// The domain itself.
     Apex,
-    /// `[tag.]name.service[.dc].consul`, or `_name._tag[.service][.dc].consul` (RFC 2782), where `_tcp` means no tag.
+    /// `[tag.]name.service[.dc].consul`, or `_name._tag[.service][.dc].consul` (RFC 2782), where
+    /// `_tcp` means no tag.
     Service { name: String, tag: Option<String> },
     /// `name.node[.dc].consul`.
     Node(String),

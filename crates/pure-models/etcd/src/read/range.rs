@@ -74,8 +74,8 @@ pub(crate) fn response(page: RangePage, query: &RangeQuery, needs: &mut ValueNee
     result
 }
 
-/// Like [`response`], but registers the values used for sorting in `sorted`, and calls `response` to
-/// convert the selected pairs.
+/// Like [`response`], but registers the values used for sorting in `sorted`, and calls `response`
+/// to convert the selected pairs.
 pub(crate) fn reply_with(
     page: RangePage,
     query: &RangeQuery,

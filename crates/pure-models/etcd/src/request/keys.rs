@@ -1,4 +1,5 @@
-//! Lists the keys and leases that a command or a transaction accesses, for routing and authorization.
+//! Lists the keys and leases that a command or a transaction accesses, for routing and
+//! authorization.
 
 use super::{Command, DeleteRange, Put, RangeQuery, Txn, TxnOp};
 use alloc::borrow::Cow;

@@ -212,11 +212,13 @@ pub enum Command {
     LeaseRevoke {
         id: i64,
     },
-    /// Expires leases. Only the leader proposes this, based on its clock. Leases that no longer exist are skipped.
+    /// Expires leases. Only the leader proposes this, based on its clock. Leases that no longer
+    /// exist are skipped.
     LeaseExpire {
         ids: Vec<i64>,
     },
-    /// Records renewals for the next leader. Only the leader proposes this. Leases that no longer exist are skipped.
+    /// Records renewals for the next leader. Only the leader proposes this. Leases that no longer
+    /// exist are skipped.
     LeaseRenew {
         /// Set in a leader's first renewal entry. Restarts the TTL of every lease that an earlier
         /// leader may have renewed.

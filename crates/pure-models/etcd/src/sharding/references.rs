@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   put k with lease L       -- has L ended? -->          L's shard
-//!                            -- add reference to L -->    k's shard      only once, followed by the put
+//!                            -- add reference to L -->    k's shard   only once, followed by the put
 //!
 //!   every second, k's shard          -- which of these have ended? -->   L's shard
 //!                                    <- L --  and the keys attached to L are deleted
@@ -107,7 +107,8 @@ impl MissingReferences {
         Some((*home, Query::EndedLeases(Vec::from([*lease]))))
     }
 
-    /// Handles the response to [`MissingReferences::next`], or to the [`ReferenceStep::Write`] that followed it.
+    /// Handles the response to [`MissingReferences::next`], or to the [`ReferenceStep::Write`] that
+    /// followed it.
     pub fn on_response<C: From<Command>, R: From<Response>>(
         &mut self,
         references: &mut References,

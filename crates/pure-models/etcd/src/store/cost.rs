@@ -3,7 +3,8 @@
 
 use super::pair::Pair;
 
-/// The overhead of a version: the pair's header, its tree slot, and slack in the tree and the allocator.
+/// The overhead of a version: the pair's header, its tree slot, and slack in the tree and the
+/// allocator.
 pub(crate) const VERSION: u64 = 320;
 
 /// The overhead of a change in the history, including its revision's record.

@@ -398,7 +398,8 @@ impl HeadWriter {
     }
 }
 
-/// Copies the parts into one allocation of the exact size. Converting a `Vec` would allocate and copy twice.
+/// Copies the parts into one allocation of the exact size. Converting a `Vec` would allocate and
+/// copy twice.
 fn concatenate(parts: [&[u8]; 4]) -> Arc<[u8]> {
     let mut all: Arc<[u8]> = repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
     let mut rest = Arc::make_mut(&mut all);
@@ -410,7 +411,8 @@ fn concatenate(parts: [&[u8]; 4]) -> Arc<[u8]> {
     all
 }
 
-/// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.
+/// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read
+/// as zero.
 struct TrustedReader<'a>(&'a [u8]);
 
 impl TrustedReader<'_> {

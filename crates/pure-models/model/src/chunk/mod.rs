@@ -12,8 +12,8 @@
 //! chunk with probability n / `MEAN_BYTES`, based on its hash. This makes the mean chunk size
 //! independent of the item size, and each boundary depends only on its own item.
 //!
-//! There are two exceptions. No boundary is placed before a chunk reaches `CONTENT_CUT_BYTES_MIN`, because
-//! each chunk is a separate file. And a boundary is forced before a chunk would exceed
+//! There are two exceptions. No boundary is placed before a chunk reaches `CONTENT_CUT_BYTES_MIN`,
+//! because each chunk is a separate file. And a boundary is forced before a chunk would exceed
 //! `CHUNK_BYTES_TARGET`. If a write moves a forced boundary, the old and new chunks realign at the
 //! next boundary they have in common.
 

@@ -5,7 +5,8 @@
 //! and can change without affecting the handle:
 //!
 //! ```text
-//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while a `LoadedValue` exists
+//! written --> unsaved, in memory --checkpoint--> in a chunk on disk <--> also in memory, while a
+//!                                                                        `LoadedValue` exists
 //! ```
 //!
 //! A handle also keeps its chunk alive, so the file is not deleted while a backup or a lagging

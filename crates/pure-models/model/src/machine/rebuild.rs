@@ -2,7 +2,8 @@
 //! (docs/decisions/0086-rebuilds.md).
 //!
 //! ```text
-//!   old shard    Open --> Sealed: no writes --> Retired: no reads          or Open again, if the rebuild is cancelled
+//!   old shard    Open --> Sealed: no writes --> Retired: no reads
+//!                                               or Open again, if the rebuild is cancelled
 //!   new shard    Filling --> Filled: its content is final --> Open
 //! ```
 

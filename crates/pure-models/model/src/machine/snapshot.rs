@@ -1,10 +1,12 @@
 //! Serializes a state machine into chunks, and restores it from them.
 //!
 //! ```text
-//! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64 | the data model's head
-//!            | the shortage, if there is one
-//! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v | 0, or 1 and the response
-//! others     the data model's chunks, then the locations and bytes of its large values (`chunk::layout`)
+//! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64
+//!            | the data model's head | the shortage, if there is one
+//! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v
+//!            | 0, or 1 and the response
+//! others     the data model's chunks, then the locations and bytes of its large values
+//!            (`chunk::layout`)
 //! ```
 //!
 //! The hash in the head chunk detects missing or substituted chunks.

@@ -90,7 +90,8 @@ errors! {
         /// The request specifies a session ID, but in a sharded keyspace the cluster assigns
         /// session IDs.
         SessionIdChosen = 6,
-        /// An earlier request with this sequence number has taken effect, and its response is no longer cached.
+        /// An earlier request with this sequence number has taken effect, and its response is no
+        /// longer cached.
         SequenceOld = 7,
         /// An earlier write of this client is missing, or the client was evicted.
         SequenceGap = 8,

@@ -71,7 +71,8 @@ enum Proposal<W> {
     Renew(Vec<(W, SessionQuery)>),
 }
 
-/// Manages the renewal and expiry of one keyspace's sessions on a node. `W` identifies a waiting request.
+/// Manages the renewal and expiry of one keyspace's sessions on a node. `W` identifies a waiting
+/// request.
 #[derive(Debug)]
 pub struct SessionLeader<W> {
     /// Only set while this node is the leader and the start times of inherited sessions have been

@@ -1,4 +1,5 @@
-//! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining budget.
+//! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining
+//! budget.
 
 use super::{GlobalState, Move, Search};
 use crate::model::action::NodeAction;

@@ -181,7 +181,8 @@ impl SimNetwork {
         ended.is_some_and(|ended| *ended >= route.sent)
     }
 
-    /// Starts a network fault, which lasts until [`SimNetwork::heal_one`] is called with the same name.
+    /// Starts a network fault, which lasts until [`SimNetwork::heal_one`] is called with the same
+    /// name.
     pub fn cut(&mut self, name: u64, cut: Cut) {
         self.cuts.insert(name, cut);
     }

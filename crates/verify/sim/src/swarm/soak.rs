@@ -10,8 +10,8 @@ use core::time::Duration;
 /// The number of seeds required for a release.
 pub const SEEDS_REQUIRED: u64 = 100_000;
 
-/// The minimum event totals for [`SEEDS_REQUIRED`] seeds. Each row has a label, the counters to sum,
-/// and the required total.
+/// The minimum event totals for [`SEEDS_REQUIRED`] seeds. Each row has a label, the counters to
+/// sum, and the required total.
 const TOTALS: &[(&str, &[&str], u64)] = &[
     ("elections", &["elections"], 200_000),
     ("checkpoints installed", &["checkpoints installed"], 50_000),

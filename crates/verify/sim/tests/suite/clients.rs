@@ -1,4 +1,5 @@
-//! The client core follows a cluster whose members hang and are replaced. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! The client core follows a cluster whose members hang and are replaced. `TRIMARAN_SEEDS=from..to`
+//! chooses other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

@@ -1,4 +1,5 @@
-//! A script changes the members, and acts on every reply and probe at once. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! A script changes the members, and acts on every reply and probe at once.
+//! `TRIMARAN_SEEDS=from..to` chooses other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

@@ -1,7 +1,7 @@
 //! Enables one mutant at a time, and requires that some run detects it.
 //!
-//! Only the build of `cargo xtask mutants` contains the bugs. `mutants.txt` names the run that last detected each, and
-//! the search begins there. `TRIMARAN_MUTANT=Name,Name` selects some of them.
+//! Only the build of `cargo xtask mutants` contains the bugs. `mutants.txt` names the run that last
+//! detected each, and the search begins there. `TRIMARAN_MUTANT=Name,Name` selects some of them.
 
 use crate::run_id::{self, RunId};
 use base::mutant::Mutant;

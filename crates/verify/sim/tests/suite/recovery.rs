@@ -1,4 +1,5 @@
-//! Recovery after damage to most logs keeps everything that is readable. `TRIMARAN_SEEDS=from..to` selects other seeds.
+//! Recovery after damage to most logs keeps everything that is readable. `TRIMARAN_SEEDS=from..to`
+//! selects other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};

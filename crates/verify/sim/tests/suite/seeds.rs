@@ -141,8 +141,8 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
     assert!((1..nodes.len() / 10).contains(&reconnects), "{reconnects} in {}", nodes.len());
 }
 
-/// Shrinking relies on this. Scripts once lacked the time of the healing and the requests after it, so a violation
-/// that showed after the healing was not repeated.
+/// Shrinking relies on this. Scripts once lacked the time of the healing and the requests after it,
+/// so a violation that showed after the healing was not repeated.
 #[test]
 #[ignore = "long"]
 fn a_recorded_script_gives_the_clients_the_same_outcomes() {

@@ -1,5 +1,5 @@
-//! What is spread over several shards: a keyspace that moves all the time, and what a user may do with one, while
-//! everything else goes wrong.
+//! What is spread over several shards: a keyspace that moves all the time, and what a user may do
+//! with one, while everything else goes wrong.
 
 use crate::size;
 use base::check::Mark;
@@ -45,8 +45,8 @@ fn shards_survive_the_loss_of_their_checkpoints_and_of_the_log() {
     }
 }
 
-/// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a node that has
-/// not heard of it, and no write that was on its way.
+/// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a
+/// node that has not heard of it, and no write that was on its way.
 #[test]
 #[ignore = "long"]
 fn a_revoked_permission_has_no_effect() {
@@ -139,8 +139,8 @@ fn every_read_satisfies_its_reported_consistency_level() {
     }
 }
 
-/// The file that says where the log begins once named every shard that ever was. When it was too large to be
-/// written all nodes stopped, and did so again at every start.
+/// The file that says where the log begins once named every shard that ever was. When it was too
+/// large to be written all nodes stopped, and did so again at every start.
 #[test]
 #[ignore = "long"]
 fn hundreds_of_deleted_shards_leave_no_state_behind() {

@@ -16,7 +16,8 @@ pub(crate) fn scaled(count: u64) -> u64 {
     if std::env::var_os("TRIMARAN_FULL_SIZE").is_some() { count } else { count.div_ceil(4) }
 }
 
-/// The usual seeds of a test must reach all of these code paths. Seeds that were selected by hand need not.
+/// The usual seeds of a test must reach all of these code paths. Seeds that were selected by hand
+/// need not.
 pub(crate) fn assert_reached(marks: &Marks, wanted: &[Mark]) {
     let missed: Vec<_> = wanted.iter().filter(|mark| marks.count(**mark) == 0).collect();
     let is_selected = std::env::var_os("TRIMARAN_SEEDS").is_some();

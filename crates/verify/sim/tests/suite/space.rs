@@ -1,4 +1,5 @@
-//! Finite disks fill, and only the printed remedies free them. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Finite disks fill, and only the printed remedies free them. `TRIMARAN_SEEDS=from..to` chooses
+//! other seeds.
 
 use crate::size;
 use sim::params::{ProtocolKind, Theme};
@@ -20,7 +21,8 @@ fn assert_passes(seed: u64) {
     assert!(report.passed(), "{report}");
 }
 
-/// A checkpoint that was only tried because the disk was full did not fit, and so the disk stayed full.
+/// A checkpoint that was only tried because the disk was full did not fit, and so the disk stayed
+/// full.
 #[test]
 #[ignore = "long"]
 fn a_small_disk_serves_again_once_the_other_files_are_removed() {
@@ -35,14 +37,16 @@ fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
     assert_passes(824);
 }
 
-/// The removal of the lost members began repairs and second copies, which took the room of the new shards.
+/// The removal of the lost members began repairs and second copies, which took the room of the new
+/// shards.
 #[test]
 #[ignore = "long"]
 fn a_recovery_keeps_the_room_with_which_it_was_admitted() {
     assert_passes(443);
 }
 
-/// Deletions took the reserve for the log, no checkpoint fitted, and the deletion of all keys was rejected.
+/// Deletions took the reserve for the log, no checkpoint fitted, and the deletion of all keys was
+/// rejected.
 #[test]
 #[ignore = "long"]
 fn deleting_data_frees_disks_after_deletions_have_used_up_the_reserve() {
@@ -51,7 +55,8 @@ fn deleting_data_frees_disks_after_deletions_have_used_up_the_reserve() {
     assert_passes(66);
 }
 
-/// A node filled up before the others, and its data had not shrunk enough for a copy to fit beside it.
+/// A node filled up before the others, and its data had not shrunk enough for a copy to fit beside
+/// it.
 #[test]
 #[ignore = "long"]
 fn a_replica_is_discarded_if_its_copy_fits_only_in_its_place() {

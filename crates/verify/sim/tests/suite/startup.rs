@@ -1,4 +1,5 @@
-//! Nodes begin on empty disks, and are emptied, moved and copied. `TRIMARAN_SEEDS=from..to` chooses other seeds.
+//! Nodes begin on empty disks, and are emptied, moved and copied. `TRIMARAN_SEEDS=from..to` chooses
+//! other seeds.
 
 use crate::size;
 use base::Time;

@@ -75,8 +75,9 @@ fn no_seed_violates_a_guarantee() {
     run_until_a_renewal_races_with_the_expiry();
 }
 
-/// A renewal rarely arrives between the proposal of its lease's expiry and the commit, even in this theme. So the
-/// test runs seeds until one does, instead of trusting that a fixed range has such a seed after every change.
+/// A renewal rarely arrives between the proposal of its lease's expiry and the commit, even in this
+/// theme. So the test runs seeds until one does, instead of trusting that a fixed range has such a
+/// seed after every change.
 fn run_until_a_renewal_races_with_the_expiry() {
     let before = Mark::LeaseEnding.count();
     let reached = (0..2_000).any(|seed| {

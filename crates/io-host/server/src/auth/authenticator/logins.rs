@@ -1,7 +1,7 @@
 //! Hashes and verifies passwords in the background, with rate limits.
 //!
-//! A check deliberately takes about 50 ms of CPU, to slow down attacks on stolen hashes. Concurrent checks are
-//! therefore limited, and repeated failures delay the next attempt.
+//! A check deliberately takes about 50 ms of CPU, to slow down attacks on stolen hashes. Concurrent
+//! checks are therefore limited, and repeated failures delay the next attempt.
 
 use crate::os::clock;
 use api::etcd::error::{Code, Status};

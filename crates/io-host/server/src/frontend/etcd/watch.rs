@@ -1,4 +1,5 @@
-//! The Watch service. Each stream is implemented as a response body that connects its client to the lane.
+//! The Watch service. Each stream is implemented as a response body that connects its client to the
+//! lane.
 
 use super::watch_output::WatchOutput;
 use crate::auth::audit::PendingAudit;
@@ -263,7 +264,8 @@ fn ticks(interval: Duration) -> Interval {
     ticks
 }
 
-/// Formats a watch's cancel reason. Clients match the full gRPC error text to decide whether to get a new token.
+/// Formats a watch's cancel reason. Clients match the full gRPC error text to decide whether to get
+/// a new token.
 fn ended(why: Status) -> Status {
     let code = match why.code {
         Code::PermissionDenied => "PermissionDenied",

@@ -1,4 +1,5 @@
-//! Frames watch responses: a small prefix per watch, followed by encoded events that all recipients share.
+//! Frames watch responses: a small prefix per watch, followed by encoded events that all recipients
+//! share.
 
 use api::etcd::error::Status;
 use api::etcd::watch::encoded_events::Response;

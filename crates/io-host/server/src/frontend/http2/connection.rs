@@ -503,8 +503,8 @@ impl Connection {
         self.wait(id, unary);
     }
 
-    /// Starts calls in the order in which the client sent them, so that a watch sees a put that was sent after it.
-    /// Slow futures are polled in wake order, so requests queue behind them.
+    /// Starts calls in the order in which the client sent them, so that a watch sees a put that was
+    /// sent after it. Slow futures are polled in wake order, so requests queue behind them.
     fn queue(&mut self) {
         if self.slow.is_empty() {
             self.submit();

@@ -21,7 +21,8 @@ use journal::recover::RecoverError;
 /// The contents of a stopped node's data directory.
 #[derive(Debug)]
 pub struct StoredGroups {
-    /// Each group's newest intact checkpoint, and the readable parts of its live and quarantined logs.
+    /// Each group's newest intact checkpoint, and the readable parts of its live and quarantined
+    /// logs.
     pub groups: BTreeMap<GroupId, (Restored, Vec<ReadableLog>)>,
     /// The replicas that have a log but no checkpoint files, and may therefore have been removed.
     /// Logs that were restarted for a repair are excluded.

@@ -38,9 +38,9 @@ pub(crate) enum LogState {
     /// was quarantined or the directory was restored from a backup. Checkpoints do not record the
     /// assignment, so the replica does not know it, and its peers ignore its messages.
     Unassigned,
-    /// A `Unassigned` log whose assignment has since been read from the metadata. It is still stored
-    /// as `Unassigned`, because a record with a different incarnation would invalidate the entries
-    /// written so far.
+    /// A `Unassigned` log whose assignment has since been read from the metadata. It is still
+    /// stored as `Unassigned`, because a record with a different incarnation would invalidate the
+    /// entries written so far.
     Reassigned(Index),
     /// A tombstone that retains only the vote. It is written when a replica with a `Unassigned` log
     /// is removed, or when a replica is discarded to free disk space. Any remaining checkpoints are
@@ -54,7 +54,8 @@ impl LogState {
         if group > GroupId::DEFAULT { Self::Unassigned } else { Self::Permanent }
     }
 
-    /// Decodes the incarnation `stored` in the records of `group`. `disk` is the incarnation of the data directory.
+    /// Decodes the incarnation `stored` in the records of `group`. `disk` is the incarnation of the
+    /// data directory.
     pub(crate) fn decode(group: GroupId, stored: Incarnation, disk: Incarnation) -> Self {
         if stored == TOMBSTONE {
             Self::Removed

@@ -757,7 +757,8 @@ mod tests {
         }
     }
 
-    /// The resent messages end at the same indexes as the first copies, whose responses are still arriving.
+    /// The resent messages end at the same indexes as the first copies, whose responses are still
+    /// arriving.
     #[test]
     fn gap_being_resent_is_ignored_but_a_later_gap_is_resent() {
         let mut progress = replicating();

@@ -44,7 +44,8 @@ impl RecordCipher {
         base::mutant!(NonceFromPosition, u128::from_le_bytes(self.key.random()), link.lsn.0.into())
     }
 
-    /// Writes the header and the encrypted body to `out`, without padding. Returns the header's hash.
+    /// Writes the header and the encrypted body to `out`, without padding. Returns the header's
+    /// hash.
     pub(crate) fn encode(
         &self,
         record: &Record,

@@ -19,7 +19,8 @@ pub enum RecordKind {
         entry_kind: u8,
         /// The leader's clock when the entry was proposed.
         log_time: u64,
-        /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
+        /// The entries in this log are known to be committed up to `index - distance`; 0 means
+        /// unknown.
         distance: u32,
         /// If true, the group's previously written entries at this index and above are truncated.
         cut: bool,
@@ -65,7 +66,8 @@ pub enum RecordKind {
         entry_kind: u8,
         /// The leader's clock when the value was first proposed.
         log_time: u64,
-        /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
+        /// The entries in this log are known to be committed up to `index - distance`; 0 means
+        /// unknown.
         distance: u32,
         /// True if the value was first proposed under a different ballot. The body then starts with
         /// that ballot; see [`crate::slot`].

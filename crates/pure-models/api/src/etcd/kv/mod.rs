@@ -191,8 +191,8 @@ fn delete_command(request: &wire::DeleteRangeRequest) -> Result<DeleteRange, Sta
     Ok(DeleteRange { range, want_previous: request.prev_kv })
 }
 
-/// Converts a transaction of at most `ops_max` operations, measured by its longest list. Nested transactions get the
-/// remaining budget.
+/// Converts a transaction of at most `ops_max` operations, measured by its longest list. Nested
+/// transactions get the remaining budget.
 fn txn_command(
     request: &wire::TxnRequest,
     ops_max: usize,

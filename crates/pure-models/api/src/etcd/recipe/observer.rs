@@ -1,5 +1,6 @@
-//! Implements `Observe`, which reports every leader of an election and every proclaimed value, in order. When a
-//! leader's key is deleted, its successor is read at that exact revision, so short-lived leaders are not missed.
+//! Implements `Observe`, which reports every leader of an election and every proclaimed value, in
+//! order. When a leader's key is deleted, its successor is read at that exact revision, so
+//! short-lived leaders are not missed.
 
 use crate::etcd::recipe::{
     self, LastRequest, Next, Outcome, Watch, found_key, oldest_or_newest, queue, read,

@@ -1,4 +1,5 @@
-//! Encodes watch events once for all watches that receive them. Only the short response prefix is encoded per watch.
+//! Encodes watch events once for all watches that receive them. Only the short response prefix is
+//! encoded per watch.
 
 use crate::etcd::header::pair;
 use crate::etcd::watch::fragment;

@@ -55,7 +55,8 @@ pub enum StreamOut {
         /// The watch to close.
         key: WatchKey,
     },
-    /// Request a [`WatchEvent::Progress`] for each shard of these watches, delivered on its first watch.
+    /// Request a [`WatchEvent::Progress`] for each shard of these watches, delivered on its first
+    /// watch.
     Progress {
         /// All open watches in the stream.
         keys: Vec<WatchKey>,

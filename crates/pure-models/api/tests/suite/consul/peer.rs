@@ -1,5 +1,5 @@
-//! Regression tests for responses that `interop/programs/consul_checks/compare.py` found to differ from Consul
-//! 1.7.3.
+//! Regression tests for responses that `interop/programs/consul_checks/compare.py` found to differ
+//! from Consul 1.7.3.
 
 use super::{Site, text_of};
 use serde_json::{Value as Json, json};

@@ -19,8 +19,8 @@ pub struct Permit(Vec<Arc<Row>>);
 impl Permit {
     /// Creates a permit from the rows of a [`crate::Read::OwnToken`] response.
     ///
-    /// The caller must check [`crate::Response::rejection`] first. A failed response has no rows and
-    /// would yield a permit that allows everything, which is only correct for
+    /// The caller must check [`crate::Response::rejection`] first. A failed response has no rows
+    /// and would yield a permit that allows everything, which is only correct for
     /// [`Rejection::AclDisabled`]. The caller must also check [`Token::expires_ms`].
     #[must_use]
     pub const fn of(rows: Vec<Arc<Row>>) -> Self {

@@ -20,8 +20,8 @@ use model::{KeyRange, Meter};
 
 /// The durations of the `Alive`, `Suspect` and `Unresponsive` states, in tenths of the heartbeat
 /// interval. If several agents stop at the same time, all of them become `Suspect` before the first
-/// becomes `Unresponsive`. The total is longer than Consul's gossip protocol takes to detect a failure in
-/// a cluster of 5,000 hosts.
+/// becomes `Unresponsive`. The total is longer than Consul's gossip protocol takes to detect a
+/// failure in a cluster of 5,000 hosts.
 const ALIVE_TENTHS: u64 = 22;
 const SUSPECT_TENTHS: u64 = 15;
 const UNRESPONSIVE_TENTHS: u64 = 163;

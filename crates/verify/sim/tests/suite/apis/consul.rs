@@ -63,9 +63,10 @@ fn token_use(token: u64, ms: u64, is_rejected: bool) -> TokenUse {
     }
 }
 
-/// A session expires, a check expires and is revived, and a lock changes hands twice. A result changes at the
-/// revisions 3 and 5, and its index also rises at 6. The revision `n` is applied after `10 n` ms. The service has
-/// healthy instances from 3 until 6. The token 1 expires after 50 ms, and the token 2 is deleted.
+/// A session expires, a check expires and is revived, and a lock changes hands twice. A result
+/// changes at the revisions 3 and 5, and its index also rises at 6. The revision `n` is applied
+/// after `10 n` ms. The service has healthy instances from 3 until 6. The token 1 expires after 50
+/// ms, and the token 2 is deleted.
 fn good() -> (History, Log) {
     let renewal =
         |id: &str, from, until| Renewal { id: id.into(), from: at(from), until: at(until) };

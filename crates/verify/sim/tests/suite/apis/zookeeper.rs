@@ -1,4 +1,5 @@
-//! ZooKeeper's API in the simulator: each checker is shown wrong histories, and then some seeds run.
+//! ZooKeeper's API in the simulator: each checker is shown wrong histories, and then some seeds
+//! run.
 
 use base::check::Mark;
 use base::{Revision, Time};
@@ -87,7 +88,8 @@ fn commands(writes: &[Call]) -> Vec<Logged<Command>> {
         .collect()
 }
 
-/// A writer creates two ephemeral znodes and expires. A reader watches them, and moves while they go.
+/// A writer creates two ephemeral znodes and expires. A reader watches them, and moves while they
+/// go.
 fn good() -> (History, Log) {
     let writes = vec![
         create(3, "/q", Mode::Persistent),

@@ -1,4 +1,5 @@
-//! Compares Consul's state machine with its reference model, and checks the indexes of queries against their results.
+//! Compares Consul's state machine with its reference model, and checks the indexes of queries
+//! against their results.
 
 use super::{KEYSPACE, Reached, apply, pick, restart, some};
 use base::Revision;
@@ -376,7 +377,8 @@ impl Blocked {
         reads.map(|read| Self { read, index: Revision::ZERO, rows: Vec::new() }).into()
     }
 
-    /// The index never falls, and is the newest revision if the last command has changed the result.
+    /// The index never falls, and is the newest revision if the last command has changed the
+    /// result.
     fn follow(&mut self, machine: &Machine, model: &ConsulModel, context: &dyn Fn() -> String) {
         let query = self.read.clone().into();
         let response = machine.query(&query);

@@ -1,5 +1,5 @@
-//! Differential tests: random commands and queries of every kind must get the same responses from a production state
-//! machine and from its reference model, also across checkpoints.
+//! Differential tests: random commands and queries of every kind must get the same responses from a
+//! production state machine and from its reference model, also across checkpoints.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -49,7 +49,8 @@ fn some<T>(prng: &mut Prng, most: u64, mut item: impl FnMut(&mut Prng) -> T) -> 
     (0..prng.between(0, most)).map(|_| item(prng)).collect()
 }
 
-/// The variants of enums that a test has seen, so that it cannot pass with requests that all fail alike.
+/// The variants of enums that a test has seen, so that it cannot pass with requests that all fail
+/// alike.
 #[derive(Default)]
 struct Reached(BTreeSet<String>);
 

@@ -76,8 +76,8 @@ pub(crate) async fn resign(
     etcd_api::resigned(response, header)
 }
 
-/// Streams leader changes until an error occurs, and returns it. A slow client applies backpressure to the recipe and
-/// its watch.
+/// Streams leader changes until an error occurs, and returns it. A slow client applies backpressure
+/// to the recipe and its watch.
 async fn send_leaders(
     mut runner: RecipeRunner,
     mut observer: Observer,

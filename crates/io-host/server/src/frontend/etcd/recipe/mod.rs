@@ -57,8 +57,8 @@ impl RecipeRunner {
         }
     }
 
-    /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled step may still
-    /// take effect.
+    /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled
+    /// step may still take effect.
     pub(super) async fn perform<T>(&mut self, next: Next<T>) -> Result<Outcome, Result<T, Status>> {
         if !matches!(next, Next::Listen) {
             self.close();

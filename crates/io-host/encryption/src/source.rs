@@ -73,7 +73,7 @@ fn may_contain_key(name: &[u8]) -> bool {
     name.split(|it| !it.is_ascii_hexdigit()).any(|digits| digits.len() >= 32)
 }
 
-impl fmt::Debug for KeySource {
+impl fmt::Display for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) if may_contain_key(path.as_os_str().as_encoded_bytes()) => {
@@ -82,6 +82,13 @@ impl fmt::Debug for KeySource {
             Self::File(path) => write!(f, "the key file {}", path.display()),
             Self::Command(_) => f.write_str("the key command"),
         }
+    }
+}
+
+// Not derived, because the path or the command may contain a key.
+impl fmt::Debug for KeySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -109,7 +116,7 @@ impl KeySource {
             }
             parse(&it).ok_or(if it.is_empty() { Problem::Empty } else { Problem::Malformed })
         });
-        keys.map_err(|problem| KeyError { origin: format!("{self:?}"), problem })
+        keys.map_err(|problem| KeyError { origin: self.to_string(), problem })
     }
 }
 

@@ -41,6 +41,15 @@ macro_rules! marks {
         impl Mark {
             /// All marks, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Returns the name that is passed to `sometimes!`, so that a mark in a report can be
+            /// found in the source.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                }
+            }
         }
     };
 }

@@ -33,6 +33,17 @@ impl ServiceKind {
             .find(|kind| *kind as u8 == number)
     }
 
+    /// Returns the lowercase name by which the dashboard identifies the service.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Etcd => "etcd",
+            Self::Counter => "counter",
+            Self::ZooKeeper => "zookeeper",
+            Self::Consul => "consul",
+        }
+    }
+
     /// Decodes a service from its number.
     pub fn take(reader: &mut Reader) -> Read<Self> {
         let number = reader.u8()?;

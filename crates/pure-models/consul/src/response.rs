@@ -71,6 +71,29 @@ pub enum Rejection {
     Conflict(String),
 }
 
+impl Rejection {
+    /// Returns the name of the reason. Names are written to the audit log, so they must not change.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Denied => "Denied",
+            Self::UnknownToken => "UnknownToken",
+            Self::AclDisabled => "AclDisabled",
+            Self::NoSpace => "NoSpace",
+            Self::TooLarge => "TooLarge",
+            Self::TooCostly => "TooCostly",
+            Self::Stale => "Stale",
+            Self::Missing => "Missing",
+            Self::Exists => "Exists",
+            Self::Locked => "Locked",
+            Self::LockDelay => "LockDelay",
+            Self::NotHolder => "NotHolder",
+            Self::UnknownSession => "UnknownSession",
+            Self::Conflict(_) => "Conflict",
+        }
+    }
+}
+
 /// A service instance in the response to [`crate::Read::Instances`].
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "each value with its row")]

@@ -46,6 +46,38 @@ pub enum Code {
     Throttled = -127,
 }
 
+impl Code {
+    /// Returns the name of the code. Names are written to the audit log, so they must not change.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::RuntimeInconsistency => "RuntimeInconsistency",
+            Self::DataInconsistency => "DataInconsistency",
+            Self::MarshallingError => "MarshallingError",
+            Self::Unimplemented => "Unimplemented",
+            Self::BadArguments => "BadArguments",
+            Self::NewConfigNoQuorum => "NewConfigNoQuorum",
+            Self::ReconfigInProgress => "ReconfigInProgress",
+            Self::NoNode => "NoNode",
+            Self::NoAuth => "NoAuth",
+            Self::BadVersion => "BadVersion",
+            Self::NoChildrenForEphemerals => "NoChildrenForEphemerals",
+            Self::NodeExists => "NodeExists",
+            Self::NotEmpty => "NotEmpty",
+            Self::SessionExpired => "SessionExpired",
+            Self::InvalidAcl => "InvalidAcl",
+            Self::AuthFailed => "AuthFailed",
+            Self::SessionMoved => "SessionMoved",
+            Self::NotReadOnly => "NotReadOnly",
+            Self::NoWatcher => "NoWatcher",
+            Self::ReconfigDisabled => "ReconfigDisabled",
+            Self::SessionClosedRequireSaslAuth => "SessionClosedRequireSaslAuth",
+            Self::QuotaExceeded => "QuotaExceeded",
+            Self::Throttled => "Throttled",
+        }
+    }
+}
+
 /// The metadata of a znode (ZooKeeper Programmer's Guide, "ZooKeeper Stat Structure"). Times are in
 /// milliseconds since the Unix epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

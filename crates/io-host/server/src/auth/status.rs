@@ -56,7 +56,7 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
 pub(super) fn zookeeper_status(code: zookeeper::Code) -> Status {
     match code {
         zookeeper::Code::NoAuth => RequestError::from(model::Forbidden::Denied).into(),
-        _ => Status::new(error::Code::FailedPrecondition, format!("{code:?}")),
+        _ => Status::new(error::Code::FailedPrecondition, code.name().to_owned()),
     }
 }
 
@@ -64,7 +64,10 @@ fn consul_status(why: &consul::Rejection) -> Status {
     match why {
         consul::Rejection::Denied => RequestError::from(model::Forbidden::Denied).into(),
         consul::Rejection::UnknownToken => Status::INVALID_TOKEN,
-        _ => Status::new(error::Code::FailedPrecondition, format!("{why:?}")),
+        consul::Rejection::Conflict(text) => {
+            Status::new(error::Code::FailedPrecondition, format!("{}({text:?})", why.name()))
+        }
+        _ => Status::new(error::Code::FailedPrecondition, why.name().to_owned()),
     }
 }
 

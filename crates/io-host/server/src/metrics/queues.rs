@@ -3,6 +3,7 @@
 use base::NodeId;
 use base::consistency::Level;
 use ingress::budget::Meter;
+use model::SeveralShards;
 use node::event::{Class, RequestError};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
@@ -235,7 +236,7 @@ impl LiveMetrics {
 
     /// Counts a request that the node rejected.
     pub(crate) fn rejected(&self, why: RequestError) {
-        self.rejected.get_or_create(&[("reason", format!("{why:?}"))]).inc();
+        self.rejected.get_or_create(&[("reason", reason_label(why))]).inc();
     }
 
     /// Returns the metrics for one peer connection.
@@ -331,5 +332,46 @@ impl PeerMeter {
     /// Counts bytes written to the connection.
     pub(crate) fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
+    }
+}
+
+/// Returns the `reason` label of `trimaran_requests_refused_total`. Dashboards and alerts select on
+/// these values, so they must not change.
+fn reason_label(why: RequestError) -> String {
+    match why {
+        RequestError::Bad(why) => format!("Bad({})", why.name()),
+        RequestError::Forbidden(why) => format!("Forbidden({})", why.name()),
+        RequestError::Unavailable(why) => format!("Unavailable({})", why.name()),
+        RequestError::Unknown(why) => format!("Unknown({})", why.name()),
+        RequestError::SeveralShards(SeveralShards::Keys { count, lowest: [a, b, c, d] }) => {
+            format!("SeveralShards(Keys {{ count: {count}, lowest: [{a}, {b}, {c}, {d}] }})")
+        }
+        RequestError::SeveralShards(SeveralShards::Range(count)) => {
+            format!("SeveralShards(Range({count}))")
+        }
+        RequestError::SeveralShards(SeveralShards::Keyspace(count)) => {
+            format!("SeveralShards(Keyspace({count}))")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_labels_are_stable() {
+        let labels: Vec<String> = RequestError::all().map(reason_label).collect();
+        for label in [
+            "Bad(TooLarge)",
+            "Forbidden(Denied)",
+            "Unavailable(NoLeader)",
+            "Unknown(TimedOut)",
+            "SeveralShards(Keys { count: 2, lowest: [3, 7, 0, 0] })",
+            "SeveralShards(Range(12))",
+            "SeveralShards(Keyspace(12))",
+        ] {
+            assert!(labels.iter().any(|it| it == label), "{label} is missing from {labels:?}");
+        }
     }
 }

@@ -11,7 +11,9 @@ pub(super) fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String>
     let kind = oid2abbrev(attribute.attr_type(), oid_registry());
     let kind = kind.map_or_else(|_| attribute.attr_type().to_id_string(), String::from);
     let Ok(text) = attribute.as_str() else {
-        return Some(format!("{kind}=#{:02x?}", attribute.as_slice()));
+        let bytes: Vec<String> =
+            attribute.as_slice().iter().map(|it| format!("{it:02x}")).collect();
+        return Some(format!("{kind}=#[{}]", bytes.join(", ")));
     };
     if text.strip_prefix('#').is_some_and(is_der) {
         return None;

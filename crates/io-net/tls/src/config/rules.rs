@@ -91,7 +91,7 @@ fn suite(name: &str) -> Result<String, String> {
 }
 
 fn name_of(suite: &SupportedCipherSuite) -> String {
-    format!("{:?}", suite.suite())
+    suite.suite().as_str().unwrap_or("unknown").to_owned()
 }
 
 #[cfg(test)]

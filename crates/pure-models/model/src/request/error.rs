@@ -54,7 +54,7 @@ const SEVERAL_KEYSPACE: u8 = 130;
 
 /// Declares a class of errors. Each variant's discriminant is its wire code in the peer protocol.
 macro_rules! errors {
-    ($(#[$doc:meta])* $class:ident in $arm:ident { $($(#[$about:meta])* $name:ident = $code:literal,)* }) => {
+    ($(#[$doc:meta])* $class:ident in $arm:ident { $($(#[$about:meta])* $name:ident = $code:literal => $label:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[repr(u8)]
@@ -64,6 +64,15 @@ macro_rules! errors {
 
         impl $class {
             const ALL: &[RequestError] = &[$(RequestError::$arm(Self::$name)),*];
+
+            /// Returns the name of the error. Names are used in metric labels, so they must not
+            /// change.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => $label,)*
+                }
+            }
         }
 
         impl From<$class> for RequestError {
@@ -78,29 +87,29 @@ errors! {
     /// The reason why a request is invalid.
     BadRequest in Bad {
         /// The request exceeds the size limit.
-        TooLarge = 1,
+        TooLarge = 1 => "TooLarge",
         /// The keyspace does not exist, or uses a different data model.
-        NoSuchKeyspace = 2,
+        NoSuchKeyspace = 2 => "NoSuchKeyspace",
         /// Leadership cannot be transferred to the requested node.
-        BadTransferee = 3,
+        BadTransferee = 3 => "BadTransferee",
         /// The requested shard does not exist in the keyspace.
-        NoSuchShard = 20,
+        NoSuchShard = 20 => "NoSuchShard",
         /// The request specifies a shard, but its shard is determined by its keys or session.
-        ShardChosen = 21,
+        ShardChosen = 21 => "ShardChosen",
         /// The request specifies a session ID, but in a sharded keyspace the cluster assigns
         /// session IDs.
-        SessionIdChosen = 6,
+        SessionIdChosen = 6 => "SessionIdChosen",
         /// An earlier request with this sequence number has taken effect, and its response is no
         /// longer cached.
-        SequenceOld = 7,
+        SequenceOld = 7 => "SequenceOld",
         /// An earlier write of this client is missing, or the client was evicted.
-        SequenceGap = 8,
+        SequenceGap = 8 => "SequenceGap",
         /// The session token refers to a log position that the shard has never committed.
-        SessionFromFuture = 9,
+        SessionFromFuture = 9 => "SessionFromFuture",
         /// The request requires a newer cluster version. It will work once the upgrade is finished.
-        NeedsUpgrade = 22,
+        NeedsUpgrade = 22 => "NeedsUpgrade",
         /// The data being imported into a new shard is invalid.
-        InvalidItem = 23,
+        InvalidItem = 23 => "InvalidItem",
     }
 }
 
@@ -108,13 +117,13 @@ errors! {
     /// The reason why a caller was denied access.
     Forbidden in Forbidden {
         /// Authentication is enabled, and the caller is not authenticated.
-        Unauthenticated = 32,
+        Unauthenticated = 32 => "Unauthenticated",
         /// The caller does not have the required permission.
-        Denied = 33,
+        Denied = 33 => "Denied",
         /// The caller's token is no longer valid.
-        TokenInvalid = 34,
+        TokenInvalid = 34 => "TokenInvalid",
         /// The cluster is closed and has no users, so only an administrator may send this request.
-        Closed = 35,
+        Closed = 35 => "Closed",
     }
 }
 
@@ -122,38 +131,38 @@ errors! {
     /// The reason why a request cannot be served at the moment.
     Unavailable in Unavailable {
         /// No leader was found in time.
-        NoLeader = 64,
+        NoLeader = 64 => "NoLeader",
         /// Too many requests are in flight.
-        TooManyRequests = 65,
+        TooManyRequests = 65 => "TooManyRequests",
         /// A disk is full.
-        NoSpace = 66,
+        NoSpace = 66 => "NoSpace",
         /// This node is not the leader.
-        NotLeader = 67,
+        NotLeader = 67 => "NotLeader",
         /// Too few of the members that would remain are reachable.
-        AtRisk = 68,
+        AtRisk = 68 => "AtRisk",
         /// The learner has not caught up with the leader yet.
-        LearnerBehind = 69,
+        LearnerBehind = 69 => "LearnerBehind",
         /// None of the nodes that hold the shard responded. In the peer protocol, this means that
         /// the sender cannot serve the shard.
-        Elsewhere = 70,
+        Elsewhere = 70 => "Elsewhere",
         /// Permissions were revoked after the caller was authorized. A retry will be authorized
         /// from scratch.
-        RightsChanged = 71,
+        RightsChanged = 71 => "RightsChanged",
         /// This node cannot confirm that its copy of the users is up to date.
-        RightsUnconfirmed = 72,
+        RightsUnconfirmed = 72 => "RightsUnconfirmed",
         /// This node could not satisfy any of the read's consistency levels in time.
-        ConsistencyNotMet = 73,
+        ConsistencyNotMet = 73 => "ConsistencyNotMet",
         /// A large value needed by the request could not be read from the local disk or from a
         /// peer.
-        ValueUnreadable = 74,
+        ValueUnreadable = 74 => "ValueUnreadable",
         /// The keyspace is being copied into new shards.
-        Rebuilding = 75,
+        Rebuilding = 75 => "Rebuilding",
         /// The request may acquire a lock, and clients that held locks before a restore may not
         /// have noticed yet that they lost them.
-        LocksDelayed = 76,
+        LocksDelayed = 76 => "LocksDelayed",
         /// The shard moved off this node while the read was waiting for large values. This error is
         /// never sent to other nodes.
-        Moved = 77,
+        Moved = 77 => "Moved",
     }
 }
 
@@ -161,13 +170,13 @@ errors! {
     /// The reason why the outcome of a request is unknown.
     UnknownOutcome in Unknown {
         /// The leader changed while the request was in flight.
-        LeaderChanged = 96,
+        LeaderChanged = 96 => "LeaderChanged",
         /// The request did not complete before its deadline.
-        TimedOut = 97,
+        TimedOut = 97 => "TimedOut",
         /// The response was lost because a connection failed, or was discarded.
-        OutcomeLost = 98,
+        OutcomeLost = 98 => "OutcomeLost",
         /// This node has stopped.
-        Stopped = 99,
+        Stopped = 99 => "Stopped",
     }
 }
 

@@ -17,10 +17,10 @@ use bytes::Bytes;
 use config::AuditConfig;
 use etcd::{AlarmChange, AlarmKind, Command as KvCommand};
 use metadata::keyspace::KeyspaceChange;
-use metadata::rebuild::RebuildUpdate;
-use metadata::users::{Permission, Scope, UsersChange, UsersQuery};
+use metadata::rebuild::{RebuildKind, RebuildUpdate};
+use metadata::users::{Access, Permission, Scope, UsersChange, UsersQuery};
 use model::contract::{Command as _, Filter as _, Operation as _};
-use model::servers::Reconfiguration;
+use model::servers::{Leaving, Reconfiguration};
 use node::event::{
     Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
 };
@@ -452,7 +452,7 @@ fn describe_member_change(change: &MemberChange) -> String {
         MemberChange::Admit(it) => format!("AddMember {}", truncate(it.peer_url.as_bytes())),
         MemberChange::Reconfigure(Reconfiguration { joining, leaving, .. }) => {
             let joining = joining.iter().map(|it| format!("{}={}", it.number, it.peer_url));
-            let leaving = truncate(format!("{leaving:?}").as_bytes());
+            let leaving = truncate(format_leaving(leaving).as_bytes());
             format!("Reconfigure joining {} leaving {leaving}", urls(&Vec::from_iter(joining)))
         }
         MemberChange::Drain(node) => format!("Drain {:x}", node.0),
@@ -464,6 +464,17 @@ fn describe_member_change(change: &MemberChange) -> String {
         MemberChange::Readmit { former, .. } => format!("ReadmitMember {:x}", former.0),
         MemberChange::Update { node, peer_urls } => {
             format!("UpdateMember {:x} {}", node.0, urls(peer_urls))
+        }
+    }
+}
+
+/// Formats the servers that a reconfiguration removes, as `All` or like `These([2, 3])`.
+fn format_leaving(leaving: &Leaving) -> String {
+    match leaving {
+        Leaving::All => "All".to_owned(),
+        Leaving::These(numbers) => {
+            let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
+            format!("These([{}])", numbers.join(", "))
         }
     }
 }
@@ -480,9 +491,13 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
         KeyspaceChange::BeginRebuild(new, plan, _) => {
             let removed: Vec<String> =
                 plan.removed.iter().map(|node| format!(" RemoveMember {:x}", node.0)).collect();
+            let verb = match plan.kind {
+                RebuildKind::Reshape => "ReshapeKeyspace",
+                RebuildKind::Restore => "RestoreKeyspace",
+                RebuildKind::Recover => "RecoverKeyspace",
+            };
             format!(
-                "{:?}Keyspace {}{}",
-                plan.kind,
+                "{verb} {}{}",
                 truncate(new.name.as_bytes()),
                 truncate(removed.concat().as_bytes())
             )
@@ -534,11 +549,12 @@ fn describe_users_change(change: &UsersChange) -> String {
         AddRole(name) => ("AddRole", &[name]),
         DeleteRole(name) => ("DeleteRole", &[name]),
         GrantPermission { role, permission: Permission { scope, access } } => {
-            return format!(
-                "GrantPermission {} {access:?} {}",
-                truncate(role),
-                format_scope(scope)
-            );
+            let access = match access {
+                Access::Read => "Read",
+                Access::Write => "Write",
+                Access::ReadWrite => "ReadWrite",
+            };
+            return format!("GrantPermission {} {access} {}", truncate(role), format_scope(scope));
         }
         RevokePermission { role, scope } => {
             return format!("RevokePermission {} {}", truncate(role), format_scope(scope));

@@ -99,7 +99,7 @@ impl Surveyor {
         let (keyspaces, drained) = self.probe.placement().await?;
         let mut members: Vec<_> = members.into_iter().map(member_to_wire).collect();
         sort_members(&mut members);
-        let model = |it: &Keyspace| (it.name.clone(), format!("{:?}", it.service).to_lowercase());
+        let model = |it: &Keyspace| (it.name.clone(), it.service.name().to_owned());
         Ok(Survey {
             models: keyspaces.iter().map(model).collect(),
             me: self.probe.dispatcher.header().member_id.0,

@@ -103,9 +103,10 @@ async fn read(
              the dashboard"
                 .into(),
         )),
-        Some(code) => {
-            Err((StatusCode::BAD_REQUEST, format!("the read failed with ZooKeeper error {code:?}")))
-        }
+        Some(code) => Err((
+            StatusCode::BAD_REQUEST,
+            format!("the read failed with ZooKeeper error {}", code.name()),
+        )),
     }
 }
 

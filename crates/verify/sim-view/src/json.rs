@@ -67,8 +67,8 @@ pub fn with(report: Value, more: Value) -> Value {
 fn object(object: Value, counts: &Counts, marks: &Marks) -> Value {
     let counted = counts.all().into_iter().map(|(name, count)| (name.to_owned(), json!(count)));
     let reached =
-        marks.reached().into_iter().map(|(mark, count)| (format!("{mark:?}"), json!(count)));
-    let never = marks.never().into_iter().map(|mark| format!("{mark:?}"));
+        marks.reached().into_iter().map(|(mark, count)| (mark.name().to_owned(), json!(count)));
+    let never = marks.never().into_iter().map(|mark| mark.name());
     with(
         object,
         json!({

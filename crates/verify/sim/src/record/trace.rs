@@ -77,7 +77,7 @@ impl Trace {
         }
         self.hash = hash64(bytes.get(..used).unwrap_or_default());
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{now} {}", brief(&describe())));
+            lines.push(format!("{now} {}", printable(&brief(&describe()))));
         }
     }
 
@@ -92,6 +92,19 @@ impl Trace {
     pub fn into_lines(self) -> Vec<String> {
         self.lines.unwrap_or_default()
     }
+}
+
+/// Escapes control characters, because keys and values can contain arbitrary bytes.
+fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() && character != '\n' {
+            escaped.extend(character.escape_debug());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// Shortens long runs of a repeated character, because simulated values consist mostly of padding.

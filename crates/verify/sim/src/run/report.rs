@@ -122,11 +122,11 @@ impl Marks {
 impl fmt::Display for Marks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text: Vec<String> =
-            self.reached().iter().map(|(mark, count)| format!("{mark:?} {count}")).collect();
+            self.reached().iter().map(|(mark, count)| format!("{} {count}", mark.name())).collect();
         let lines: Vec<String> =
             text.chunks(6).map(|line| format!("  {}", line.join(" · "))).collect();
         f.write_str(&lines.join("\n"))?;
-        let never: Vec<String> = self.never().iter().map(|mark| format!("{mark:?}")).collect();
+        let never: Vec<&str> = self.never().iter().map(|mark| mark.name()).collect();
         if never.is_empty() {
             return Ok(());
         }

@@ -177,7 +177,7 @@ impl fmt::Display for Soak {
         row("node steps per CPU second", format!("{steps:.0}"))?;
         let never = swarm.marks.never();
         row("marks reached", format!("{}", swarm.marks.reached().len()))?;
-        let never: Vec<String> = never.iter().map(|mark| format!("{mark:?}")).collect();
+        let never: Vec<&str> = never.iter().map(|mark| mark.name()).collect();
         row("marks never reached", format!("{} {}", never.len(), never.join(" ")))?;
         row("trace", format!("{:016x}", swarm.trace))?;
         row("self-test", swarm.self_test.to_string().replace('\n', " · "))?;

@@ -5,6 +5,7 @@ use super::recorder::Recorder;
 use super::scheduler::{DiskEvent, DiskIssuer, DiskOutcome, Scheduler, WorldEvent};
 use crate::hardware::disk::{Moment, PendingDiskOp, SimDisk};
 use crate::record::counts::Counts;
+use crate::record::describe::traffic;
 use crate::record::name;
 use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::record::trace::Traced;
@@ -116,7 +117,7 @@ impl Disks<'_> {
                 self.scheduler.now(),
                 Traced::LogDiskDone,
                 &[node as u64],
-                || format!("disk  {} {done:?}", name(node)),
+                || format!("disk  {} {}", name(node), traffic::disk_result(&done)),
             );
             return self.hosts.deliver(self.scheduler, node, Event::Disk(done));
         }

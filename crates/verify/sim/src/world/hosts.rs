@@ -168,7 +168,17 @@ impl Hosts {
                 }
             }
             for it in lane.metadata().into_iter().flat_map(|it| it.members().all()) {
-                let state = format!("{:?}, {:?}", it.role, it.presence).to_lowercase();
+                let role = match it.role {
+                    Role::Voter => "voter",
+                    Role::Standby => "standby",
+                    Role::Learner => "learner",
+                };
+                let presence = match it.presence {
+                    Presence::Up => "up",
+                    Presence::Offline => "offline",
+                    Presence::Dead => "dead",
+                };
+                let state = format!("{role}, {presence}");
                 let started = if it.has_started() { "" } else { ", not started" };
                 text += &format!("\n  {} lists member {}: {state}{started}", name(node), it.id);
             }

@@ -21,6 +21,7 @@ use crate::check::quota;
 use crate::hardware::tcp::TcpFrame;
 use crate::params::Params;
 use crate::record::counts::Counts;
+use crate::record::describe::traffic;
 use crate::record::history::Timestamp;
 use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::record::trace::Traced;
@@ -139,7 +140,7 @@ impl World {
         self.hosts.at(node).lane.as_ref()?;
         let id = RequestId(self.number());
         self.trace(Traced::Request, &[node as u64, id.0], || {
-            format!("request {} {id} {request:?}", name(node))
+            format!("request {} {id} {}", name(node), traffic::request(&request))
         });
         self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
@@ -149,7 +150,7 @@ impl World {
     /// down.
     pub(crate) fn client_input(&mut self, node: usize, id: ConnectionId, input: ClientInput) {
         self.trace(Traced::ClientInput, &[node as u64, id.0], || {
-            format!("input {} {id:?} {input:?}", name(node))
+            format!("input {} connection {}: {}", name(node), id.0, traffic::client_input(&input))
         });
         self.deliver(node, Event::Client { id, input });
     }

@@ -172,7 +172,7 @@ impl World {
             Crash::Power => (EventKind::Power, "loses power; unsynced writes may be lost"),
         };
         self.record_event(kind, node, || content.into());
-        self.trace(Traced::Crash, &[node as u64], || format!("crash {} {crash:?}", name(node)));
+        self.trace(Traced::Crash, &[node as u64], || format!("crash {} {content}", name(node)));
         self.observed.push(Observed::Down { node });
         match self.connections() {
             Some(mut connections) => connections.close_connections(node),

@@ -5,8 +5,8 @@ use super::scheduler::{DiskIssuer, WorldEvent};
 use super::{Observed, World};
 use crate::hardware::disk::Moment;
 use crate::hardware::host::local;
-use crate::record::describe;
-use crate::record::timeline::{EventKind, TimelineEvent};
+use crate::record::describe::{self, traffic};
+use crate::record::timeline::{EventKind, TimelineEvent, note_text};
 use crate::record::trace::Traced;
 use crate::record::{Link, Violation, name};
 use base::{GroupId, Index};
@@ -42,7 +42,9 @@ impl World {
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
         self.counts.steps += steps;
-        self.trace(Traced::Turn, &[node as u64, actions.len() as u64], String::new);
+        self.trace(Traced::Turn, &[node as u64, actions.len() as u64], || {
+            format!("turn  {} {} actions", name(node), actions.len())
+        });
         if pending_crash.is_some() {
             self.counts.mid_turn += 1;
             let kept = self.scheduler.prng.below(actions.len() as u64 + 1);
@@ -106,19 +108,23 @@ impl World {
                 }
             }
             Action::Respond { id, served, response } => {
-                let content = || format!("response {} {id} {response:?}", name(node));
+                let content =
+                    || format!("response {} {id} {}", name(node), describe::response(&response));
                 self.trace(Traced::Response, &[node as u64, id.0], content);
                 let recovered_at = self.hosts.at(node).recovered_at;
                 self.observed.push(Observed::Response { id, served, response, recovered_at });
             }
             Action::Watch { key, event, .. } => {
                 self.trace(Traced::Watch, &[node as u64, key.0], || {
-                    format!("watch {} {key} {event:?}", name(node))
+                    format!("watch {} {key} {}", name(node), traffic::watch_event(&event))
                 });
                 self.observed.push(Observed::Watch { key, event });
             }
             Action::Client { id, output } => {
-                let content = || format!("output {} {id:?} {output:?}", name(node));
+                let content = || {
+                    let output = traffic::client_output(&output);
+                    format!("output {} connection {}: {output}", name(node), id.0)
+                };
                 self.trace(Traced::ClientOutput, &[node as u64, id.0], content);
                 self.observed.push(Observed::Client { id, output });
             }
@@ -175,8 +181,17 @@ impl World {
         host.checkpoints.put_back(&mut host.disk, *group, is_assigned)
     }
 
+    /// Adds a note to the trace.
+    pub(crate) fn trace_note(&mut self, node: usize, note: &Note) {
+        self.recorder.trace.add(self.scheduler.now(), Traced::Note, &[node as u64], || {
+            let id = self.hosts.at(node).id;
+            let text = note_text(note, id, self.params.protocol, &self.hosts.nodes);
+            format!("note  {} {text}", name(node))
+        });
+    }
+
     fn on_note(&mut self, node: usize, note: &Note) {
-        self.trace(Traced::Note, &[node as u64], || format!("note  {} {note:?}", name(node)));
+        self.trace_note(node, note);
         let host = self.hosts.at(node);
         self.recorder.timeline.note(self.scheduler.now(), node, host.id, note, &self.hosts.nodes);
         self.violations.extend(self.invariants.on_note(node, host, note, &self.hosts.nodes));

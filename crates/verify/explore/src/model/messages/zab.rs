@@ -67,7 +67,9 @@ pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> O
             ))
         }
         Content::AckEpoch { history } if *history != here => Some(format!(
-            "{id} reported the history {history:?}, but its durable history is {here:?}"
+            "{id} reported a log that ends at {} and was accepted in epoch {}, but its durable log \
+             ends at {} and was accepted in epoch {}",
+            history.last, history.accepted, here.last, here.accepted
         )),
         Content::AckNewLeader { .. } | Content::Pong { .. } if here.accepted != *ballot => {
             let accepted = here.accepted;

@@ -1,7 +1,9 @@
 //! The history of the ZooKeeper clients: their requests, responses and events, and when they
 //! believed that they held the lock.
 
+use crate::record::describe::{self, zk};
 use base::{Revision, Time};
+use core::fmt;
 use zookeeper::{Attachment, Change, Code, Event, Op, Outcome, Path, Read, Reply, WatchKind};
 
 /// The history of all ZooKeeper clients.
@@ -50,6 +52,22 @@ pub enum Requested {
     SetWatches(Vec<Read>),
 }
 
+impl fmt::Display for Requested {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let all = |reads: &[Read]| describe::list(reads.iter().map(zk::read));
+        match self {
+            Self::Connect(0) => f.write_str("create session"),
+            Self::Connect(id) => write!(f, "resume session {id}"),
+            Self::Close => f.write_str("close session"),
+            Self::Write(ops) => f.write_str(&zk::ops(ops)),
+            Self::Read(reads) => f.write_str(&all(reads)),
+            Self::Sync => f.write_str("sync"),
+            Self::LogIn => f.write_str("addAuth"),
+            Self::SetWatches(reads) => write!(f, "setWatches [{}]", all(reads)),
+        }
+    }
+}
+
 /// A request and its response.
 #[derive(Clone, Debug)]
 pub struct Call {
@@ -66,6 +84,17 @@ pub struct Call {
     /// The response, or `None` if the node rejected the request or never responded. It includes the
     /// zxid at which the request was served, even if the wire format omits it.
     pub reply: Option<Reply>,
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, sent at {} after zxid {}: ", self.requested, self.sent, self.newest.0)?;
+        match (&self.reply, self.responded) {
+            (Some(reply), _) => f.write_str(&zk::reply(reply)),
+            (None, Some(_)) => f.write_str("rejected"),
+            (None, None) => f.write_str("no response"),
+        }
+    }
 }
 
 /// A period during which a client believed that it held the lock.

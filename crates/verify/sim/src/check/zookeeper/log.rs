@@ -2,10 +2,12 @@
 //! and when.
 
 use crate::record::applied_log::AppliedEntry;
+use crate::record::describe::zk;
 use crate::reference::log::{Logged, commands};
 use crate::reference::zookeeper::ZooKeeperModel;
 use base::{Ballot, Revision, Time};
 use bytes::Bytes;
+use core::fmt;
 use model::contract::DataModel as _;
 use std::collections::BTreeMap;
 use zookeeper::{Attachment, Change, Command, Data, Event, Op, Outcome, Reply, Response};
@@ -36,6 +38,13 @@ pub struct Transaction {
     pub ops: Vec<Op>,
     /// The result of the transaction.
     pub reply: Reply,
+}
+
+impl fmt::Display for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { session, ops, reply } = self;
+        write!(f, "{} in {}: {}", zk::ops(ops), zk::session(*session), zk::reply(reply))
+    }
 }
 
 /// The end of a session.
@@ -70,14 +79,15 @@ impl Log {
             let real =
                 data.apply(&logged.command, logged.log_time, &|| true, &mut data.meter()).response;
             let changes = data.changes_since(before.next()).map_err(|why| {
-                format!("the state machine cannot list its changes\n    details: {why:?}")
+                format!("the state machine cannot list its changes before zxid {}", why.oldest.0)
             })?;
             if real != response || !changes.eq(model.changes_after(before).iter().cloned()) {
                 return Err(format!(
                     "the state machine and the reference model produced different responses or \
-                     changes\n    command: {:?}\n    state machine: {real:?}\n    model: \
-                     {response:?}",
-                    logged.command
+                     changes\n    command: {}\n    state machine: {}\n    model: {}",
+                    zk::command(&logged.command),
+                    zk::response(&real),
+                    zk::response(&response)
                 ));
             }
             log.add(logged.command.clone(), response, before, logged.at);

@@ -3,6 +3,7 @@
 
 use super::history::{Call, History, Requested, rejection};
 use super::log::{Log, Transaction};
+use crate::record::describe;
 use base::Revision;
 use std::collections::{BTreeMap, VecDeque};
 use zookeeper::{Attachment, Code, Op};
@@ -25,7 +26,8 @@ pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
                 if taken.is_some_and(|it| changes && it.is_ok() && it.reply.zxid <= seen) {
                     return Err(format!(
                         "a write was already visible in an earlier response, at zxid \
-                         {seen}\n    write: {taken:?}"
+                         {seen}\n    write: {}",
+                        describe::optional(taken)
                     ));
                 }
             }
@@ -35,7 +37,7 @@ pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
     match logged.values().find_map(VecDeque::front) {
         Some(extra) => Err(format!(
             "the log contains a write that was never sent, was rejected, or is a duplicate\n    \
-             write: {extra:?}"
+             write: {extra}"
         )),
         None => Ok(()),
     }
@@ -59,7 +61,8 @@ fn take_write<'a>(
         (None, None) if next.is_none() || may_be_rejected => Ok(None),
         _ => Err(format!(
             "a write is missing from the log, out of order, or has a different result\n    \
-             request: {call:?}\n    next in the log: {next:?}"
+             request: {call}\n    next in the log: {}",
+            describe::optional(next)
         )),
     }
 }
@@ -88,7 +91,7 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
                 let client = connection.client;
                 return Err(format!(
                     "client {client} received zxid {}, but expected {least} to {last}\n    \
-                     request: {call:?}",
+                     request: {call}",
                     reply.zxid
                 ));
             }
@@ -116,8 +119,9 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
         if rejection(&it.reply) != expected {
             return Err(format!(
                 "session {} was wrongly accepted or rejected\n    expected error: \
-                 {expected:?}\n    transaction: {it:?}",
-                it.session.id
+                 {}\n    transaction: {it}",
+                it.session.id,
+                describe::optional(expected.map(Code::name))
             ));
         }
     }
@@ -138,8 +142,9 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
             if call.rejection() != expected {
                 return Err(format!(
                     "session {} was wrongly accepted or rejected\n    expected error: \
-                     {expected:?}\n    request: {call:?}",
-                    connection.session.map_or(0, |it| it.id)
+                     {}\n    request: {call}",
+                    connection.session.map_or(0, |it| it.id),
+                    describe::optional(expected.map(Code::name))
                 ));
             }
         }

@@ -4,6 +4,7 @@
 
 use super::history::{Call, ConnectionHistory, History, Watch};
 use super::log::Log;
+use crate::record::describe::{self, zk};
 use base::Revision;
 use std::collections::BTreeMap;
 use zookeeper::{Change, Event, Outcome, Read, WatchKind};
@@ -37,7 +38,9 @@ fn check_connection(
             if let Some(late) = follower.next_event(reply.zxid) {
                 return Err(format!(
                     "a response arrived before the watch event for an earlier change\n    \
-                     response: {reply:?}\n    change: {late:?}"
+                     response: {}\n    change: {}",
+                    zk::reply(reply),
+                    zk::change(late)
                 ));
             }
             check_missed(call, log.until(reply.zxid), *followed)?;
@@ -57,8 +60,9 @@ impl<'a> Follower<'a> {
                 Ok(())
             }
             expected => Err(format!(
-                "received the wrong watch event\n    received: {event:?}\n    expected: \
-                 {expected:?}"
+                "received the wrong watch event\n    received: {}\n    expected: {}",
+                zk::change(event),
+                describe::optional(expected.map(zk::change))
             )),
         }
     }
@@ -97,7 +101,10 @@ fn check_missed(call: &Call, changes: &[Change], followed: Revision) -> Result<(
         if must_fire != matches!(outcome, Outcome::Missed { .. }) {
             return Err(format!(
                 "a re-registered watch reported missed changes incorrectly\n    watch: \
-                 {read:?}\n    outcome: {outcome:?}\n    last missed change: {last:?}"
+                 {}\n    outcome: {}\n    last missed change: {}",
+                zk::read(read),
+                zk::outcome(outcome),
+                describe::optional(last.map(zk::change))
             ));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::history::History;
 use super::log::{Log, Transaction};
-use crate::record::describe;
+use crate::record::describe::{self, zk};
 use crate::reference::zookeeper::ZooKeeperModel;
 use base::Revision;
 use bytes::Bytes;
@@ -34,7 +34,10 @@ pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
             if model.zxid() != zxid || expected.outcomes().ne([outcome]) {
                 return Err(format!(
                     "a read at zxid {zxid} does not match the reference model\n    read: \
-                     {read:?}\n    received: {outcome:?}\n    expected: {expected:?}"
+                     {}\n    received: {}\n    expected: {}",
+                    zk::read(read),
+                    zk::outcome(outcome),
+                    zk::response(&expected)
                 ));
             }
         }

@@ -166,9 +166,10 @@ impl<'w> CoreDriver<'w> {
         self.hung.borrow_mut().is_served = failure.is_none();
         if let Some(failure) = failure {
             self.runtime.log(&format!(
-                "{}: attempt at {} failed: {failure:?}",
+                "{}: attempt at {} failed: {}",
                 self.name,
-                name(node)
+                name(node),
+                describe_failure(failure)
             ));
         }
         let is_hung = self.transport.is_hung(node);
@@ -499,10 +500,13 @@ impl<'w> CoreDriver<'w> {
                     return ControlFlow::Continue(());
                 }
                 WatchAction::Fail => {
-                    self.fail(
-                        "clients/watch",
-                        &format!("its watch ended unexpectedly\n    details: {input:?}"),
-                    );
+                    let why = match &message {
+                        Ok(response) => {
+                            format!("cancelled with reason {:?}", response.cancel_reason)
+                        }
+                        Err(cause) => cause.name().to_owned(),
+                    };
+                    self.fail("clients/watch", &format!("its watch ended unexpectedly: {why}"));
                     return ControlFlow::Break(());
                 }
             }
@@ -544,4 +548,16 @@ async fn first_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
         Poll::Pending
     })
     .await
+}
+
+fn describe_failure(failure: &Failure<Cause>) -> String {
+    match failure {
+        Failure::Unsent(why) => format!("not sent: {why}"),
+        Failure::Handshake(why) => format!("handshake failed: {why}"),
+        Failure::Declined(cause) => format!("declined: {}", cause.name()),
+        Failure::Unknown(cause) => format!("outcome unknown: {}", cause.name()),
+        Failure::Unresponsive => "the member is unresponsive".to_owned(),
+        Failure::Interrupted(cause) => format!("interrupted: {}", cause.name()),
+        Failure::Final(cause) => format!("not retryable: {}", cause.name()),
+    }
 }

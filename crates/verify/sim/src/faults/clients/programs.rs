@@ -197,8 +197,10 @@ async fn persist<T>(client: &CoreDriver<'_>, call: impl AsyncFn() -> Result<T, C
         match call().await {
             Ok(value) => return value,
             Err(cause) if client.runtime.now() >= end => {
-                let what =
-                    format!("all calls failed for {OUTAGE_MAX:?}\n    last error: {cause:?}");
+                let what = format!(
+                    "all calls failed for {OUTAGE_MAX:?}\n    last error: {}",
+                    cause.name()
+                );
                 client.fail("clients/progress", &what);
             }
             Err(_) => {}

@@ -108,7 +108,7 @@ impl Client {
                 Some((response, _)) if is_final(&response) => return Ok(response),
                 last if world.now() > end => {
                     let last = describe::optional(last.map(|(it, _)| describe::response(&it)));
-                    let body: String = format!("{:?}", request.body).chars().take(100).collect();
+                    let body = describe::traffic::request(request);
                     let what = format!(
                         "a request did not succeed in time; last response from {}: {last}\n    \
                          request: {body}",

@@ -110,7 +110,7 @@ fn rebuild(client: &mut Client, world: &mut World, plan: RebuildPlan) -> Outcome
     let request = generate::of_cluster(Body::ChangeKeyspaces(change));
     let response = client.repeat(world, &request, |it| !matches!(it, Response::Error(_)))?;
     if let Response::KeyspaceUnchanged(why) = response {
-        client.log(world, &format!("the last attempt was rejected: {why:?}"));
+        client.log(world, &format!("the last attempt was rejected: {why}"));
     }
     wait_until(client, world, "the recovery did not finish in time", |world| {
         let rebuild = world.hosts.metadata().and_then(|it| it.rebuilds().newest());

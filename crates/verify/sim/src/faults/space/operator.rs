@@ -274,8 +274,7 @@ impl<'a> Operator<'a> {
                 Some(response) if is_final(&response) => return Ok(response),
                 last if self.world.now() > end => {
                     let last = describe::optional(last.as_ref().map(describe::response));
-                    let requested: String =
-                        format!("{:?}", request.body).chars().take(100).collect();
+                    let requested = describe::traffic::request(request);
                     let what = format!(
                         "a request did not succeed in time; last response from {}: {last}\n    \
                          request: {requested}",

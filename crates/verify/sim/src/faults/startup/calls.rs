@@ -6,6 +6,7 @@ use super::fleet::{Call, Fleet, Pending, Phase};
 use super::process::{input, poll};
 use super::routes::Reach;
 use super::sockets::{send, send_after};
+use crate::record::describe;
 use crate::workload::generate::of_cluster;
 use base::{NodeId, RequestId, Time};
 use core::time::Duration;
@@ -143,7 +144,7 @@ pub(super) fn finish(fleet: &mut Fleet<'_>, id: RequestId, response: Option<Resp
             SeedOutcome::Listed(ClusterListing { members, ..known })
         }
         other => SeedOutcome::Unavailable {
-            why: format!("{other:?}"),
+            why: other.as_ref().map_or_else(|| "no response".to_owned(), describe::response),
             members: (!adds).then_some(known.members),
         },
     };

@@ -6,8 +6,6 @@ use super::sockets::{relocate, send, send_frame};
 use super::{checks, dialects};
 use crate::hardware::disk::{Crash, Moment};
 use crate::record::describe;
-use crate::record::name;
-use crate::record::trace::Traced;
 use base::{GroupId, Time};
 use core::time::Duration;
 use node::event;
@@ -284,9 +282,7 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
             event::Action::Halt(why) => {
                 fleet.fail("halt", node, &format!("halted unexpectedly: {}", describe::halt(&why)))
             }
-            event::Action::Note(note) => fleet
-                .world
-                .trace(Traced::Note, &[node as u64], || format!("note  {} {note:?}", name(node))),
+            event::Action::Note(note) => fleet.world.trace_note(node, &note),
             // Standby connections are not simulated, because a connection resumes as soon as its
             // partition heals.
             _ => {}

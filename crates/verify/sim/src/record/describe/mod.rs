@@ -1,10 +1,14 @@
-//! Formats values from the production crates as text, for timelines and failure reports.
+//! Formats values from the production crates as text, for traces, timelines and failure reports.
+
+pub(crate) mod traffic;
+pub(crate) mod zk;
 
 use base::GroupId;
 use core::fmt::Display;
 use etcd::{Change, KeyValue, KvError, OpResult};
+use metadata::users::UsersError;
 use model::{BadRequest, Unavailable};
-use node::event::{Halt, RequestError, Response, ServiceResponse};
+use node::event::{Halt, MemberError, RequestError, Response, ServiceResponse};
 
 /// The number of characters of a value that are shown. The rest is usually padding.
 const VALUE_CHARS_MAX: usize = 12;
@@ -95,16 +99,115 @@ pub(crate) fn kv_error(error: KvError) -> String {
     text.to_owned()
 }
 
-/// Describes a response from a node. The less common kinds are shown in their raw form, because
-/// they only appear in the report of a bug, where every field may matter.
+/// Like [`request_error`], but tells apart the errors that share a description.
+pub(crate) fn exact_error(error: RequestError) -> String {
+    let text = request_error(error);
+    match error {
+        RequestError::Bad(why) => format!("{text} ({})", why.name()),
+        RequestError::Forbidden(why) => format!("{text} ({})", why.name()),
+        RequestError::Unavailable(why) => format!("{text} ({})", why.name()),
+        RequestError::Unknown(why) => format!("{text} ({})", why.name()),
+        RequestError::SeveralShards(_) => text.to_owned(),
+    }
+}
+
+/// Describes a response from a node.
 pub(crate) fn response(response: &Response) -> String {
     match response {
-        Response::Service(ServiceResponse::Etcd(inner)) => etcd_response(inner),
-        Response::Error(error) => format!("error: {}", request_error(*error)),
+        Response::Service(inner) => service_response(inner),
+        Response::Error(error) => format!("error: {}", exact_error(*error)),
         Response::Members(members) => format!("a list of {} members", members.len()),
+        Response::Joined { node, members } => {
+            format!("joined as {node}, one of {} members", members.len())
+        }
+        Response::Unchanged(why) => format!("membership change rejected: {}", member_error(*why)),
+        Response::Blocked(blocked) => format!("membership change blocked: {blocked}"),
         Response::Keyspaces(keyspaces) => format!("a list of {} keyspaces", keyspaces.len()),
+        Response::KeyspaceUnchanged(why) => format!("keyspace change rejected: {why}"),
+        Response::Rebuild(Some(_)) => "the state of a rebuild".to_owned(),
+        Response::Rebuild(None) => "no rebuild".to_owned(),
+        Response::Exported(_) => "exported shard data".to_owned(),
+        Response::RevocationPending(shards) => {
+            format!("revocation pending on {} shards", shards.len())
+        }
+        Response::Shards(shards) => format!("the status of {} shards", shards.len()),
+        Response::Load(keyspaces) => format!("the load of {} keyspaces", keyspaces.len()),
+        Response::Watches(_) => "a watch report".to_owned(),
+        Response::Drained(nodes) => format!("drained members: {}", list(nodes)),
+        Response::Servers(_) => "a server list".to_owned(),
+        Response::Versions(_) => "a version report".to_owned(),
+        Response::Acls(_) => "an ACL record".to_owned(),
+        Response::Users(Ok(_)) => "auth request ok".to_owned(),
+        Response::Users(Err(why)) => format!("auth request rejected: {}", users_error(*why)),
+        Response::Status(_) => "node status".to_owned(),
+        Response::KeyspaceStatus(_) => "keyspace status".to_owned(),
+        Response::Snapshot(_) => "a snapshot".to_owned(),
+        Response::Changes(poll) => match &poll.changes {
+            Ok((changes, _)) => {
+                format!("{} changes at revision {}", changes.len(), poll.revision.0)
+            }
+            Err(_) => "the requested changes are no longer retained".to_owned(),
+        },
+        Response::Values(_) => "large values must be loaded first".to_owned(),
+        Response::Deferred(_) => "a deferred read".to_owned(),
+        Response::Encoded(bytes) => format!("an encoded response of {} bytes", bytes.len()),
         Response::Done => "ok".to_owned(),
-        other => format!("{other:?}"),
+    }
+}
+
+const fn member_error(error: MemberError) -> &'static str {
+    match error {
+        MemberError::Unknown => "member not found",
+        MemberError::IdTaken => "member ID already exists",
+        MemberError::UrlsTaken => "peer URLs already exist",
+        MemberError::NotLearner => "member is not a learner",
+        MemberError::TooManyLearners => "too many learners",
+        MemberError::TooManyMembers => "too many members",
+        MemberError::LastVoter => "member is the last voter",
+        MemberError::TooFewStarted => "too few members have started",
+        MemberError::LastCopy => "member holds the last copy of a shard",
+        MemberError::HoldsShards => "member still holds shards",
+        MemberError::TooFewHolders => "too few members would remain to hold the replicas",
+        MemberError::DrainCancelled => "the drain was cancelled",
+        MemberError::NoMajority => "the cluster would lose its quorum",
+        MemberError::NotUpgraded => "not all members are upgraded",
+        MemberError::UnderWay => "another change is in progress",
+        MemberError::ListChanged => "the server list has changed",
+        MemberError::ListChanging => "the server list is being changed",
+        MemberError::ListWithoutQuorum => "the new server list has no quorum",
+    }
+}
+
+const fn users_error(error: UsersError) -> &'static str {
+    match error {
+        UsersError::NoRoot => "the root user does not exist",
+        UsersError::RootWithoutRole => "the root user does not have the root role",
+        UsersError::UserUnnamed => "user name is empty",
+        UsersError::UserExists => "user already exists",
+        UsersError::UserUnknown => "user not found",
+        UsersError::RoleUnnamed => "role name is empty",
+        UsersError::RoleExists => "role already exists",
+        UsersError::RoleUnknown => "role not found",
+        UsersError::RoleNotGranted => "role is not granted",
+        UsersError::PermissionNotGranted => "permission is not granted",
+        UsersError::Invalid => "invalid request",
+        UsersError::Disabled => "authentication is disabled",
+        UsersError::TooMany => "too many users, roles or permissions",
+        UsersError::ClosedByMember => "a member's settings forbid unauthenticated access",
+    }
+}
+
+/// Describes a response from the state machine of any service.
+pub(crate) fn service_response(response: &ServiceResponse) -> String {
+    match response {
+        ServiceResponse::Etcd(inner) => etcd_response(inner),
+        ServiceResponse::ZooKeeper(inner) => zk::response(inner),
+        ServiceResponse::Consul(inner) => match inner.rejection() {
+            Some(consul::Rejection::Conflict(text)) => format!("error: {text}"),
+            Some(why) => format!("error: {}", why.name()),
+            None => format!("{} rows at index {}", inner.rows.len(), inner.index.0),
+        },
+        ServiceResponse::Counter(_) => "the counter's value".to_owned(),
     }
 }
 

@@ -310,6 +310,38 @@ impl Timeline {
     }
 }
 
+/// Describes a note for the trace. Unlike a diagram, the trace mixes all groups, so the text always
+/// names the group.
+pub(crate) fn note_text(
+    note: &Note,
+    id: NodeId,
+    protocol: ProtocolKind,
+    nodes: &BTreeMap<NodeId, usize>,
+) -> String {
+    let text = notes::text(note, id, term_word(protocol), nodes);
+    match note {
+        Note::Lead { group, .. }
+        | Note::Checkpoint { group, .. }
+        | Note::Installed { group, .. } => format!("{text} ({group})"),
+        _ => text,
+    }
+}
+
+/// Describes the messages in a frame for the trace.
+pub(crate) fn frame_text(frame: &Bytes) -> String {
+    let text = |summary: &MessageSummary| {
+        let (_, term, content) = described(summary);
+        let protocol = match &summary.what {
+            What::ProtocolMessage(ProtocolMessage::Raft(_)) => ProtocolKind::Raft,
+            What::ProtocolMessage(ProtocolMessage::Paxos(_)) => ProtocolKind::Paxos,
+            What::ProtocolMessage(ProtocolMessage::Zab(_)) => ProtocolKind::Zab,
+            _ => return format!("{} {content}", summary.group),
+        };
+        format!("{} {}={term} {content}", summary.group, term_word(protocol))
+    };
+    frame_summary(frame).iter().map(text).collect::<Vec<_>>().join("; ")
+}
+
 fn described(frame_summary: &MessageSummary) -> (EventKind, u64, String) {
     match &frame_summary.what {
         What::ProtocolMessage(ProtocolMessage::Raft(message)) => raft::message(message),

@@ -35,6 +35,18 @@ pub(super) enum Phase {
     Done,
 }
 
+impl Phase {
+    /// Describes the phase in a failure report.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Random => "sending random requests",
+            Self::Calm => "winding down",
+            Self::LastLock => "taking the final lock",
+            Self::Done => "done",
+        }
+    }
+}
+
 /// A simulated Consul client application.
 #[derive(Debug)]
 pub(super) struct Caller {

@@ -120,11 +120,11 @@ impl Workload for ConsulWorkload {
         self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::LastLock);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.remains.is_empty()) {
-            let phases: Vec<Phase> = self.callers.iter().map(|(it, _)| it.phase).collect();
+            let phases = describe::list(self.callers.iter().map(|(it, _)| it.phase.name()));
             let what = format!(
                 "the catalog did not reach its expected final state after the faults ended\n    \
-                 unmet checks: {:?}\n    caller phases: {phases:?}",
-                self.remains
+                 unmet checks: {}\n    caller phases: {phases}",
+                describe::list(self.remains.iter().map(describe::traffic::consul_read))
             );
             driver.world.violations.push(Violation::new("consul/progress", what));
         }

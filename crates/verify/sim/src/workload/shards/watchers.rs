@@ -7,6 +7,7 @@
 use super::{ELECTIONS_MAX, NAME, id, write};
 use crate::check::etcd::replay::Replay;
 use crate::check::etcd::watch;
+use crate::record::describe::traffic;
 use crate::record::history::WatchHistory;
 use crate::record::{Violation, name};
 use crate::workload::pending::Pending;
@@ -253,9 +254,10 @@ impl Watcher {
             ) => self.open = None,
             other => {
                 let what = format!(
-                    "{} sent an unexpected event to watcher {}\n    event: {other:?}",
+                    "{} sent an unexpected event to watcher {}\n    event: {}",
                     name(node),
-                    history.watcher
+                    history.watcher,
+                    traffic::watch_event(other)
                 );
                 world.violations.push(Violation::new("watch", what));
             }

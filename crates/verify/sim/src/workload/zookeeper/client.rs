@@ -55,6 +55,19 @@ pub(super) enum Phase {
     Done,
 }
 
+impl Phase {
+    /// Describes the phase in a failure report.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Random => "sending random requests",
+            Self::Calm => "winding down",
+            Self::LastLock(_) => "taking the final lock",
+            Self::LastSync => "running the final sync",
+            Self::Done => "done",
+        }
+    }
+}
+
 impl Client {
     pub(super) fn new(index: usize, mut prng: Prng, params: &Params) -> Self {
         // A session renewal needs two round trips, which must fit within a third of the timeout.
@@ -230,8 +243,8 @@ impl Client {
             match frame.and_then(|it| self.session.on_frame(it, outbound.served, world.now())) {
                 None => {
                     let what = format!(
-                        "a client received a malformed or unexpected frame\n    details: \
-                             {outbound:?}"
+                        "a client received a malformed or unexpected frame\n    bytes: {:x}",
+                        outbound.frames
                     );
                     return world.violations.push(Violation::new("zookeeper/api", what));
                 }
@@ -258,7 +271,7 @@ impl Client {
         if call.reply.is_none() && !world.params.may_exceed_quota() && world.counts.fills == 0 {
             let what = format!(
                 "a request was rejected for lack of space, although no disk or quota was \
-                     full\n    request: {:?}",
+                     full\n    request: {}",
                 call.requested
             );
             world.violations.push(crate::record::Violation::new("zookeeper/writes", what));

@@ -17,6 +17,7 @@ use super::{Driver, Workload, generate};
 use crate::check::zookeeper::{History, Log, Requested, check};
 use crate::record::Violation;
 use crate::record::counts::Counts;
+use crate::record::describe;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
@@ -104,10 +105,10 @@ impl Workload for ZooKeeperWorkload {
         self.clients.iter_mut().for_each(Client::finish);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.is_empty) {
-            let phases: Vec<Phase> = self.clients.iter().map(|it| it.phase).collect();
+            let phases = describe::list(self.clients.iter().map(|it| it.phase.name()));
             let what = format!(
                 "the clients did not finish, or their sessions did not expire, after the \
-                     faults ended\n    client phases: {phases:?}"
+                     faults ended\n    client phases: {phases}"
             );
             driver.world.violations.push(Violation::new("zookeeper/progress", what));
         }

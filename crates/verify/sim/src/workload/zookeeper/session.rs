@@ -142,7 +142,7 @@ impl Session {
         } else if let Some(frame) = wire::request(place as i32, &requested) {
             frame
         } else {
-            let what = format!("failed to encode a request\n    request: {requested:?}");
+            let what = format!("failed to encode a request\n    request: {requested}");
             world.violations.push(Violation::new("zookeeper/api", what));
             return None;
         };

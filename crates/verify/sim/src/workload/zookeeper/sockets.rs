@@ -5,6 +5,7 @@
 use super::link::{Inbound, Outbound, ReachesNode};
 use super::session::KEYSPACE;
 use crate::record::Violation;
+use crate::record::describe::traffic;
 use crate::workload::generate;
 use crate::world::World;
 use api::zookeeper::{Connection, Disconnect, Settings, Step};
@@ -77,7 +78,8 @@ impl Sockets {
             other => matches!(other, ClientOutput::Response(Ok(_))),
         };
         if is_malformed || written == Err(Disconnect::NO_REQUEST) {
-            let what = format!("expected the response to a single request\n    output: {output:?}");
+            let output = traffic::client_output(output);
+            let what = format!("expected the response to a single request\n    output: {output}");
             world.violations.push(Violation::new("zookeeper/api", what));
         }
         let is_last = written.is_err();

@@ -4,6 +4,7 @@ use crate::check::online::retransmission::RetransmissionChecker;
 use crate::hardware::net::{FrameRoute, SimNetwork};
 use crate::record::Link;
 use crate::record::counts::Counts;
+use crate::record::describe::traffic;
 use crate::record::name;
 use crate::world::hosts::Hosts;
 use crate::world::recorder::Recorder;
@@ -69,9 +70,9 @@ impl TcpConnections<'_> {
         let corrupted_frame = self.net.corrupt(frame);
         let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
         let trace_numbers = [from as u64, to as u64, class as u64, hash64(frame)];
-        self.recorder.trace.add(sent, Traced::TcpSend, &trace_numbers, || {
-            format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
-        });
+        self.recorder
+            .trace
+            .add(sent, Traced::TcpSend, &trace_numbers, || traffic::send(link, class, frame));
         let route = FrameRoute { from, to, class, sent, connection: 0, sum };
         let frame = corrupted_frame.unwrap_or_else(|| frame.clone());
         self.counts.frames += 1;

@@ -3,6 +3,7 @@
 use crate::hardware::net::{FrameRoute, SimNetwork};
 use crate::record::Link;
 use crate::record::counts::Counts;
+use crate::record::describe::traffic;
 use crate::record::name;
 use crate::record::timeline::FrameEvents;
 use crate::record::trace::Traced;
@@ -45,7 +46,7 @@ impl LossyLinks<'_> {
                 self.scheduler.now(),
                 Traced::LossySend,
                 &[from as u64, to as u64, at.0, hash],
-                || format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len()),
+                || traffic::send(link, class, frame),
             );
             let frame_events =
                 self.recorder.timeline.sent(link, self.scheduler.now(), Some(at), frame);

@@ -32,9 +32,18 @@ pub(super) fn head(header: Option<wire::ResponseHeader>, from: Header) -> Read<R
     let head = header.ok_or("the response has no header")?;
     let wanted = from.at(revision(head.revision)).wire();
     let wrong = || {
-        format!("the response header is wrong\n    received: {head:?}\n    expected: {wanted:?}")
+        let head = describe_header(&head);
+        let wanted = describe_header(&wanted);
+        format!("the response header is wrong\n    received: {head}\n    expected: {wanted}")
     };
     (head == wanted).then_some(revision(head.revision)).ok_or_else(wrong)
+}
+
+fn describe_header(header: &wire::ResponseHeader) -> String {
+    format!(
+        "cluster={:x} member={:x} revision={} term={}",
+        header.cluster_id, header.member_id, header.revision, header.raft_term
+    )
 }
 
 pub(super) fn range(response: wire::RangeResponse) -> OpResult {

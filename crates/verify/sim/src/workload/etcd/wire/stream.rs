@@ -71,7 +71,9 @@ impl WatchClient {
                 Ok((stream, open))
             }
             other => {
-                Err(format!("a valid watch request did not open a watch\n    details: {other:?}"))
+                let outputs = other.map_or_else(|all| all, Vec::from);
+                let outputs = describe::list(outputs.iter().map(describe_output));
+                Err(format!("a valid watch request did not open a watch\n    result: {outputs}"))
             }
         }
     }
@@ -207,8 +209,9 @@ impl WatchClient {
         let wrong = || {
             format!(
                 "watch {} received a response with the wrong watch ID, or with events newer than \
-             its header\n    response: {response:?}",
-                describe::optional(self.id)
+                 its header\n    response: {}",
+                describe::optional(self.id),
+                describe_response(response)
             )
         };
         (ours && behind).then_some(WatchMessage::Events(batches)).ok_or_else(wrong)
@@ -260,4 +263,27 @@ fn pair(kv: mvccpb::KeyValue, kept: Option<&Pair>) -> Pair {
         Some(kept) => kept.clone(),
         None => kv.into(),
     }
+}
+
+fn describe_output(output: &StreamOut) -> String {
+    match output {
+        StreamOut::Open { key, .. } => format!("open {key}"),
+        StreamOut::Close { key } => format!("close {key}"),
+        StreamOut::Progress { .. } => "request progress".to_owned(),
+        StreamOut::Send(response) => format!("send {}", describe_response(response)),
+    }
+}
+
+fn describe_response(response: &wire::WatchResponse) -> String {
+    let revisions = response.events.iter().filter_map(|it| Some(it.kv.as_ref()?.mod_revision));
+    let mut text = format!(
+        "watch ID {}, header revision {}, event revisions [{}]",
+        response.watch_id,
+        describe::optional(response.header.as_ref().map(|it| it.revision)),
+        describe::list(revisions)
+    );
+    if response.canceled {
+        text += &format!(", cancelled with reason {:?}", response.cancel_reason);
+    }
+    text
 }

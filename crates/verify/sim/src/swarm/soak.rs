@@ -10,8 +10,8 @@ use core::time::Duration;
 /// The number of seeds required for a release.
 pub const SEEDS_REQUIRED: u64 = 100_000;
 
-/// The minimum event totals for [`SEEDS_REQUIRED`] seeds. Each row has a label, the counters to sum,
-/// and the required total.
+/// The minimum event totals for [`SEEDS_REQUIRED`] seeds. Each row has a label, the counters to
+/// sum, and the required total.
 const TOTALS: &[(&str, &[&str], u64)] = &[
     ("elections", &["elections"], 200_000),
     ("checkpoints installed", &["checkpoints installed"], 50_000),
@@ -177,7 +177,7 @@ impl fmt::Display for Soak {
         row("node steps per CPU second", format!("{steps:.0}"))?;
         let never = swarm.marks.never();
         row("marks reached", format!("{}", swarm.marks.reached().len()))?;
-        let never: Vec<String> = never.iter().map(|mark| format!("{mark:?}")).collect();
+        let never: Vec<&str> = never.iter().map(|mark| mark.name()).collect();
         row("marks never reached", format!("{} {}", never.len(), never.join(" ")))?;
         row("trace", format!("{:016x}", swarm.trace))?;
         row("self-test", swarm.self_test.to_string().replace('\n', " · "))?;

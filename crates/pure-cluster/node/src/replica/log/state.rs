@@ -54,7 +54,8 @@ impl LogState {
         if group > GroupId::DEFAULT { Self::Unassigned } else { Self::Permanent }
     }
 
-    /// Decodes the incarnation `stored` in the records of `group`. `disk` is the incarnation of the data directory.
+    /// Decodes the incarnation `stored` in the records of `group`. `disk` is the incarnation of the
+    /// data directory.
     pub(crate) fn decode(group: GroupId, stored: Incarnation, disk: Incarnation) -> Self {
         if stored == TOMBSTONE {
             Self::Removed

@@ -33,6 +33,17 @@ jobs:
       # Some tests mount file systems and create network devices.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 
+  # Runs the two commands of the README. The other test tiers require Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: printf 'put greeting hello\nkill leader\nget greeting\n' | cargo run --locked -- dev | tee /dev/stderr | grep -x hello
+      - run: cargo test --locked --workspace --no-fail-fast
+      - run: "cargo test --locked --workspace --test quick -- --ignored dev::"
+
   prove:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04

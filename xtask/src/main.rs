@@ -16,7 +16,7 @@ Development tasks for this repository.
 Usage: cargo xtask <COMMAND>
 
 Before committing:
-  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy and quick tests
+  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, rustdoc, msrv and tests
   fix                    Apply formatting and lint fixes, and regenerate transcripts and reference pages
   tidy                   Check the repository rules for imports, layout, invariants and links
   protos                 Generate Rust code from the .proto files
@@ -38,7 +38,10 @@ Releasing:
   dist [FLAGS]           Build a static binary, tarball, Debian package and OCI image; see `dist --help`
 
 Long-running tests:
-  prove                  Run all tests at full size, followed by `upgrade`, `explore` and `mutants`
+  prove                  Run all tests at full size, followed by `portable`, `prerequisites`, `upgrade`,
+                         `explore` and `mutants`
+  portable               Run the quick tests on Linux with the code that macOS uses
+  prerequisites          Build from scratch and run the quick tests with only the tools that the README lists
   explore [WORLD]...     Model-check a three-replica group; WORLD is, for example, `paxos` or `paxos/parted`
   fuzz [TARGET]...       Fuzz the parsers with libFuzzer; see `fuzz --help`
   swarm <FLAGS>          Run the simulator on many seeds; see `swarm --help`
@@ -73,8 +76,12 @@ fn run(args: &[&str]) -> Result {
         ["test", args @ ..] => check::tiers::run(args),
         ["prove"] => {
             check::tiers::run_full_size()?;
-            ["upgrade", "explore", "mutants"].into_iter().try_for_each(|task| run(&[task]))
+            ["portable", "prerequisites", "upgrade", "explore", "mutants"]
+                .into_iter()
+                .try_for_each(|task| run(&[task]))
         }
+        ["portable"] => check::platforms::test_portable(),
+        ["prerequisites"] => check::platforms::test_prerequisites(),
         ["upgrade"] => check::upgrade::run(None),
         ["upgrade", "--old", program] => check::upgrade::run(Some(program)),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),

@@ -1,6 +1,7 @@
 //! Implements `cargo xtask verify`, which runs read-only checks, and `cargo xtask fix`, which
 //! applies automatic fixes.
 
+use super::platforms;
 use crate::tidy;
 use std::time::Instant;
 use xtask::{Result, shell};
@@ -18,6 +19,7 @@ const STEPS: &[Step] = &[
     ("rustdoc", || {
         shell::run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo doc --locked --workspace --no-deps")
     }),
+    ("msrv", platforms::type_check),
     ("tests", || shell::run(&[], "cargo test --locked --workspace")),
 ];
 

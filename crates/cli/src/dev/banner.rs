@@ -134,7 +134,7 @@ fn agent(state: &DevState) -> String {
     };
     format!(
         "  Agent      built into each member; for another host: trimaran agent --name h1 --join {} --data-dir h1 \\\n  \
-         \x20            --listen-consul-urls http://127.0.0.2:8500 --listen-dns-urls dns://127.0.0.2:8600\n",
+         \x20            --listen-consul-urls http://127.0.0.1:8510 --listen-dns-urls dns://127.0.0.1:8610\n",
         node.client()
     )
 }

@@ -101,6 +101,11 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
     let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
     let relayed = !args.direct && !args.more.iter().any(is_own);
+    let mut taken =
+        Vec::from_iter(nodes.iter().flat_map(|it| it.node.ports()).map(|(port, _)| port));
+    for member in &mut nodes {
+        member.node.relay = relayed.then(|| ports::for_relay(&mut taken)).transpose()?;
+    }
     Ok(DevState {
         foreground,
         times,

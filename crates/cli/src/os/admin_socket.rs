@@ -1,6 +1,7 @@
 //! Finds the administration sockets of the nodes on this machine, and connects to cluster members
 //! through them.
 
+use super::platform::{self, ListedSocket};
 use diagnosis::address::address_of;
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -17,9 +18,6 @@ use tls::{Stream, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-/// The flags value of a listening socket in `/proc/net/unix`.
-const LISTENING: &str = "00010000";
 
 /// The highest UID of a system account (`SYS_UID_MAX` in login.defs(5)). Regular users and `nobody`
 /// have higher UIDs.
@@ -97,7 +95,7 @@ pub(crate) fn url_of_member(id: u64, advertised: &[String]) -> String {
 }
 
 /// Finds the nodes in this network namespace. Returns nothing unless at least one endpoint is on
-/// this machine.
+/// this machine. Only Linux lists its sockets, so the search finds nothing on other systems.
 pub(crate) async fn search(
     endpoints: &[String],
     trust: SocketTrust,
@@ -124,9 +122,9 @@ async fn query_listed(
     time_limit: Duration,
 ) -> Vec<LocalNode> {
     let mut nodes: Vec<LocalNode> = Vec::new();
-    let table = std::fs::read("/proc/net/unix").unwrap_or_default();
-    let table = String::from_utf8_lossy(&table);
-    let mut listed = table.lines().filter_map(ListedSocket::parse);
+    let mut listed = platform::listening_unix_sockets()
+        .into_iter()
+        .filter(|it| admin_socket::has_path(&it.path));
     let mut requested = FuturesUnordered::new();
     let mut unclaimed = local.len();
     // Stop as soon as all endpoints are matched, so that a hung node from another cluster does not
@@ -163,23 +161,7 @@ async fn query_listed(
     nodes
 }
 
-/// An entry in `/proc/net/unix` (see proc_net(5)).
-struct ListedSocket {
-    inode: u64,
-    path: PathBuf,
-}
-
 impl ListedSocket {
-    fn parse(line: &str) -> Option<Self> {
-        let (fields, path) = line.split_at_checked(line.find('/')?)?;
-        let [_, _, _, LISTENING, _, _, inode] = Vec::from_iter(fields.split_whitespace())[..]
-        else {
-            return None;
-        };
-        let socket = Self { inode: inode.parse().ok()?, path: path.into() };
-        admin_socket::has_path(&socket.path).then_some(socket)
-    }
-
     /// Queries the socket. Returns `None` if the connection fails, or if the path now refers to a
     /// different socket.
     async fn query(self, trust: SocketTrust, time_limit: Duration) -> Option<LocalNode> {

@@ -4,6 +4,7 @@
 pub(crate) mod admin_socket;
 pub(crate) mod key_file;
 pub(crate) mod password;
+pub(crate) mod platform;
 pub(crate) mod process;
 pub(crate) mod signals;
 

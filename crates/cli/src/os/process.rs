@@ -1,27 +1,17 @@
 //! Identifies and signals processes, guarding against PID reuse.
 
+pub(crate) use super::platform::Condition;
+use super::platform::{self, ProcessInfo};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// A PID and a start time in kernel clock ticks. Together, they uniquely identify a process until
-/// the next reboot.
+/// A PID and a start time. Together, they uniquely identify a process until the next reboot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Process {
     pid: u32,
     started_at: u64,
-}
-
-/// The state of a process.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Condition {
-    /// The process is running or sleeping.
-    Running,
-    /// The process was stopped by SIGSTOP.
-    Paused,
-    /// The process has exited.
-    Gone,
 }
 
 impl Process {
@@ -32,7 +22,7 @@ impl Process {
 
     /// Returns the process that currently has this PID.
     pub(crate) fn of(pid: u32) -> Option<Self> {
-        let ProcStat { started_at, .. } = read_stat(pid)?;
+        let ProcessInfo { started_at, .. } = platform::process(pid)?;
         Some(Self { pid, started_at })
     }
 
@@ -46,14 +36,8 @@ impl Process {
     /// and their descendants.
     pub(crate) fn descendants(self, skipped: &[Self]) -> Vec<Self> {
         let mut children: BTreeMap<u32, Vec<Self>> = BTreeMap::new();
-        for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            if let Some((pid, stat)) = pid.and_then(|pid| Some((pid, read_stat(pid)?))) {
-                children
-                    .entry(stat.parent)
-                    .or_default()
-                    .push(Self { pid, started_at: stat.started_at });
-            }
+        for ProcessInfo { pid, parent, started_at, .. } in platform::processes() {
+            children.entry(parent).or_default().push(Self { pid, started_at });
         }
         let mut found = Vec::new();
         let mut parents = vec![self];
@@ -73,15 +57,8 @@ impl Process {
     /// Returns the process state. A zombie only counts as gone once all its threads have exited,
     /// because it may hold files and ports until then.
     pub(crate) fn condition(self) -> Condition {
-        match read_stat(self.pid) {
-            Some(seen) if seen.started_at != self.started_at => Condition::Gone,
-            None
-            | Some(
-                ProcStat { state: 'X' | 'x', .. } | ProcStat { state: 'Z', threads: 0..=1, .. },
-            ) => Condition::Gone,
-            Some(ProcStat { state: 'T' | 't', .. }) => Condition::Paused,
-            Some(_) => Condition::Running,
-        }
+        let found = platform::process(self.pid).filter(|it| it.started_at == self.started_at);
+        found.map_or(Condition::Gone, |it| it.condition)
     }
 
     pub(crate) fn alive(self) -> bool {
@@ -113,28 +90,6 @@ impl fmt::Display for Process {
     }
 }
 
-/// Fields 3, 4, 20 and 22 of `/proc/PID/stat`.
-struct ProcStat {
-    state: char,
-    parent: u32,
-    threads: u64,
-    started_at: u64,
-}
-
-fn read_stat(pid: u32) -> Option<ProcStat> {
-    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    // The process name in field 2 can contain any character, so count fields from its closing
-    // parenthesis.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace();
-    let state = fields.next()?.chars().next()?;
-    let parent = fields.next()?.parse().ok()?;
-    let threads = fields.nth(15)?.parse().ok()?;
-    let started_at = fields.nth(1)?.parse().ok()?;
-    Some(ProcStat { state, parent, threads, started_at })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,6 +102,30 @@ mod tests {
         let earlier = Process { started_at: own.started_at - 1, ..own };
         assert_eq!(earlier.condition(), Condition::Gone);
         assert!(!earlier.signal(Signal::TERM));
+    }
+
+    #[test]
+    fn a_child_is_found_paused_resumed_and_killed() {
+        let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
+        let process = Process::of(child.id()).unwrap();
+        let is_descendant = Process::own().unwrap().descendants(&[]).contains(&process);
+        let reaches = |signal, condition| {
+            process.signal(signal);
+            let until = Instant::now() + Duration::from_secs(60);
+            while process.condition() != condition && Instant::now() < until {
+                std::thread::yield_now();
+            }
+            process.condition() == condition
+        };
+        let reached = [
+            reaches(Signal::STOP, Condition::Paused),
+            reaches(Signal::CONT, Condition::Running),
+            // The child has not been reaped yet, so this checks that a zombie counts as gone.
+            reaches(Signal::KILL, Condition::Gone),
+        ];
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert!(is_descendant);
+        assert_eq!(reached, [true; 3]);
     }
 
     #[test]

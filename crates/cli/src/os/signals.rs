@@ -1,5 +1,6 @@
 //! Listens for termination signals.
 
+use super::platform;
 use crate::failure::Failure;
 use std::future::poll_fn;
 use std::task::Poll;
@@ -27,11 +28,7 @@ impl Stop {
     /// Also listens for SIGHUP and SIGQUIT, unless they are being ignored, as they are under
     /// `nohup`.
     pub(crate) fn listen_with_terminal() -> Result<Self, Failure> {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let ignored =
-            ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-        let is_heeded = |kind: &SignalKind| ignored & 1 << (kind.as_raw_value() - 1) == 0;
+        let is_heeded = |kind: &SignalKind| !platform::is_signal_ignored(kind.as_raw_value());
         Self::listen_to([SignalKind::hangup(), SignalKind::quit()].into_iter().filter(is_heeded))
     }
 

@@ -62,7 +62,7 @@ pub(super) fn prepare(words: &[OsString]) -> Result<PreparedConsul, Failure> {
     let Some(home) = home else {
         // Check the files first. When validating a single service definition, its own errors are
         // more useful than the missing `data_dir`.
-        Files::default().check(&files, flags::raise_file_limit()).map_err(Failure::error)?;
+        Files::default().check(&files, config::raise_file_limit()).map_err(Failure::error)?;
         return Err(Failure::error(
             "data_dir cannot be empty\n  \
              try: set it in a configuration file, or pass -data-dir DIR to `consul agent`",

@@ -3,9 +3,11 @@
 
 mod consul;
 mod error;
+mod file_limit;
 mod listen;
 mod log;
 pub mod memory;
+mod platform;
 mod server_file;
 mod zookeeper;
 
@@ -24,6 +26,7 @@ pub use dashboard::site::Site as DashboardConfig;
 use data_dir::{files_in, has_node};
 pub use encryption::{KeySource, MasterKeys};
 pub use error::SecretError;
+pub use file_limit::raise_file_limit;
 pub use ingress::guard::Guard;
 pub use listen::{Address, Listen};
 pub use log::{LogOutput, Rotation};

@@ -3,13 +3,14 @@
 
 use super::layout::{self, AGENT, MEMBER, RECORD, UNFINISHED, check, files_in, is_ignored};
 use crate::error::DirectoryError;
+use crate::platform;
 use bytes::Bytes;
 use journal::disk::{DiskUsage, RESERVE_FILE};
 use node::lane::boot::is_own_file;
-use rustix::fs::{Advice, FlockOperation, fadvise, flock, fstatvfs, syncfs};
+use rustix::fs::{FlockOperation, flock, fstatvfs};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,15 +32,7 @@ pub fn holder(path: &Path) -> Option<String> {
     if taken != Err(rustix::io::Errno::WOULDBLOCK) {
         return None;
     }
-    let inode_suffix = format!(":{}", lock.metadata().ok()?.ino());
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:5554183 0 EOF
-    let process = locks.lines().find_map(|line| {
-        let mut words = line.split_whitespace().skip(4);
-        let process = words.next()?;
-        let file = words.next()?;
-        file.ends_with(&inode_suffix).then(|| format!("process {process}"))
-    });
+    let process = platform::lock_holder(&lock).map(|pid| format!("process {pid}"));
     Some(process.unwrap_or_else(|| "another process".into()))
 }
 
@@ -210,11 +203,10 @@ impl Directory {
     fn clean_and_sync(&self) -> io::Result<()> {
         remove_files(&self.path, is_temporary)?;
         let mut files = self.list("")?;
-        if files.len() > SYNCED_SINGLY_MAX {
-            // Chunks are synced before they are renamed into place, so they are already durable
-            // unless the directory was copied. Syncing each one would flush the disk cache every
-            // time, which takes seconds for a large store.
-            syncfs(&self.handle)?;
+        // Chunks are synced before they are renamed into place, so they are already durable unless
+        // the directory was copied. Syncing each one would flush the disk cache every time, which
+        // takes seconds for a large store.
+        if files.len() > SYNCED_SINGLY_MAX && platform::try_sync_file_system(&self.handle)? {
             files.retain(|(name, _)| !name.ends_with(".chunk"));
         }
         for (name, _) in files.iter().filter(|(name, _)| is_own_file(name)) {
@@ -224,7 +216,7 @@ impl Directory {
             // Evict them so that recovery reads what is actually on disk. Chunks are exempt,
             // because a chunk is never renamed into place if its write fails.
             if !name.ends_with(".chunk") {
-                fadvise(&file, 0, None, Advice::DontNeed)?;
+                platform::evict_from_cache(&file)?;
             }
         }
         self.sync()

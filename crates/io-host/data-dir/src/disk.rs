@@ -2,10 +2,11 @@
 
 use crate::directory::{Directory, NewDirectory};
 use crate::error::DirectoryError;
+use crate::platform::is_unlinked;
 use base::limits::DISK_FILE_BYTES_MAX;
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
-use rustix::fs::{AtFlags, FallocateFlags, StatxFlags, fallocate, statx};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, pwritev};
 use std::fs::File;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
@@ -13,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The maximum number of slices in a vectored write on Linux.
+/// The maximum number of slices in a vectored write on Linux and macOS.
 const PARTS_MAX: usize = 1024;
 
 /// The size of each write when zero-filling a file.
@@ -181,13 +182,6 @@ const fn creates_entries(op: &DiskOp) -> bool {
     )
 }
 
-/// Returns true if the file has been unlinked. This avoids `fstat`, because querying the timestamps
-/// would force the next write to update the inode.
-fn is_unlinked(file: &File) -> bool {
-    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-    statx(file, c"", flags, StatxFlags::NLINK).is_ok_and(|it| it.stx_nlink == 0)
-}
-
 fn is_full(why: &io::Error) -> bool {
     matches!(Errno::from_io_error(why), Some(Errno::NOSPC | Errno::DQUOT))
 }
@@ -221,10 +215,10 @@ fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::
 /// Allocates space that reads as zeros. Falls back to writing zeros if the file system does not
 /// support `fallocate`.
 fn reserve(file: &File, size: u64) -> io::Result<()> {
+    // The first two are the same error on Linux, but not on macOS.
+    let unsupported = [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS, Errno::INVAL, Errno::INTR];
     match fallocate(file, FallocateFlags::empty(), 0, size) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::INTR) => {
-            write_zeros(file, size)
-        }
+        Err(why) if unsupported.contains(&why) => write_zeros(file, size),
         other => Ok(other?),
     }
 }

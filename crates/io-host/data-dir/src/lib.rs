@@ -10,6 +10,7 @@ mod fence;
 mod identity;
 mod import_record;
 mod layout;
+mod platform;
 pub mod record;
 pub mod zookeeper;
 

@@ -2,8 +2,8 @@
 //! whether the server is still running.
 
 use crate::error::{DirectoryError, fault, unfit};
+use crate::platform;
 use recovery::zk::RecordHead;
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -174,9 +174,11 @@ impl Directories {
         Err(unfit(&self.snapshots, why))
     }
 
-    /// Returns an error if a process is found to have the newest log open for writing.
+    /// Returns an error if a process is found to have the newest log open for writing. This is
+    /// necessary because ZooKeeper does not lock its files.
     pub fn reject_running(&self) -> Result<(), DirectoryError> {
-        match list(&self.logs, LOG)?.last().and_then(|(_, newest)| process_with(newest)) {
+        let Some((_, newest)) = list(&self.logs, LOG)?.pop() else { return Ok(()) };
+        match platform::writer_of(&newest).map_err(fault(&newest))? {
             Some(pid) => {
                 let why = format!(
                     "process {pid} has the transaction log open\n  \
@@ -194,7 +196,7 @@ impl Directories {
 enum Mount {
     /// The kernel's mount ID, which also distinguishes two bind mounts of one file system.
     Id(u64),
-    /// The device number, on kernels before Linux 5.8.
+    /// The device number, on kernels before Linux 5.8 and on other systems.
     Device(u64),
 }
 
@@ -203,12 +205,8 @@ impl Mount {
     /// symlinks.
     fn of(path: &Path) -> Option<Self> {
         let existing = path.ancestors().find(|it| it.exists())?;
-        match statx(CWD, existing, AtFlags::empty(), StatxFlags::MNT_ID) {
-            Ok(found) if found.stx_mask & StatxFlags::MNT_ID.bits() != 0 => {
-                Some(Self::Id(found.stx_mnt_id))
-            }
-            _ => existing.metadata().ok().map(|it| Self::Device(it.dev())),
-        }
+        let device = || existing.metadata().ok().map(|it| Self::Device(it.dev()));
+        platform::mount_id(existing).map(Self::Id).or_else(device)
     }
 }
 
@@ -291,21 +289,4 @@ fn next_record(log: &mut BufReader<File>) -> io::Result<Option<RecordHead>> {
         Err(why) if why.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
         outcome => outcome,
     }
-}
-
-/// Returns the ID of a process that has the file open for writing. Only processes visible to the
-/// current user are found. This is necessary because ZooKeeper does not lock its files.
-fn process_with(file: &Path) -> Option<u32> {
-    let file = file.canonicalize().ok()?;
-    let mut processes = fs::read_dir("/proc").ok()?.flatten();
-    processes.find_map(|process| {
-        let pid = process.file_name().to_str()?.parse().ok()?;
-        let mut open = fs::read_dir(process.path().join("fd")).ok()?.flatten();
-        let is_writing = |link: &fs::DirEntry| {
-            // The symlink's permissions reflect the mode that the file was opened with.
-            fs::read_link(link.path()).is_ok_and(|it| it == file)
-                && link.metadata().is_ok_and(|it| !it.permissions().readonly())
-        };
-        open.any(|link| is_writing(&link)).then_some(pid)
-    })
 }

@@ -16,7 +16,7 @@ mod resolve;
 mod sources;
 pub mod value;
 
-pub use self::proxy::{ProxyArgs, raise_file_limit};
+pub use self::proxy::ProxyArgs;
 pub use keys::KeyArgs;
 pub use program::Program;
 pub use resolve::discovery::client_urls;

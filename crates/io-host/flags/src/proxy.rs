@@ -4,8 +4,8 @@ use crate::env::{Environment, ProcessEnv, variable};
 use crate::resolve::security::{FileFlag, pair};
 use clap::{Args, Parser};
 use client::{Consistency, Policy};
+use config::raise_file_limit;
 use proxy::Config;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use tls::{Files, Options, Role, Rules, Security};
@@ -206,11 +206,4 @@ impl ProxyArgs {
             address.port()
         ))
     }
-}
-
-/// Raises the soft limit on open files to the hard limit, and returns the resulting limit.
-pub fn raise_file_limit() -> u64 {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -5,7 +5,7 @@ mod words;
 
 use super::metadata::Package;
 use super::tokens::Token;
-use super::tree::RepoTree;
+use super::tree::{RepoTree, SourceFile};
 use super::{Diagnostic, is_pure};
 use std::collections::BTreeSet;
 use xtask::{Result, shell};
@@ -24,6 +24,14 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
             |line, message| found.push(Diagnostic::error(&file.path, line, "banned", message));
         if pure && source.module.is_empty() && !file.text.contains(NO_STD) {
             report(1, format!("pure crates must declare `{NO_STD}`"));
+        }
+        for line in linux_paths(&source) {
+            report(
+                line,
+                "`/proc` and `/sys` exist only on Linux; move this code to the crate's \
+                 `platform` module, and add a portable variant"
+                    .into(),
+            );
         }
         for (token, next) in file.code.tokens.iter().zip(file.code.tokens.iter().skip(1)) {
             let is_print = next.text == "!" && PRINTS.contains(&token.text.as_str());
@@ -47,6 +55,21 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
         }
     }
     found
+}
+
+/// Returns the lines of product code that name a path in `/proc` or `/sys`, unless the file is a
+/// `platform` module. The tools in `crates/verify` and outside `crates` may require Linux.
+fn linux_paths(source: &SourceFile<'_>) -> Vec<usize> {
+    let path = &source.file.path;
+    let is_product = path.starts_with("crates/") && !path.starts_with("crates/verify/");
+    if !is_product || source.module.last() == Some(&"platform") {
+        return Vec::new();
+    }
+    let names_path = |line: &str| {
+        let starts = ["\"/proc/", "\"/proc\"", "\"proc/", "\"/sys/", "\"sys/"];
+        !line.trim_start().starts_with("//") && starts.iter().any(|it| line.contains(it))
+    };
+    source.file.lines().filter(|(_, line)| names_path(line)).map(|(number, _)| number).collect()
 }
 
 /// Returns a hint if `tokens` starts with a tuple that is constructed only to be destructured
@@ -124,6 +147,9 @@ mod tests {
             ("crates/pure-core/base/src/lib.rs", NO_STD, 0),
             ("crates/io-host/server/src/lib.rs", "use std::fs; mod print;", 0),
             ("crates/io-host/server/src/a.rs", "fn a() { println!() }", 1),
+            ("crates/cli/src/os/a.rs", r#"const A: &str = "/proc/self";"#, 1),
+            ("crates/cli/src/os/platform.rs", r#"const A: &str = "/proc/self";"#, 0),
+            ("bench/src/a.rs", r#"const A: &str = "/proc/self";"#, 0),
             ("interop/rust/src/lib.rs", "use std::fs;", 0),
             ("xtask/src/a.rs", "fn a() { println!() }", 0),
             ("xtask/src/a.rs", "fn a() { let (b, c) = (d(), e); }", 1),

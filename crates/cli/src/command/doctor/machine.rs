@@ -1,9 +1,10 @@
 //! Collects the inputs for the machine checks. The disk test writes one small temporary file.
 
+use crate::os::platform;
 use config::ServerConfig;
 use data_dir::holder;
-use diagnosis::doctor::checks::machine::{FileSystem, MachineFacts};
-use rustix::fs::{statfs, statvfs};
+use diagnosis::doctor::checks::machine::MachineFacts;
+use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 use std::fs::{self, File};
 use std::io;
@@ -17,19 +18,6 @@ const SYNCS_TIME_MAX: Duration = Duration::from_secs(2);
 /// One page of data, which is the size of a small log write.
 const WRITE: [u8; 4096] = [b'x'; 4096];
 
-/// File systems that are not backed directly by a local disk, keyed by Linux magic number.
-const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
-    (0x6969, FileSystem::Network("NFS")),
-    (0xff53_4d42, FileSystem::Network("CIFS")),
-    (0xfe53_4d42, FileSystem::Network("SMB")),
-    (0x517b, FileSystem::Network("SMB")),
-    (0x0102_1997, FileSystem::Network("9P")),
-    (0x00c3_6400, FileSystem::Network("Ceph")),
-    (0x0102_1994, FileSystem::Memory),
-    (0x8584_58f6, FileSystem::Memory),
-    (0x794c_7630, FileSystem::Layer),
-];
-
 /// Inspects a data directory, which does not have to exist yet.
 pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
     let existing = nearest(dir);
@@ -42,7 +30,7 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
         dir: dir.display().to_string(),
         trouble,
         holder: holder(dir),
-        home: home(&existing),
+        home: platform::file_system(&existing),
         syncs,
         space: space(&existing).map(|free| free.saturating_add(taken(&data_dir::files_in(dir)))),
         memory: config::memory::limit(),
@@ -84,14 +72,6 @@ fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
     }
     syncs.sort();
     Ok(syncs)
-}
-
-fn home(dir: &Path) -> FileSystem {
-    // The magic number is always 32 bits, but its type is signed on some platforms.
-    let kind = statfs(dir).map(|about| about.f_type as u64 & 0xffff_ffff);
-    let known =
-        |kind| FILE_SYSTEMS.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
-    kind.ok().and_then(known).unwrap_or_default()
 }
 
 fn space(dir: &Path) -> Option<u64> {

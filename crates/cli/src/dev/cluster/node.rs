@@ -5,15 +5,23 @@ use crate::failure::Failure;
 use client::Transport;
 use client::wire::Member;
 use diagnosis::address::address_of;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use tls::Files;
 
 /// Name of the client certificate, which both `dev` and the user connect with.
 pub(crate) const CLIENT: &str = "root";
 
-/// The address that a node listens on when a relay occupies its ports on 127.0.0.1.
-pub(crate) const BEHIND_RELAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+/// The additional ports of a node whose advertised ports are occupied by a relay. Using a second
+/// loopback address instead would not be portable, because macOS only configures 127.0.0.1.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct RelayPorts {
+    /// The port on which the node accepts client connections from its relay.
+    pub(crate) client: u16,
+    /// The port on which the node accepts peer connections from its relay.
+    pub(crate) peer: u16,
+    /// The port on which the relay is told to reload the faults.
+    pub(crate) control: u16,
+}
 
 /// The name, ports and certificates of a node.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -29,6 +37,8 @@ pub(crate) struct DevNode {
     pub(crate) consul_port: Option<u16>,
     /// The DNS port, which bypasses the relay. `None` for nodes created by an older release.
     pub(crate) dns_port: Option<u16>,
+    /// `None` if the node has no relay. These ports are chosen each time the cluster starts.
+    pub(crate) relay: Option<RelayPorts>,
     /// The certificate directory, or `None` if the node does not use TLS.
     #[serde(skip)]
     pub(crate) certificates: Option<PathBuf>,
@@ -68,6 +78,9 @@ impl DevNode {
             (self.zookeeper_port, "ZooKeeper clients"),
             (self.consul_port, "Consul clients"),
             (self.dns_port, "DNS"),
+            (self.relay.map(|it| it.client), "relayed clients"),
+            (self.relay.map(|it| it.peer), "relayed peers"),
+            (self.relay.map(|it| it.control), "its relay"),
         ];
         all.into_iter().filter_map(|(port, purpose)| Some((port?, purpose)))
     }

@@ -35,6 +35,7 @@ fn node(number: usize, (client_port, peer_port): ports::Pair, planned: &mut Vec<
         zookeeper_port,
         consul_port,
         dns_port,
+        relay: None,
         certificates: None,
     }
 }
@@ -53,7 +54,10 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     let certificates = nodes.first().and_then(|node| node.certificates.clone());
     let planned = nodes.iter().flat_map(DevNode::ports).map(|(port, _)| port);
     let mut planned: Vec<u16> = planned.chain([client_port, peer_port]).collect();
-    Ok(DevNode { certificates, ..node(number, (client_port, peer_port), &mut planned) })
+    let node = node(number, (client_port, peer_port), &mut planned);
+    let is_relayed = nodes.iter().any(|node| node.relay.is_some());
+    let relay = is_relayed.then(|| ports::for_relay(&mut planned)).transpose()?;
+    Ok(DevNode { relay, certificates, ..node })
 }
 
 /// Returns the nodes' client addresses as a comma-separated list.

@@ -1,6 +1,6 @@
 //! Selects the ports of a dev cluster and checks that they are free.
 
-use super::node::DevNode;
+use super::node::{DevNode, RelayPorts};
 use crate::failure::Failure;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
@@ -64,6 +64,17 @@ pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>;
     })
 }
 
+/// Picks relay ports that are not in `planned`, and adds them to it.
+pub(crate) fn for_relay(planned: &mut Vec<u16>) -> Result<RelayPorts, Failure> {
+    let mut pick = || {
+        let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+        let found = candidates().find(|it| !planned.contains(it) && is_free(*it));
+        planned.extend(found);
+        found.ok_or_else(|| Failure::error("no free ports are available"))
+    };
+    Ok(RelayPorts { client: pick()?, peer: pick()?, control: pick()? })
+}
+
 /// Finds unused ports.
 pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     let mut free = candidates().filter(|it| TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok());
@@ -78,7 +89,7 @@ pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 return Err(Failure::error(format!(
                     "port {port}, which {} needs for {what}, is in use: {error}\n  \
-                     try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or \
+                     try: stop the process that uses the port (see `lsof -i :{port}`), or \
                      start a new cluster with `--ports auto`",
                     node.name
                 )));
@@ -113,6 +124,7 @@ mod tests {
             zookeeper_port: None,
             consul_port: None,
             dns_port: None,
+            relay: None,
             certificates: None,
         };
         let output = check_free(&[node]).expect_err("it is taken").words();

@@ -1,13 +1,12 @@
 //! Spawns the server process for a node.
 
 use super::certificates;
-use super::node::{BEHIND_RELAY, DevNode};
+use super::node::DevNode;
 use super::plan;
 use super::state::{ClusterDir, DevState};
 use crate::failure::Failure;
 use crate::os::process::Process;
 use std::fs::File;
-use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -32,7 +31,7 @@ pub(crate) fn node(
     let copy = log.try_clone().map_err(|error| Failure::io("open the log file", &error))?;
     let mut command = Command::new(program);
     command.arg("server").args(words(home, state, node));
-    if state.relayed {
+    if node.relay.is_some() {
         command.arg("--dev-relay").arg(&home.dir);
     }
     command.stdin(Stdio::null()).stdout(copy).stderr(log);
@@ -78,14 +77,13 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
     let (heartbeat, election) = state.times;
     let client = format!("{}://{}", node.scheme(), node.client());
     let peer = format!("{}://{}", node.scheme(), node.peer());
-    let host = if state.relayed { BEHIND_RELAY } else { Ipv4Addr::LOCALHOST };
-    let listen = |port: u16| format!("{}://{host}:{port}", node.scheme());
+    let listen = |port: u16| format!("{}://127.0.0.1:{port}", node.scheme());
     let own = [
         ("name", node.name.clone()),
         ("data-dir", home.data(node).display().to_string()),
-        ("listen-client-urls", listen(node.client_port)),
+        ("listen-client-urls", listen(node.relay.map_or(node.client_port, |it| it.client))),
         ("advertise-client-urls", client),
-        ("listen-peer-urls", listen(node.peer_port)),
+        ("listen-peer-urls", listen(node.relay.map_or(node.peer_port, |it| it.peer))),
         ("initial-advertise-peer-urls", peer),
         cluster,
         ("initial-cluster-token", "dev".to_owned()),

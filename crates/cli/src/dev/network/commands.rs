@@ -1,6 +1,6 @@
 //! Implements `slow`, `partition` and `heal`, both at the prompt and as `trimaran dev` subcommands.
 
-use super::relay;
+use super::{dialler, relay};
 use crate::dev::actions::{current_leader, removed, running};
 use crate::dev::cluster::faults::{Faults, parse_sides};
 use crate::dev::cluster::state::{ClusterDir, DevState};
@@ -36,6 +36,11 @@ pub(crate) async fn slow(home: &ClusterDir, name: &str, delay: &str) -> Result<(
 pub(crate) async fn partition(home: &ClusterDir, sides: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let sides = parse_sides(sides, &state.names())?;
+    // If the relays cannot tell which node opened a connection, they would let all traffic through.
+    if let Some(member) = state.nodes.first() {
+        dialler::scan(&state, member.node.peer_port)
+            .map_err(|error| Failure::io("list the connections between the members", &error))?;
+    }
     let before = current_leader(&state).await;
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
@@ -63,7 +68,7 @@ async fn change(home: &ClusterDir, edit: impl FnOnce(&mut Faults)) -> Result<Dev
             "the cluster is not running\n  try: run `{start}` first"
         )));
     }
-    if !state.relayed {
+    if state.nodes.iter().any(|member| member.node.relay.is_none()) {
         return Err(Failure::error(format!(
             "cannot inject network faults because this cluster runs without relays\n  \
              try: run `{}`, then start the cluster without --direct",

@@ -2,9 +2,9 @@
 //! uses the kernel's socket table instead.
 
 use crate::dev::cluster::state::DevState;
+use crate::os::platform;
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
+use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Mutex;
@@ -47,29 +47,21 @@ impl Diallers {
             let began = Instant::now();
             let state = Arc::clone(state);
             let port = self.port;
-            *last = (began, tokio::task::spawn_blocking(move || scan(&state, port)).await.ok()?);
+            let scanned = tokio::task::spawn_blocking(move || scan(&state, port)).await.ok()?;
+            *last = (began, scanned.ok()?);
         }
         last.1.get(&from)?.clone()
     }
 }
 
-fn scan(state: &DevState, port: u16) -> BySourcePort {
-    let table = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
-    let mut owners = BTreeMap::new();
+/// Lists the connections to `port`, with the nodes that opened them.
+pub(super) fn scan(state: &DevState, port: u16) -> io::Result<BySourcePort> {
+    let mut names = BTreeMap::new();
     for member in &state.nodes {
-        let Some(process) = member.alive() else { continue };
-        let files = fs::read_dir(format!("/proc/{}/fd", process.pid())).into_iter().flatten();
-        let targets = files.flatten().filter_map(|file| fs::read_link(file.path()).ok());
-        owners.extend(targets.map(|target| (target, &member.node.name)));
+        names.extend(member.alive().map(|process| (process.pid(), &member.node.name)));
     }
-    let listener = format!("{:08X}:{port:04X}", u32::from_ne_bytes([127, 0, 0, 1]));
-    // Columns 2, 3 and 10 are a socket's local address, remote address and inode (proc_net(5)).
-    let connection = |line: &str| {
-        let mut columns = line.split_whitespace();
-        let (_, from) = columns.nth(1)?.split_once(':')?;
-        columns.next().filter(|to| *to == listener)?;
-        let socket = PathBuf::from(format!("socket:[{}]", columns.nth(6)?));
-        Some((u16::from_str_radix(from, 16).ok()?, owners.get(&socket).copied().cloned()))
-    };
-    table.lines().filter_map(connection).collect()
+    let pids = Vec::from_iter(names.keys().copied());
+    let name_of = |pid: u32| names.get(&pid).copied().cloned();
+    let connections = platform::connections_to(port, &pids)?;
+    Ok(connections.into_iter().map(|it| (it.source_port, it.owner.and_then(name_of))).collect())
 }

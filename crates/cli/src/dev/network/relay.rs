@@ -6,7 +6,7 @@
 
 use super::dialler::Diallers;
 use super::pipe::{CHUNK_BYTES, Route};
-use crate::dev::cluster::node::{BEHIND_RELAY, DevNode};
+use crate::dev::cluster::node::DevNode;
 use crate::dev::cluster::state::{ClusterDir, DevState};
 use crate::failure::Failure;
 use ingress::task;
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
 
@@ -51,15 +51,20 @@ pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
     let _lock = home.lock()?;
     let state = home.load_existing()?;
     let node = state.member(name)?.node.clone();
+    let inner = node.relay.ok_or_else(|| Failure::error(format!("{name} has no relay ports")))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(fault)?;
     let (sender, states) = watch::channel(Arc::new(state));
     {
         let _inside = runtime.enter();
-        let control = UnixListener::bind(control_address(&node)).map_err(fault)?;
+        let control = listen(inner.control).map_err(fault)?;
         task::spawn(reload_on_request(control, home, sender));
-        for port in [node.client_port, node.peer_port] {
-            task::spawn(accept(listen(port).map_err(fault)?, port, node.clone(), states.clone()));
+        let diallers = Arc::new(Diallers::new(node.peer_port));
+        for (port, inner_port, diallers) in
+            [(node.client_port, inner.client, None), (node.peer_port, inner.peer, Some(diallers))]
+        {
+            let listener = listen(port).map_err(fault)?;
+            task::spawn(accept(listener, inner_port, name.into(), diallers, states.clone()));
         }
     }
     let run = move || runtime.block_on(std::future::pending::<()>());
@@ -70,23 +75,20 @@ pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
 /// Notifies a node's relay to reload the faults, and waits for the reload if the node is running. A
 /// paused node reloads them when it resumes, and a stopped node loads them at startup.
 pub(super) async fn reload(node: &DevNode, is_running: bool) -> Result<(), Failure> {
-    let Ok(mut control) = UnixStream::connect(control_address(node)).await else { return Ok(()) };
+    let Some(relay) = node.relay else { return Ok(()) };
+    let Ok(mut control) = TcpStream::connect((Ipv4Addr::LOCALHOST, relay.control)).await else {
+        return Ok(());
+    };
     if is_running && timeout(RELOAD_TIMEOUT, control.read(&mut [0])).await.is_err() {
         return Err(Failure::error(format!("the relay for {} is not responding", node.name)));
     }
     Ok(())
 }
 
-/// Returns the address of the relay's control socket. It is an abstract socket (see unix(7)), so it
-/// has no file and disappears when the process exits.
-fn control_address(node: &DevNode) -> String {
-    format!("\0trimaran-dev-relay-{}", node.peer_port)
-}
-
-/// Reloads the faults whenever a client connects to the control socket. Closing the connection
+/// Reloads the faults whenever a client connects to the control port. Closing the connection
 /// acknowledges the reload.
 async fn reload_on_request(
-    control: UnixListener,
+    control: TcpListener,
     home: ClusterDir,
     sender: watch::Sender<Arc<DevState>>,
 ) {
@@ -108,13 +110,14 @@ fn listen(port: u16) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
+/// Accepts connections, and relays them to `port`, where the node listens.
 async fn accept(
     listener: TcpListener,
     port: u16,
-    node: DevNode,
+    node: Arc<str>,
+    diallers: Option<Arc<Diallers>>,
     states: watch::Receiver<Arc<DevState>>,
 ) {
-    let diallers = (port == node.peer_port).then(|| Arc::new(Diallers::new(port)));
     loop {
         let Ok((outside, from)) = listener.accept().await else {
             sleep(RETRY_PAUSE).await;
@@ -122,7 +125,7 @@ async fn accept(
         };
         let route = Route {
             states: states.clone(),
-            node: node.name.as_str().into(),
+            node: Arc::clone(&node),
             source_port: from.port(),
             accepted: Instant::now(),
             diallers: diallers.clone(),
@@ -156,7 +159,7 @@ async fn serve(mut outside: TcpStream, port: u16, mut route: Route) -> io::Resul
 async fn connect(port: u16, route: &mut Route) -> TcpStream {
     route.open().await;
     loop {
-        match TcpStream::connect((BEHIND_RELAY, port)).await {
+        match TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await {
             Ok(inside) => return inside,
             Err(_) => sleep(RETRY_PAUSE).await,
         }

@@ -78,7 +78,10 @@ mod tests {
         let mut start = [0; 12];
         daemon.recv(&mut start).unwrap();
         assert_eq!(&start, b"<132>consul[");
-        daemon.shutdown(std::net::Shutdown::Both).unwrap();
+        // A child process of another test may briefly keep the socket open, so shut it down too.
+        // macOS rejects that for an unconnected socket.
+        _ = daemon.shutdown(std::net::Shutdown::Both);
+        drop(daemon);
         std::fs::remove_file(&path).unwrap();
 
         let daemon = UnixListener::bind(&path).unwrap();

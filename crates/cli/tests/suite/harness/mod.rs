@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod consul;
 pub(crate) mod disk;
 pub(crate) mod http;
+#[cfg(target_os = "linux")]
 pub(crate) mod network;
 pub(crate) mod proxy;
 pub(crate) mod zookeeper;
@@ -12,10 +13,9 @@ pub(crate) mod zookeeper;
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, mpsc};
@@ -177,12 +177,15 @@ pub(crate) fn directory(name: &str) -> PathBuf {
 ///
 /// A port chosen by the kernel is not safe, because another test's connection may take it as soon
 /// as it is closed. These ports are below both the kernel's ephemeral range and the range of
-/// `dev --ports auto`. Test processes reserve them with abstract Unix sockets.
+/// `dev --ports auto`. Test processes reserve them with file locks.
 pub(crate) fn port() -> u16 {
-    static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    static RESERVED: Mutex<Vec<File>> = Mutex::new(Vec::new());
+    let user = rustix::process::geteuid().as_raw();
+    let locks = std::env::temp_dir().join(format!("trimaran-test-ports-{user}"));
+    std::fs::create_dir_all(&locks).expect("create directory");
     let reserve = |port: &u16| -> std::io::Result<()> {
-        let name = SocketAddr::from_abstract_name(format!("trimaran-test-port-{port}"))?;
-        let reservation = UnixDatagram::bind_addr(&name)?;
+        let reservation = File::create(locks.join(port.to_string()))?;
+        reservation.try_lock()?;
         TcpListener::bind(("127.0.0.1", *port))?;
         RESERVED.lock().expect("lock poisoned").push(reservation);
         Ok(())
@@ -200,6 +203,7 @@ pub(crate) fn text(path: &Path) -> &str {
 
 /// Reads a field of `/proc/PID/status`, such as `Threads`. Memory is in KiB. Returns `None` if the
 /// process has exited.
+#[cfg(target_os = "linux")]
 pub(crate) fn process_status(pid: i32, field: &str) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
@@ -207,6 +211,7 @@ pub(crate) fn process_status(pid: i32, field: &str) -> Option<u64> {
 }
 
 /// Returns true if a process is running. A zombie does not count as running.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn lives(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let Some((_, fields)) = stat.rsplit_once(')') else { return false };
@@ -215,6 +220,15 @@ pub(crate) fn lives(pid: i32) -> bool {
     let state = fields.first().copied();
     let threads = fields.get(17).copied();
     !matches!((state, threads), (Some("X"), _) | (Some("Z"), Some("0" | "1")))
+}
+
+/// Returns true if a process is running. A zombie does not count as running, unless `ps` marks it
+/// with `l` because it still has other threads.
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+pub(crate) fn lives(pid: i32) -> bool {
+    let state = output(Command::new("ps"), &["-o", "stat=", "-p", &pid.to_string()]).out;
+    let state = state.trim();
+    !state.is_empty() && (!state.starts_with(['X', 'Z']) || state.contains('l'))
 }
 
 pub(crate) fn send(pid: i32, signal: Signal) {

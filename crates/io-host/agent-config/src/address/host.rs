@@ -1,17 +1,16 @@
 //! Queries the operating system for this host's boot ID, network interfaces and routes.
-//!
-//! All platform-specific code that the agent needs for this is confined to this module.
 
 use super::interface::Interface;
+use super::platform;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 /// Returns the UUID that the kernel generates on each boot.
 ///
 /// # Errors
-/// Fails if the ID cannot be read, for example because `/proc/sys` is hidden from this process.
+/// Fails if the ID cannot be read, because it is hidden from this process or the system is not
+/// Linux.
 pub fn boot_id() -> std::io::Result<String> {
-    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    Ok(text.trim().to_owned())
+    platform::boot_id()
 }
 
 /// Returns every address of every network interface.
@@ -21,7 +20,7 @@ pub fn boot_id() -> std::io::Result<String> {
 pub fn interfaces() -> Result<Vec<Interface>, String> {
     let found = if_addrs::get_if_addrs()
         .map_err(|error| format!("failed to list network interfaces: {error}"))?;
-    let default = default_route();
+    let default = platform::default_route();
     let interfaces = found.into_iter().map(|it| Interface {
         address: it.ip(),
         prefix_len: match &it.addr {
@@ -33,16 +32,6 @@ pub fn interfaces() -> Result<Vec<Interface>, String> {
         name: it.name,
     });
     Ok(interfaces.collect())
-}
-
-/// Returns the name of the interface used by the default route. Linux sorts routes to the same
-/// destination by metric, so the first match is the preferred route.
-fn default_route() -> Option<String> {
-    let routes = std::fs::read_to_string("/proc/net/route").ok()?;
-    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>().as_slice() {
-        [name, "00000000", _, _, _, _, _, "00000000", ..] => Some((*name).to_owned()),
-        _ => None,
-    })
 }
 
 /// Resolves `HOST:PORT` or a URL with a port, preferring IPv4. Blocks during the DNS lookup.

@@ -3,6 +3,7 @@
 
 pub mod host;
 mod interface;
+mod platform;
 mod template;
 
 pub use interface::{Interface, advertise_address};

@@ -308,7 +308,10 @@ async fn a_tcp_check_without_a_host_reaches_loopback() {
 #[tokio::test]
 async fn a_remote_check_cannot_reach_special_addresses_in_any_notation() {
     for (hosts, kind) in [
-        ("127.0.0.1 127.9.9.9 localhost 127.1 2130706433 0177.0.0.1 0x7f.1 ", "loopback"),
+        ("127.0.0.1 127.9.9.9 localhost 127.1 2130706433 0x7f.1 ", "loopback"),
+        // The resolver of macOS reads a leading zero as decimal, which gives a public address.
+        #[cfg(target_os = "linux")]
+        ("0177.0.0.1", "loopback"),
         ("[::1] [::ffff:127.0.0.1] [::ffff:7f00:1] [::127.0.0.1]", "loopback"),
         ("0.0.0.0 0 0.0.0.1 [::] [::ffff:0.0.0.0]", "unspecified"),
         ("169.254.169.254 2852039166 [fe80::1] [64:ff9b::169.254.169.254]", "link-local"),

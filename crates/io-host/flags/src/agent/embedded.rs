@@ -3,10 +3,10 @@
 
 use super::options::server_name_in;
 use super::outputs::dns_settings;
-use crate::proxy::raise_file_limit;
 use crate::sources::settings::Settings;
 use agent_config::{Config, DefaultPolicy, Sources};
 use agent_runtime::Files;
+use config::raise_file_limit;
 use config::{AclDefaultPolicy, AclSecret, ServerConfig};
 
 /// A server's Consul configuration, as loaded at startup.

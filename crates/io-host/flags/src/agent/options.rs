@@ -4,13 +4,14 @@ use super::args::AgentArgs;
 use super::outputs::dns_settings;
 use super::variables;
 use crate::env::ProcessEnv;
-use crate::proxy::{TlsArgs, raise_file_limit};
+use crate::proxy::TlsArgs;
 use crate::resolve::consul::{dns_address, is_label, read_token};
 use crate::sources::urls;
 use agent_config::{Config, LogLevel, Port, Sources, TlsEndpoint, Token, host};
 use agent_runtime::dns::Freshness;
 use agent_runtime::{AddressSource, Files};
 use config::ConsulSettings;
+use config::raise_file_limit;
 use proxy::Tokens;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -310,9 +311,7 @@ fn complete_tls(args: &mut TlsArgs, config: &Config) -> Result<(), String> {
 }
 
 pub(super) fn name(args: &AgentArgs, config: &Config) -> Result<String, String> {
-    let host = || {
-        std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
-    };
+    let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = args.name.clone().or_else(|| config.node_name.clone()).unwrap_or_else(host);
     if name.is_empty()
         || name.len() > NAME_BYTES_MAX

@@ -2,6 +2,7 @@
 //! folder.
 
 pub(crate) mod clock;
+mod platform;
 pub(crate) mod process;
 pub(crate) mod socket;
 pub(crate) mod threads;

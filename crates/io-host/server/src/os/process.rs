@@ -1,9 +1,8 @@
 //! Reads process statistics from the operating system. Unavailable values are 0.
 
-use crate::os::clock;
+use crate::os::{clock, platform};
 use rustix::fs::statvfs;
-use rustix::param::{clock_ticks_per_second, page_size};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,14 +13,6 @@ use tokio::time::timeout;
 
 /// How long a scrape waits for the file system before falling back to the previous sample.
 const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Field indexes of the CPU times and the start time in `/proc/self/stat` (counting from after the
-/// process name), and of the virtual and resident pages in `/proc/self/statm`.
-const USER_TIME: usize = 11;
-const SYSTEM_TIME: usize = 12;
-const STARTED: usize = 19;
-const VIRTUAL: usize = 0;
-const RESIDENT: usize = 1;
 
 /// Resource usage of this process.
 #[derive(Clone, Copy, Default, Debug)]
@@ -99,57 +90,27 @@ fn disk_usage(path: &Path) -> DiskUsage {
 
 /// Collects the process statistics.
 pub(crate) fn process(memory_limit: Option<u64>) -> ProcessStats {
+    let usage = platform::usage();
     ProcessStats {
-        memory: memory_at(RESIDENT).unwrap_or(0),
-        virtual_memory: memory_at(VIRTUAL).unwrap_or(0),
+        memory: usage.memory,
+        virtual_memory: usage.virtual_memory,
         memory_limit: memory_limit.unwrap_or(0),
         descriptors: files_open(),
         descriptors_max: files_max(),
-        cpu_seconds: [USER_TIME, SYSTEM_TIME].into_iter().filter_map(seconds_at).sum(),
-        started: started().unwrap_or(0.0),
+        cpu_seconds: usage.cpu_seconds,
+        started: usage.started,
         clock: clock::wall_ms() as f64 / 1000.0,
     }
 }
 
 /// Returns the number of open file descriptors.
 pub(crate) fn files_open() -> u64 {
-    fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64)
+    fs::read_dir(platform::OPEN_FILES).map_or(0, |all| all.count() as u64)
 }
 
 /// Returns the limit on open file descriptors.
 pub(crate) fn files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
-}
-
-/// Raises the soft limit on open files to the hard limit. Each connection needs a descriptor, and
-/// the default soft limit is kept low for compatibility with old programs.
-pub(crate) fn raise_file_limit() {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // On failure the current limit remains.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-}
-
-/// Reads a field of `/proc/self/statm` and converts it to bytes.
-fn memory_at(field: usize) -> Option<u64> {
-    let pages = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = pages.split(' ').nth(field)?.parse().ok()?;
-    Some(pages.saturating_mul(page_size() as u64))
-}
-
-/// Returns the process start time, in seconds since the Unix epoch.
-fn started() -> Option<f64> {
-    let stat = fs::read_to_string("/proc/stat").ok()?;
-    let booted: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-    Some(booted + seconds_at(STARTED)?)
-}
-
-/// Reads a field of `/proc/self/stat` and converts it to seconds.
-fn seconds_at(field: usize) -> Option<f64> {
-    let own = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name is in parentheses and may contain any character.
-    let (_, behind) = own.rsplit_once(") ")?;
-    let ticks: f64 = behind.split(' ').nth(field)?.parse().ok()?;
-    Some(ticks / clock_ticks_per_second() as f64)
 }
 
 #[cfg(test)]
@@ -171,7 +132,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn process_and_disk_statistics_are_plausible() {
         let process = process(config::memory::limit());
         let disk = disk_usage(".".as_ref());

@@ -1,5 +1,6 @@
 //! Sets socket options: TCP timeouts and the limit on unsent data in the kernel.
 
+use super::platform;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::time::Duration;
@@ -18,10 +19,6 @@ const PEER_SILENCE_ELECTIONS: u32 = 4;
 /// The number of keepalive probes that are sent before an idle connection is closed.
 const PROBES: u32 = 4;
 
-/// Maximum unsent data in the kernel's socket buffer. The rest stays in the send queue, where it
-/// can be measured.
-const UNSENT_BYTES_MAX: u32 = 128 << 10;
-
 /// Returns how long data on a peer connection may remain unacknowledged.
 pub(crate) fn peer_silence(election: Duration) -> Duration {
     PEER_SILENCE_MIN.max(election * PEER_SILENCE_ELECTIONS)
@@ -34,7 +31,7 @@ pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()>
     }
     socket.set_nodelay(true)?;
     set_liveness_timeout(socket, silence)?;
-    SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
+    platform::limit_unsent(&SockRef::from(socket))
 }
 
 /// Sets the socket options for a client connection.
@@ -57,7 +54,7 @@ fn set_liveness_timeout(socket: &TcpStream, silence: Duration) -> io::Result<()>
     let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
     let socket = SockRef::from(socket);
     socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(silence))
+    platform::set_user_timeout(&socket, silence)
 }
 
 #[cfg(test)]

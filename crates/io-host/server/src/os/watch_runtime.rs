@@ -1,16 +1,12 @@
 //! A low-priority runtime for connections with watches, limited to half of the cores. Ten thousand
 //! watchers can saturate a machine, but they must not delay writes.
 
-use rustix::process::{getpid, getpriority_process, setpriority_process};
+use super::platform;
 use std::cell::Cell;
 use std::io;
 use std::num::NonZeroUsize;
 use std::thread::{self, available_parallelism};
 use tokio::runtime::{Builder, Runtime};
-
-/// The nice increment for low-priority threads. Under contention, other threads get nine times as
-/// much CPU time. Without contention, it has no effect.
-const NICER: i32 = 10;
 
 thread_local! {
     static HERE: Cell<bool> = const { Cell::new(false) };
@@ -34,12 +30,7 @@ pub(crate) fn low_priority_threads() -> usize {
 /// Lowers the priority of the calling thread.
 pub(crate) fn lower_priority() {
     HERE.set(true);
-    // Start from the main thread's priority. This thread may have inherited the low priority
-    // already, and lowering it twice would starve it.
-    let nice = getpriority_process(Some(getpid()));
-    // On Linux, this affects only the calling thread. A failure only affects fairness, so ignore
-    // it.
-    let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
+    platform::lower_thread_priority();
 }
 
 /// Yields the CPU if the calling thread has low priority.
@@ -54,13 +45,15 @@ pub(crate) fn yield_if_low_priority() {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
+    use super::platform::NICER;
     use super::*;
+    use rustix::process::getpriority_process;
 
     /// Regression test: a range read on a connection with watches started a converter thread whose
     /// priority was lowered twice.
     #[test]
-    #[cfg(target_os = "linux")]
     fn thread_spawned_by_a_low_priority_worker_has_the_same_priority() {
         let nice = || getpriority_process(None).unwrap();
         let expected = (nice() + NICER).min(19);

@@ -61,7 +61,7 @@ pub(crate) struct SocketFile {
     /// moved and another node may now use that path.
     folder: File,
     /// Kept alive because commands find the socket by the path under which it was bound.
-    _path: ShortPath,
+    _alias: Option<File>,
     pub(crate) inode: u64,
 }
 
@@ -81,7 +81,8 @@ pub(crate) fn bind(data_dir: &Path) -> io::Result<(Listener, SocketFile)> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::unix(&short)?)?;
-    let file = SocketFile { folder, _path: short, inode: fstat(&socket)?.st_ino };
+    let file =
+        SocketFile { folder, _alias: short.into_descriptor(), inode: fstat(&socket)?.st_ino };
     // Set the permissions before `listen`, while no client can connect yet.
     fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     socket.listen(BACKLOG)?;

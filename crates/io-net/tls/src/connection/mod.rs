@@ -3,6 +3,7 @@
 mod handshakes;
 pub(crate) mod one_way;
 pub(crate) mod plaintext;
+mod platform;
 pub(crate) mod rehearsal;
 pub(crate) mod security;
 pub(crate) mod stream;

@@ -1,21 +1,19 @@
 //! Allows a Unix socket to be used in place of a TCP socket. Both are byte-stream file descriptors
 //! that differ only in their addresses and options, so the rest of the code can use a single type.
 
-use std::fs::{File, read_link};
+use super::platform::{Alias, PATH_BYTES_MAX};
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// The maximum length of a path in a Unix socket address (see unix(7)).
-const PATH_BYTES_MAX: usize = 107;
-
-/// A path that is short enough for a Unix socket address. A longer path is accessed through a file
-/// descriptor for its parent directory, which stays open until this value is dropped.
+/// A path that is short enough for a Unix socket address. A longer path is accessed through an
+/// alias for its parent directory, which is valid until this value is dropped.
 #[derive(Debug)]
 pub struct ShortPath {
     path: PathBuf,
-    _folder: Option<File>,
+    alias: Option<Alias>,
 }
 
 impl ShortPath {
@@ -23,13 +21,17 @@ impl ShortPath {
     pub fn new(path: &Path) -> io::Result<Self> {
         let Some(name) = path.file_name().filter(|_| path.as_os_str().len() > PATH_BYTES_MAX)
         else {
-            return Ok(Self { path: path.into(), _folder: None });
+            return Ok(Self { path: path.into(), alias: None });
         };
-        let folder = File::open(path.with_file_name("."))?;
-        // Use the process ID instead of `self`, so that other processes can also follow the path.
-        let process = Path::new("/proc").join(read_link("/proc/self")?);
-        let path = process.join(format!("fd/{}", folder.as_raw_fd())).join(name);
-        Ok(Self { path, _folder: Some(folder) })
+        let alias = Alias::of(&path.with_file_name("."))?;
+        Ok(Self { path: alias.path.join(name), alias: Some(alias) })
+    }
+
+    /// Returns the file descriptor, if any, that must stay open for other processes to follow the
+    /// path that the kernel lists for a bound socket.
+    #[must_use]
+    pub fn into_descriptor(self) -> Option<File> {
+        self.alias?.into_descriptor()
     }
 }
 
@@ -63,4 +65,22 @@ pub fn as_socket(stream: UnixStream) -> io::Result<TcpStream> {
 #[must_use]
 pub fn is_tcp(socket: &TcpStream) -> bool {
     socket.local_addr().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::net::{UnixListener, UnixStream};
+
+    #[test]
+    fn a_socket_with_a_long_path_can_be_bound_and_reached() {
+        let root = std::env::temp_dir().join(format!("trimaran-long-{}", std::process::id()));
+        let folder = root.join("x".repeat(PATH_BYTES_MAX));
+        std::fs::create_dir_all(&folder).unwrap();
+        let path = folder.join("socket");
+        let _listener = UnixListener::bind(ShortPath::new(&path).unwrap()).unwrap();
+        assert!(path.exists());
+        UnixStream::connect(ShortPath::new(&path).unwrap()).unwrap();
+        std::fs::remove_dir_all(&root).unwrap();
+    }
 }

@@ -3,10 +3,11 @@
 //! The process started by the user is the *guard*. It re-executes this binary as the *holder*,
 //! which renews the lease and runs the job. If the guard dies, the holder stops the job and then
 //! releases the lock. If the holder dies, the guard kills the job immediately, well before the
-//! lease expires.
+//! lease expires. That is only possible on Linux, where the guard adopts the orphaned job.
 
 use super::job::{self, Job};
 use crate::failure::Failure;
+use crate::os::platform;
 use crate::os::process::Process;
 use crate::os::signals::Stop;
 use flags::Program;
@@ -45,8 +46,7 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
     let fault = |error| Failure::io("monitor the process that holds the lock", &error);
     let mut stop = Stop::listen_with_terminal()?;
     let mut children = signal(SignalKind::child()).map_err(fault)?;
-    // This path works even if an upgrade has replaced the binary on disk.
-    let mut holder = Command::new("/proc/self/exe");
+    let mut holder = Command::new(platform::own_executable().map_err(fault)?);
     let own = Process::own().map(|own| own.to_string()).unwrap_or_default();
     // The binary name determines how the arguments are parsed.
     let name = if Program::current() == Program::Etcdctl { "etcdctl" } else { "trimaran" };
@@ -65,12 +65,17 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
     };
     // Kill any leftover processes. There are none if the holder exited cleanly.
     job.kill().await;
+    let outcome = if platform::ADOPTS_ORPHANS {
+        "so the command was stopped"
+    } else {
+        "but the command may still be running"
+    };
     match status.code() {
         Some(0) => Ok(()),
         Some(_) => Err(Failure { code: job::code(status), ..Failure::reported() }),
         None => Err(Failure::ended(
             job::code(status),
-            format!("the process holding the lock exited ({status}), so the command was stopped"),
+            format!("the process holding the lock exited ({status}), {outcome}"),
         )),
     }
 }

@@ -3,11 +3,14 @@
 //! This process becomes a subreaper, so every process started by the command remains its
 //! descendant, even if it is orphaned or starts a new session. A process group would miss those
 //! processes, and would also detach the command from the terminal.
+//!
+//! Only Linux has subreapers. On other systems, a process leaves the job when its parent exits.
 
 use crate::failure::Failure;
+use crate::os::platform;
 use crate::os::process::Process;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, wait};
+use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
@@ -29,10 +32,12 @@ pub(super) struct Job {
 impl Job {
     pub(super) fn start(command: &mut Command) -> Result<Self, Failure> {
         let own = Process::own().ok_or_else(|| {
-            Failure::error("cannot track the command's processes because /proc is not readable")
+            Failure::error(
+                "cannot track the command's processes because the process table is not readable",
+            )
         })?;
-        set_child_subreaper(Some(getpid()))
-            .map_err(|error| Failure::io("track the command's processes", &error.into()))?;
+        platform::adopt_orphans()
+            .map_err(|error| Failure::io("track the command's processes", &error))?;
         let others = own.descendants(&[]);
         let program = command.get_program().to_string_lossy().into_owned();
         let child =

@@ -55,6 +55,8 @@ pub enum FileSystem {
     Memory,
     /// The writable layer of a container.
     Layer,
+    /// The type cannot be determined on this operating system.
+    Unknown,
 }
 
 impl MachineFacts {
@@ -108,6 +110,7 @@ pub(super) fn file_system(machine: &MachineFacts) -> Found {
     let local = "choose a directory on a local disk";
     match machine.home {
         FileSystem::Disk => Some(Vec::new()),
+        FileSystem::Unknown => None,
         FileSystem::Network(name) => {
             let impact = "a network outage would stall the server, and syncs may not be durable";
             finding(&format!("on a network file system ({name})"), impact, local)

@@ -376,6 +376,7 @@ mod tests {
 
     #[test]
     fn holder_reports_the_process_that_locks_a_directory() {
+        let _alone = platform::SPAWNING.lock();
         let path = std::env::temp_dir().join(format!("trimaran-holder-{}", std::process::id()));
         assert_eq!(holder(&path), None, "the directory does not exist yet");
         let directory = Directory::open(&path).unwrap();

@@ -126,6 +126,11 @@ mod portable {
     }
 }
 
+/// Keeps tests that start a process apart from tests that release a file lock. A child process
+/// shares all of its parent's file locks until it calls `exec`.
+#[cfg(test)]
+pub(crate) static SPAWNING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,6 +138,7 @@ mod tests {
 
     #[test]
     fn writers_and_deletion_of_an_open_file_are_detected() {
+        let _alone = SPAWNING.lock();
         let path = std::env::temp_dir().join(format!("trimaran-writer-{}", std::process::id()));
         let file = File::create(&path).unwrap();
         assert!(writer_of(&path).unwrap().is_some());

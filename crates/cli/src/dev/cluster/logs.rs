@@ -55,7 +55,9 @@ pub(crate) async fn print(
 fn readable(line: &str) -> Option<(String, String)> {
     let mut fields: Map<String, Value> = serde_json::from_str(line).ok()?;
     let mut take = |name| Some(fields.remove(name)?.as_str()?.to_owned());
-    let (timestamp, level, message) = (take("ts")?, take("level")?, take("msg")?);
+    let timestamp = take("ts")?;
+    let level = take("level")?;
+    let message = take("msg")?;
     fields.remove("caller");
     // The time of day in UTC, with milliseconds.
     let time = timestamp.get(11..23)?;

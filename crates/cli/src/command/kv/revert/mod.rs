@@ -60,7 +60,8 @@ impl ShardRange {
 
     /// Rejects revisions that are in the future or in the wrong order.
     fn check_revisions(&self) -> Result<(), Failure> {
-        let (newest, location) = (self.range.revision, self.location());
+        let newest = self.range.revision;
+        let location = self.location();
         let start = self.last_good.unwrap_or(0);
         if start > newest {
             return Err(Failure::arguments(format!(

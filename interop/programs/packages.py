@@ -1,38 +1,27 @@
 """Builds the packages with `cargo xtask dist`, and tests them by following `docs/start/install.md`.
 
-Everything runs in the namespaces created by `tests/machines.sh`, without systemd, a container runtime or a kubelet.
+Everything runs in the namespaces created by `tests/machines.sh`, and needs no image registry.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import sys
 from pathlib import Path
 
 import harness
 from harness import Lab, run
-from kubernetes_checks import node
-from package_checks import compose, files, statefulset
+from package_checks import compose, files, images
 
 PACKAGES = harness.INSTALLED / "packages" / "out"
-TOOLS = harness.INSTALLED / "packages" / "env" / "bin"
-PARTS = {"archive": files.archive, "deb": files.deb, "compose": compose.test, "kubernetes": statefulset.test}
+PARTS = {"archive": files.archive, "deb": files.deb, "compose": compose.test}
 
 
 def install() -> None:
-    harness.apt_install(
-        {"iproute2": "/usr/sbin/ip", "dnsmasq-base": "/usr/sbin/dnsmasq", "help2man": "help2man", "umoci": "umoci"}
-    )
-    node.install()
-    if not (TOOLS / "syft").exists():
-        harness.check(shutil.which("micromamba"), "micromamba is missing; it installs syft and docker-compose")
-        print("installing syft and docker-compose", flush=True)
-        run(
-            "micromamba", "create", "--yes", "--prefix", TOOLS.parent, "--channel=conda-forge", "syft", "docker-compose"
-        )
-    os.environ["PATH"] += f":{TOOLS}"
+    harness.apt_install({"iproute2": "/usr/sbin/ip", "docker.io": "/usr/sbin/dockerd"})
+    # Compose 5 builds only through buildx, and rejects conda-forge's build of it, which does not report a version.
+    images.install_dist_tools("docker-compose=2.39")
 
 
 def main() -> None:
@@ -41,18 +30,26 @@ def main() -> None:
     parser.add_argument("--only", choices=PARTS, help="run only this part of the checks")
     parser.add_argument("--packages", type=Path, help="check the packages in this directory instead of new ones")
     parser.add_argument("--previous", type=Path, help="also install over an earlier release's packages in this directory")
+    parser.add_argument(
+        "--from-source", action="store_true", help="instead, test the Compose quick start, which compiles the binary"
+    )
+    parser.add_argument("--keep-binary", type=Path, help="with --from-source, copy the compiled binary to this path")
     arguments = parser.parse_args()
     if "MACHINES" not in os.environ:
         install()
-        if not arguments.packages:
-            shutil.rmtree(PACKAGES, ignore_errors=True)
-            with harness.step("cargo xtask dist packages the program"):
-                run("cargo", "xtask", "dist", "--binary", arguments.trimaran, "--out", PACKAGES, cwd=harness.ROOT)
+        if arguments.from_source:
+            run("cargo", "fetch", "--locked", cwd=harness.ROOT)
+        elif not arguments.packages:
+            with harness.step("cargo xtask dist packages the binary"):
+                images.dist(PACKAGES, "--binary", arguments.trimaran.resolve())
         machines = harness.ROOT / "tests" / "machines.sh"
         os.execv(machines, [machines, sys.executable, "-B", *sys.argv])
 
     def test(lab: Lab) -> None:
         files.overlay_system()
+        if arguments.from_source:
+            compose.test_from_source(lab, arguments.keep_binary)
+            return
         packages = (arguments.packages or PACKAGES).resolve()
         if arguments.previous:
             files.over_previous(lab, arguments.previous.resolve(), packages)

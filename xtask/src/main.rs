@@ -29,13 +29,13 @@ Additional checks:
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
                          (the default), dashboard, etcd or zookeeper, or one of these suites that
-                         require root: consul, kubernetes, packages, patroni, prometheus, setups, systemd
+                         require root: arm, consul, kubernetes, packages, patroni, prometheus, setups, systemd
   mutants [--write] [NAME]...
                          Check that the tests detect the named mutants (deliberate bugs), or all of them.
                          --write saves the seeds that detected them, to speed up the next run
 
 Releasing:
-  dist [FLAGS]           Build a static binary, tarball, Debian package and OCI image; see `dist --help`
+  dist [FLAGS]           Build a static binary, tarball, Debian package and image; see `dist --help`
 
 Long-running tests:
   prove                  Run all tests at full size, followed by `portable`, `prerequisites`, `upgrade`,

@@ -1,58 +1,99 @@
-"""Parses `deploy/compose/compose.yaml` with Compose, and runs the commands of its services in the image."""
+"""Follows the Docker Compose section of `docs/start/install.md` on a real Docker daemon, while a client keeps writing."""
 
 from __future__ import annotations
 
 import json
+import urllib.request
 from pathlib import Path
 
 from harness import ROOT, Lab, check, run, step, wait_for
+from writer import Writer
 
-from .containers import Runtime
+from . import docker, images
+
+URLS = {"n1": "http://127.0.0.1:2379", "n2": "http://127.0.0.1:22379", "n3": "http://127.0.0.1:32379"}
+BUILD_SECONDS = 3 * 3600
 
 
-def up(runtime: Runtime, *flags: str, join: str = "") -> None:
-    """Emulates `docker compose up --wait` by starting the services that do not have a container yet."""
-    compose = ["docker-compose", "--file", ROOT / "deploy/compose/compose.yaml", *flags]
-    services = json.loads(run(*compose, "config", "--format=json", env={"TRIMARAN_JOIN": join}))["services"]
-    image = runtime.image
-    for name in sorted(services.keys() - runtime.containers.keys()):
-        service = services[name]
-        (volume,) = service["volumes"]
-        check((service["image"], volume["source"], volume["target"]) == (image.name, name, image.volume), str(service))
-        if not runtime.volume(name).exists():
-            # Docker initializes a new volume with the ownership of the directory in the image.
-            runtime.volume(name).parent.mkdir(exist_ok=True)
-            run("cp", "-a", f"{image.root}{image.volume}", runtime.volume(name))
-        runtime.start(name, service["command"], service["environment"])
-        runtime.publish([(it.address, it.name) for it in runtime.containers.values()])
-    for name, service in services.items():
-        _, *command = service["healthcheck"]["test"]
-        wait_for(f"{name} to be healthy", lambda: runtime.containers[name].exec(*command) is not None)
+def compose(line: str, timeout: float = 600) -> str:
+    return run("docker", "compose", *line.split(), cwd=ROOT, timeout=timeout)
+
+
+def load_image(lab: Lab, packages: Path) -> None:
+    with step("Docker loads the packaged image, which does not run as root"):
+        (archive,), (binary,) = packages.glob("*.image.tar"), packages.glob("trimaran-*-linux-???64")
+        name = run("docker", "load", "--input", archive).split()[-1]
+        check(run("docker", "inspect", "--format={{.Config.User}}", name).strip() == "65532:65532", "wrong user")
+        if images.shared_libraries(binary):
+            print("note    the binary is not static, so the image is rebuilt with its libraries")
+            run("docker", "load", "--input", images.build(binary, name, lab.directory))
+
+
+def check_cluster(writer: Writer, size: int) -> None:
+    """Waits until the cluster is healthy with `size` members, and checks the client's writes on every published port."""
+    wait_for("a healthy cluster", lambda: compose("exec n1 trimaran status").startswith("healthy"))
+    members = json.loads(compose("exec n1 trimaran member list -w json"))["members"]
+    check(sorted(it["name"] for it in members) == [f"n{n + 1}" for n in range(size)], f"the members are {members}")
+    writer.verify()
+
+
+def check_dashboard(url: str) -> None:
+    """Requests the page and calls the API with a browser's headers, since the server checks the host names of browsers."""
+    browser = {"Accept-Language": "en", "User-Agent": "Mozilla/5.0", "Sec-Fetch-Site": "same-origin"}
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(urllib.request.Request(f"{url}/ui", headers=browser), timeout=30) as page:
+        check(b"<title>" in page.read(), f"{url}/ui is not an HTML page")
+    headers = {**browser, "Origin": url, "Content-Type": "application/json"}
+    with direct.open(urllib.request.Request(f"{url}/v3/cluster/member/list", b"{}", headers), timeout=30) as response:
+        check(len(json.load(response)["members"]) == 3, "the page cannot list the members")
+
+
+def exercise() -> None:
+    with step("the dashboard opens on every published port"):
+        for url in URLS.values():
+            check_dashboard(url)
+            check_dashboard(url.replace("127.0.0.1", "localhost"))
+    with Writer(list(URLS.values())) as writer:
+        with step("three nodes form a healthy cluster"):
+            check_cluster(writer, 3)
+        with step("writes continue while each node in turn is killed"):
+            for name in URLS:
+                compose(f"kill {name}")
+                writer.wait_for_progress()
+                compose("up --wait")
+                check_cluster(writer, 3)
+        with step("the profile `five` adds two nodes, which can be removed again"):
+            compose("--profile five up --wait")
+            check_cluster(writer, 5)
+            compose("exec n1 trimaran member remove n5")
+            compose("exec n1 trimaran member remove n4")
+            compose("down --volumes n4 n5")
+            check_cluster(writer, 3)
+        with step("a node that has lost its volume is replaced"):
+            compose("down --volumes n1")
+            check("trimaran_n1" not in run("docker", "volume", "ls"), "the volume was not deleted")
+            compose("up --wait")
+            check_cluster(writer, 3)
+        with step("the data survives `down` and `up`"):
+            compose("down")
+            compose("up --wait")
+            check_cluster(writer, 3)
+        print(f"note    all {len(writer.acknowledged)} acknowledged writes were read back")
+    compose("down --volumes")
 
 
 def test(lab: Lab, packages: Path) -> None:
-    runtime = Runtime(lab, packages, "compose", "options ndots:0")
-    nodes = runtime.containers
-    with step("Compose accepts the file, and its three services form a cluster in the unpacked image"):
-        up(runtime)
-        nodes["n1"].exec("trimaran", "put", "greeting", "hello")
-        runtime.check_cluster()
-    with step("the profile `five` adds two nodes, which exit with 0 when they are removed"):
-        up(runtime, "--profile=five")
-        runtime.check_cluster()
-        for name in ("n5", "n4"):
-            nodes["n1"].exec("trimaran", "member", "remove", name)
-            nodes[name].wait_for_exit(0, "removed from its cluster")
-            runtime.remove(name)
-        runtime.check_cluster()
-    with step("a node that has lost its volume joins as a new member"):
-        runtime.lose_volume("n1")
-        nodes["n2"].exec("trimaran", "member", "remove", "n1")
-        up(runtime, join="n2:2379")
-        runtime.check_cluster()
-    with step("after `down` and `up` the cluster has its data"):
-        for name in list(nodes):
-            runtime.remove(name)
-        up(runtime)
-        runtime.check_cluster()
-    runtime.close()
+    with docker.daemon(lab):
+        load_image(lab, packages)
+        compose("up --wait")
+        exercise()
+
+
+def test_from_source(lab: Lab, keep_binary: Path | None) -> None:
+    with docker.daemon(lab):
+        docker.import_rust_image(lab.directory)
+        with step("`docker compose up` builds the image from source, and starts the nodes"):
+            compose("up --wait", timeout=BUILD_SECONDS)
+        if keep_binary:
+            compose(f"cp n1:/usr/bin/trimaran {keep_binary.resolve()}")
+        exercise()

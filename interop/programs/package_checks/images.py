@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import shutil
 import subprocess
@@ -10,11 +11,25 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import ROOT, apt_install, run
+from harness import INSTALLED, ROOT, apt_install, check, run
+
+TOOLS = INSTALLED / "packages" / "env"
 
 
 def install() -> None:
     apt_install({"podman": "podman", "runc": "runc"})
+
+
+def install_dist_tools(*more: str) -> None:
+    """Installs the tools that `cargo xtask dist` needs and `more` from conda-forge, and adds them to the PATH."""
+    install()
+    apt_install({"help2man": "help2man"})
+    if missing := [tool for tool in ("syft", *more) if not (TOOLS / "bin" / tool.split("=")[0]).exists()]:
+        check(shutil.which("micromamba"), f"micromamba is missing; it installs {', '.join(missing)}")
+        print(f"installing {' '.join(missing)}", flush=True)
+        action = "install" if TOOLS.exists() else "create"
+        run("micromamba", action, "--yes", "--prefix", TOOLS, "--channel=conda-forge", *missing)
+    os.environ["PATH"] += f":{TOOLS}/bin"
 
 
 @contextlib.contextmanager
@@ -30,6 +45,13 @@ def private_podman() -> Iterator[dict[str, str]]:
             f'tmp_dir = "{directory}/tmp"\n[network]\nnetwork_config_dir = "{directory}/networks"\n'
         )
         yield {"CONTAINERS_STORAGE_CONF": str(storage), "CONTAINERS_CONF": str(engine)}
+
+
+def dist(out: Path, *flags: str | Path) -> None:
+    """Runs `cargo xtask dist` with a temporary image store, and replaces `out` with the packages."""
+    shutil.rmtree(out, ignore_errors=True)
+    with private_podman() as podman:
+        run("cargo", "xtask", "dist", "--out", out, *flags, cwd=ROOT, env=podman, timeout=3 * 3600)
 
 
 def shared_libraries(binary: Path) -> list[str]:

@@ -12,7 +12,8 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 10] = [
+const PROGRAMS: [&str; 11] = [
+    "arm",
     "consul",
     "dashboard",
     "etcd",

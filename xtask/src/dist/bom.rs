@@ -14,9 +14,11 @@ use xtask::{Result, shell};
 type Crates<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
 
 pub(super) fn build(release: &Release) -> Result<PathBuf> {
-    let tree = shell::output(
-        "cargo tree --locked --package cli --features jemalloc --edges normal --prefix none --format {p}|{l}|",
-    )?;
+    let tree = shell::output(&format!(
+        "cargo tree --locked --package cli --features jemalloc --target {} --edges normal \
+         --prefix none --format {{p}}|{{l}}|",
+        release.target.triple
+    ))?;
     let crates: Crates<'_> = tree.lines().filter_map(parse_crate).collect();
     let directory = release.scratch.join("bom");
     write(&directory.join("Cargo.lock"), &keep_only(&crates, &shell::read("Cargo.lock")?))?;

@@ -19,7 +19,7 @@ pub(super) fn build(release: &Release, program: &Program, prefix: &Path) -> Resu
     adapt_to_debian(&root)?;
     write_control_files(release, program, &root)?;
     shell::execute(shell::command("chmod -R u=rwX,go=rX,a-s").arg(&root))?;
-    let deb = release.out.join(format!("trimaran_{VERSION}_{}.deb", release.architecture));
+    let deb = release.out.join(format!("trimaran_{VERSION}_{}.deb", release.target.architecture));
     let mut dpkg = release.command("dpkg-deb --root-owner-group -Zxz -z1 --build");
     shell::capture(dpkg.arg(&root).arg(&deb))?;
     Ok(deb)
@@ -49,7 +49,7 @@ fn write_control_files(release: &Release, program: &Program, root: &Path) -> Res
     let size = files.iter().map(kibibytes).sum::<Result<u64>>()?;
     let control = shell::read("deploy/debian/control")?
         .replace("@VERSION@", VERSION)
-        .replace("@ARCHITECTURE@", release.architecture)
+        .replace("@ARCHITECTURE@", release.target.architecture)
         .replace("@SIZE@", &size.to_string())
         .replace("@LIBRARIES@", if program.is_static { "" } else { ", libc6, libgcc-s1" });
     let directory = root.join("DEBIAN");

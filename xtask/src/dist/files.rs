@@ -45,7 +45,7 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
         let page = std::fs::read_to_string(page?.path())?;
         let headings = page.lines().filter(|line| line.starts_with('#'));
         for (_, words) in headings.filter_map(|line| line.split_once("# trimaran")) {
-            write_man_page(release, &prefix, words)?;
+            write_man_page(release, &program.launcher, &prefix, words)?;
         }
     }
     Ok(prefix)
@@ -53,10 +53,9 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
 
 /// Writes the man page for a subcommand. `words` is the subcommand with a leading space. For
 /// example, ` member add` produces `trimaran-member-add.1`.
-fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
-    let program = prefix.join("bin/trimaran");
+fn write_man_page(release: &Release, program: &Path, prefix: &Path, words: &str) -> Result {
     let name = format!("trimaran{words}").replace(' ', "-");
-    let help = shell::capture(Command::new(&program).args(words.split_whitespace()).arg("--help"))?;
+    let help = shell::capture(Command::new(program).args(words.split_whitespace()).arg("--help"))?;
     let mut help2man = release.command("help2man --no-info --source=Trimaran");
     help2man.arg(format!("--name={}", help.lines().next().unwrap_or_default()));
     help2man
@@ -64,7 +63,7 @@ fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
         .arg(format!("--help-option={words} --help"));
     // A large `COLUMNS` avoids wrapping lines twice. help2man names every page after the binary, so
     // the name is replaced afterwards.
-    let page = shell::capture(help2man.env("COLUMNS", "1000").arg(&program))?
+    let page = shell::capture(help2man.env("COLUMNS", "1000").arg(program))?
         .replacen(".TH TRIMARAN ", &format!(".TH {} ", name.to_uppercase()), 1)
         .replacen("\ntrimaran \\- ", &format!("\n{name} \\- "), 1)
         // help2man turns the three bytes of `…` into question marks.
@@ -83,7 +82,7 @@ fn write_man_page(release: &Release, prefix: &Path, words: &str) -> Result {
 
 pub(super) fn archive(release: &Release, prefix: &Path) -> Result<PathBuf> {
     let archive = release.package(".tar.gz");
-    let mut tar = release.tar(&archive, &release.scratch, 0);
+    let mut tar = release.tar(&archive, &release.scratch);
     shell::execute(tar.args(["--create", "--gzip"]).arg(prefix.strip_prefix(&release.scratch)?))?;
     Ok(archive)
 }

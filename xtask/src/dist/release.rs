@@ -1,7 +1,7 @@
 //! Settings shared by all package formats (version, date and directories), and helpers for writing
 //! files and archives.
 
-use std::env::consts::ARCH;
+use super::target::Target;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,21 +14,15 @@ pub(super) struct Release {
     pub(super) out: PathBuf,
     /// An initially empty staging directory for the package contents.
     pub(super) scratch: PathBuf,
-    /// The host architecture, using the Debian and OCI name (such as `amd64`).
-    pub(super) architecture: &'static str,
+    pub(super) target: Target,
     /// The release date in RFC 3339 format.
     pub(super) date: String,
     /// The release date in seconds since the Unix epoch.
-    epoch: String,
+    pub(super) epoch: String,
 }
 
 impl Release {
-    pub(super) fn prepare(out: PathBuf) -> Result<Self> {
-        let architecture = match ARCH {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => return Err(format!("packaging is not supported on {other}").into()),
-        };
+    pub(super) fn prepare(out: PathBuf, target: Target) -> Result<Self> {
         let epoch = std::env::var("SOURCE_DATE_EPOCH")
             .or_else(|_| shell::output("git log -1 --format=%ct"))
             .map_err(|why| format!("{why}\n  try: set SOURCE_DATE_EPOCH to the release date"))?;
@@ -39,12 +33,12 @@ impl Release {
             fs::remove_dir_all(&scratch)?;
         }
         fs::create_dir_all(&scratch)?;
-        Ok(Self { out, scratch, architecture, date, epoch })
+        Ok(Self { out, scratch, target, date, epoch })
     }
 
     /// Returns the output path for the package with the given extension.
     pub(super) fn package(&self, extension: &str) -> PathBuf {
-        self.out.join(format!("trimaran-{VERSION}-linux-{}{extension}", self.architecture))
+        self.out.join(format!("trimaran-{VERSION}-linux-{}{extension}", self.target.architecture))
     }
 
     /// Creates a command with a fixed date, time zone and locale, so that its output is
@@ -55,12 +49,12 @@ impl Release {
         command
     }
 
-    /// Creates a `tar` command that runs in `directory`. The entries are owned by `owner`, and
+    /// Creates a `tar` command that runs in `directory`. The entries are owned by root, and
     /// their modes and order do not depend on the umask or the file system.
-    pub(super) fn tar(&self, archive: &Path, directory: &Path, owner: u32) -> Command {
+    pub(super) fn tar(&self, archive: &Path, directory: &Path) -> Command {
         let mut tar = self.command(&format!(
             "tar --format=ustar --sort=name --mtime=@{} --mode=u=rwX,go=rX,a-s \
-             --numeric-owner --owner={owner} --group={owner}",
+             --numeric-owner --owner=0 --group=0",
             self.epoch
         ));
         tar.arg("--file").arg(archive).current_dir(directory);

@@ -1,4 +1,4 @@
-# Checks every change, runs the long proofs every week and for a release, and builds a release's packages.
+# Checks every change, and runs the long tests every week and when `release.yml` calls this workflow.
 # The scripts are those that a developer runs: see CONTRIBUTING.md.
 name: CI
 
@@ -6,10 +6,10 @@ on:
   pull_request:
   push:
     branches: [main]
-    tags: ["v*"]
   schedule:
     - cron: "17 2 * * 6"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -64,24 +64,3 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo --preserve-env env "PATH=$PATH" bash -c 'source .ci/install && cargo xtask ${{ matrix.task }}'
-
-  packages:
-    if: github.ref_type == 'tag'
-    needs: [check, prove]
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v4
-        with: {persist-credentials: false}
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          environment-name: packages
-          create-args: --channel conda-forge syft
-      - run: sudo apt-get update -q && sudo apt-get install -q -y help2man umoci
-      - run: rustup component add llvm-tools
-      - run: micromamba run --name packages cargo xtask dist --pgo
-      - uses: actions/upload-artifact@v4
-        with:
-          name: packages
-          path: target/packages
-          if-no-files-found: error

@@ -6,7 +6,7 @@ import json
 import urllib.request
 from pathlib import Path
 
-from harness import ROOT, Lab, check, run, step, wait_for
+from harness import ROOT, Lab, check, encoded, run, step, wait_for
 from writer import Writer
 
 from . import docker, images
@@ -38,14 +38,15 @@ def check_cluster(writer: Writer, size: int) -> None:
 
 
 def check_dashboard(url: str) -> None:
-    """Requests the page and calls the API with a browser's headers, since the server checks the host names of browsers."""
+    """Requests the page and edits a key with a browser's headers, since the server checks the host names of browsers."""
     browser = {"Accept-Language": "en", "User-Agent": "Mozilla/5.0", "Sec-Fetch-Site": "same-origin"}
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(urllib.request.Request(f"{url}/ui", headers=browser), timeout=30) as page:
         check(b"<title>" in page.read(), f"{url}/ui is not an HTML page")
-    headers = {**browser, "Origin": url, "Content-Type": "application/json"}
-    with direct.open(urllib.request.Request(f"{url}/v3/cluster/member/list", b"{}", headers), timeout=30) as response:
-        check(len(json.load(response)["members"]) == 3, "the page cannot list the members")
+    headers = {**browser, "Origin": url, "Content-Type": "application/json", "Trimaran-Dashboard": "1"}
+    edit = json.dumps({"success": [{"request_put": {"key": encoded("edited"), "value": encoded(url)}}]}).encode()
+    with direct.open(urllib.request.Request(f"{url}/ui/api/v3/kv/txn", edit, headers), timeout=30) as response:
+        check(json.load(response)["succeeded"], "the dashboard cannot edit a key")
 
 
 def exercise() -> None:

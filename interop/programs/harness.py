@@ -134,7 +134,7 @@ class Process:
             self.child = subprocess.Popen(
                 [str(word) for word in command],
                 env={**os.environ, **(env or {})},
-                stdin=subprocess.DEVNULL,
+                stdin=options.pop("stdin", subprocess.DEVNULL),
                 stdout=output,
                 stderr=output,
                 start_new_session=True,

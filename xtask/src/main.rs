@@ -28,7 +28,7 @@ Additional checks:
   upgrade [--old BINARY] Test mixed-version clusters and upgrades from the previous release
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
-                         (the default), dashboard, etcd or zookeeper, or one of these suites that
+                         (the default), dashboard, etcd, examples or zookeeper, or one of these suites that
                          require root: consul, kubernetes, packages, patroni, prometheus, setups, systemd
   mutants [--write] [NAME]...
                          Check that the tests detect the named mutants (deliberate bugs), or all of them.

@@ -12,10 +12,11 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 10] = [
+const PROGRAMS: [&str; 11] = [
     "consul",
     "dashboard",
     "etcd",
+    "examples",
     "kubernetes",
     "packages",
     "patroni",

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import http.client
 import json
 import os
 import re
 import signal
+import socket
 import sys
 import urllib.parse
 from collections.abc import Callable, Iterator
@@ -19,7 +21,9 @@ from pathlib import Path
 from typing import Any
 
 import harness
+from consul_checks.servers import call as call_consul
 from harness import ROOT, Cluster, Failure, Lab, Member, check, encoded, fetch, free_port, run, step, wait_for
+from zookeeper_checks.wire import Names, Session
 
 RULES, DASHBOARD = ROOT / "deploy/prometheus/alerts.yml", ROOT / "deploy/grafana/trimaran.json"
 MIXIN_REPOSITORY = os.environ.get("MIXIN_REPOSITORY", "https://github.com/etcd-io/etcd")
@@ -30,6 +34,26 @@ JOB = "etcd"
 VARIABLES = {"$job": JOB, "$cluster": JOB, "$__rate_interval": "5m"}
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
 THRESHOLD = re.compile(r" (==|<=|<|>) [\d.e+]+$")
+
+EPHEMERAL = 1
+# The panels whose every query must show activity once all APIs are in use. The others may show zero.
+ACTIVE_PANELS = [
+    "Busiest shards",
+    "Keys by keyspace",
+    "Data size by keyspace",
+    "Bytes written by keyspace",
+    "Data in the shards that each member leads",
+    "Znodes",
+    "Sessions and connections",
+    "ZooKeeper watches",
+    "ZooKeeper packets",
+    "ZooKeeper replicas",
+    "Consul reads and writes",
+    "Blocking queries",
+    "DNS responses",
+    "Services and checks on the members' agents",
+    "Dropped DNS packets",
+]
 
 # etcd has two versions of its dashboard. The newer one uses Grafonnet, and this stub is enough to get its queries.
 GRAFONNET_PATH = "github.com/grafana/grafonnet/gen/grafonnet-v10.0.0/main.libsonnet"
@@ -126,6 +150,50 @@ def small_disk(directory: Path) -> Iterator[None]:
         run("umount", "--lazy", directory)
 
 
+class OtherApis:
+    """Enables the ZooKeeper, Consul and DNS listeners on every member, and uses those of the first member."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.member = cluster.members[0]
+        ports = [(free_port(), free_port(), free_port()) for _ in cluster.members]
+        for member, (zookeeper, consul, dns) in zip(cluster.members, ports, strict=True):
+            member.flags += [
+                # Enabling the ZooKeeper API would otherwise close the etcd API to unauthenticated clients.
+                "--open",
+                f"--listen-zookeeper-urls=tcp://127.0.0.1:{zookeeper}",
+                f"--listen-consul-urls=http://127.0.0.1:{consul}",
+                f"--listen-dns-urls=dns://127.0.0.1:{dns}",
+            ]
+        self.zookeeper_port, consul, self.dns_port = ports[0]
+        self.consul = f"127.0.0.1:{consul}"
+
+    def open(self) -> None:
+        """Creates a sharded keyspace, an ephemeral znode, a service with a check, and a blocking query."""
+        trimaran(self.member, "keyspace", "create", "orders", "--shards=4")
+        self.session = Session(self.zookeeper_port, Names())
+        created = self.session.call("create", "/worker", "alive", [(31, "world", "anyone")], EPHEMERAL)
+        check(not created["error"], f"failed to create a znode: {created}")
+        service = {"Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
+        call_consul(self.consul, "PUT", "agent/service/register", service)
+        wait_for("a Consul write", lambda: call_consul(self.consul, "PUT", "kv/idle", "value"))
+        index = call_consul(self.consul, "GET", "kv/idle")[0]["ModifyIndex"]
+        self.blocking_query = http.client.HTTPConnection(self.consul)
+        self.blocking_query.request("GET", f"/v1/kv/idle?index={index}&wait=10m")
+
+    def work(self) -> None:
+        trimaran(self.member, "--keyspace=orders", "put", "key", "value")
+        self.session.call("getData", "/worker", True)
+        call_consul(self.consul, "PUT", "kv/key", "value")
+        call_consul(self.consul, "GET", "kv/key")
+        run("dig", "@127.0.0.1", "-p", str(self.dns_port), "web.service.consul")
+        with socket.socket(type=socket.SOCK_DGRAM) as sender:
+            sender.sendto(b"malformed", ("127.0.0.1", self.dns_port))
+
+    def close(self) -> None:
+        self.session.call("close")
+        self.blocking_query.close()
+
+
 def start(lab: Lab, cluster: Cluster) -> Prometheus:
     certificate, key = lab.directory / "member.crt", lab.directory / "member.key"
     request = "req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=member -addext subjectAltName=IP:127.0.0.1"
@@ -146,6 +214,10 @@ def etcdctl(member: Member, *arguments: str | Path) -> list[str | Path]:
     return [member.lab.bin / "etcdctl", f"--endpoints={member.url}", *arguments]
 
 
+def trimaran(member: Member, *arguments: str | Path) -> None:
+    run(member.lab.trimaran, f"--endpoints={member.url}", *arguments)
+
+
 def write(member: Member) -> None:
     """Writes a value large enough to trigger a new segment and a checkpoint every few calls."""
     member.call("kv/put", key=encoded("large"), value=encoded("x" * 100_000))
@@ -157,15 +229,25 @@ def work(cluster: Cluster) -> None:
         run(*etcdctl(member, "get", "key"))
 
 
-def check_our_queries(cluster: Cluster, prometheus: Prometheus) -> None:
+def check_our_queries(cluster: Cluster, apis: OtherApis, prometheus: Prometheus) -> None:
+    def use_all_apis() -> None:
+        work(cluster)
+        apis.work()
+
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    apis.open()
     with step("every query of our dashboard gives data"):
-        run(*etcdctl(cluster.members[0], "snapshot", "save", cluster.lab.directory / "backup.db"))
-        prometheus.wait_for_data(expressions(json.loads(DASHBOARD.read_text())), lambda: work(cluster))
+        trimaran(cluster.members[0], "snapshot", "save", cluster.lab.directory / "backup.snap")
+        prometheus.wait_for_data(expressions(panels), use_all_apis)
+    with step("the shard, ZooKeeper and Consul panels show the clients' activity"):
+        by_title = {panel["title"]: panel for panel in panels}
+        queries = expressions([by_title[title] for title in ACTIVE_PANELS])
+        prometheus.wait_for_data([f"({query}) > 0" for query in queries], use_all_apis)
+    apis.close()
     with step("every rule of ours has an action, a guide, and data to compare with its threshold"):
         rules = prometheus.rules()
         # Two of the rules only apply to keyspaces other than `default`.
-        create = ["keyspace", "create", "other", f"--quota={1 << 20}"]
-        run(cluster.lab.trimaran, f"--endpoints={cluster.members[0].url}", *create)
+        trimaran(cluster.members[0], "keyspace", "create", "other", f"--quota={1 << 20}")
         for rule in rules:
             notes = rule["annotations"]
             check(notes["action"] and (ROOT / notes["guide"]).is_file(), f"{rule['name']} has {notes}")
@@ -267,18 +349,19 @@ def fill_disks(cluster: Cluster, prometheus: Prometheus) -> None:
 
 
 def test(lab: Lab) -> None:
-    packages = {"prometheus": "promtool", "jsonnet": "jsonnet", "openssl": "openssl", "git": "git"}
-    harness.apt_install(packages)
+    packages = {"prometheus": "promtool", "bind9-dnsutils": "dig"}
+    harness.apt_install(packages | {name: name for name in ("git", "jsonnet", "openssl")})
     mixin = etcd_mixin(lab)
     with step("promtool accepts our rules"):
         run("promtool", "check", "rules", "--lint-fatal", RULES)
     cluster = Cluster(lab, f"--segment-bytes={1 << 20}", f"--checkpoint-bytes={1 << 20}")
+    apis = OtherApis(cluster)
     with contextlib.ExitStack() as disks:
         for member in cluster.members:
             disks.enter_context(small_disk(member.data))
         with step("Prometheus scrapes three members"):
             prometheus = start(lab, cluster)
-        check_our_queries(cluster, prometheus)
+        check_our_queries(cluster, apis, prometheus)
         if mixin:
             check_etcd_queries(cluster, prometheus, mixin)
         with step("a stream whose client was killed counts as handled"):

@@ -15,7 +15,8 @@ const OUTPUT: &str = "target/book";
 
 const SUMMARY: &str = "docs/SUMMARY.md";
 
-/// Builds the book. Fails if a link is broken or a page is missing from the table of contents.
+/// Builds the book. Fails if a link or an include is broken, or a page is missing from the table of
+/// contents.
 pub(crate) fn build() -> Result {
     shell::output("mdbook --version")
         .map_err(|_| "mdbook not found in PATH; install mdbook 0.5")?;
@@ -27,7 +28,11 @@ pub(crate) fn build() -> Result {
         pages.insert(path, html);
     }
     let mut problems = broken_links(&pages, &|path| output.join(path).is_file());
-    problems.extend(unlisted(&shell::read(SUMMARY)?, &files(shell::root(), "docs", "md")?));
+    let sources = files(shell::root(), "docs", "md")?;
+    problems.extend(unlisted(&shell::read(SUMMARY)?, &sources));
+    for page in &sources {
+        problems.extend(broken_includes(page, &shell::read(page)?, &|path| shell::read(path).ok()));
+    }
     if !problems.is_empty() {
         return Err(problems.join("\n").into());
     }
@@ -81,6 +86,26 @@ fn unlisted(summary: &str, pages: &[String]) -> Vec<String> {
     let listed = chapters(summary);
     let missing = pages.iter().filter(|page| *page != SUMMARY && !listed.contains(*page));
     missing.map(|page| format!("{page} is missing from {SUMMARY}")).collect()
+}
+
+/// Checks each `{{#include FILE:ANCHOR}}` on a page, because mdBook silently includes nothing if the
+/// anchor is missing. The page must also link to the file, since a repository browser does not
+/// expand includes.
+fn broken_includes(page: &str, text: &str, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    let includes = text.split("{{#include ").skip(1).filter_map(|rest| rest.split("}}").next());
+    let check = |include: &str| {
+        let (path, anchor) = include.split_once(':').unwrap_or((include, ""));
+        let has = |code: &str, marker| code.contains(&format!("{marker}: {anchor}\n"));
+        let is_anchored = |code: &str| has(code, "ANCHOR") && has(code, "ANCHOR_END");
+        let problem = match read(&resolve(page, path)) {
+            None => "the file does not exist",
+            Some(code) if !anchor.is_empty() && !is_anchored(&code) => "the anchor does not exist",
+            Some(_) if !text.contains(&format!("]({path})")) => "the page must link to the file",
+            Some(_) => return None,
+        };
+        Some(format!("{page}: cannot include `{include}`: {problem}"))
+    };
+    includes.filter_map(check).collect()
 }
 
 /// The possible link targets. All paths are relative to the repository root.
@@ -225,7 +250,7 @@ fn attributes<'a>(html: &'a str, start: &'a str) -> impl Iterator<Item = &'a str
 
 #[cfg(test)]
 mod tests {
-    use super::{Repository, broken_links, chapters, unlisted};
+    use super::{Repository, broken_includes, broken_links, chapters, unlisted};
     use serde_json::json;
 
     const SUMMARY: &str =
@@ -277,6 +302,20 @@ mod tests {
     fn a_page_must_be_in_the_summary() {
         let pages = ["docs/SUMMARY.md", "docs/a/b.md", "docs/a/c.md"].map(String::from);
         assert_eq!(unlisted(SUMMARY, &pages), ["docs/a/c.md is missing from docs/SUMMARY.md"]);
+    }
+
+    #[test]
+    fn an_include_needs_its_file_its_anchor_and_a_link() {
+        let code = "// ANCHOR: whole\n// ANCHOR_END: whole\n// ANCHOR: open\n";
+        let read = |path: &str| (path == "a.go").then(|| code.to_string());
+        for (text, count) in [
+            ("[a](../a.go) {{#include ../a.go}} {{#include ../a.go:whole}}", 0),
+            ("[a](../a.go) {{#include ../a.go:who}} {{#include ../a.go:open}}", 2),
+            ("[b](../b.go) {{#include ../b.go}}", 1),
+            ("{{#include ../a.go:whole}}", 1),
+        ] {
+            assert_eq!(broken_includes("docs/page.md", text, &read).len(), count, "{text}");
+        }
     }
 
     #[test]

@@ -12,11 +12,13 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 11] = [
+const PROGRAMS: [&str; 13] = [
     "arm",
     "consul",
     "dashboard",
     "etcd",
+    "examples",
+    "helm",
     "kubernetes",
     "packages",
     "patroni",

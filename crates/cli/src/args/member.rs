@@ -19,6 +19,16 @@ pub(crate) enum MemberCommand {
     List,
     #[command(flatten)]
     Change(MemberChangeCommand),
+    /// Remove a member from the cluster permanently
+    ///
+    /// MEMBER is a name or a hexadecimal ID. If the member holds shards, it is drained first, and
+    /// you can cancel the removal with `trimaran member activate`. A member that is down is removed
+    /// immediately.
+    ///
+    /// To replace a member that has failed permanently, remove it and start a new one with
+    /// `trimaran server --join`. If only its disk was lost, restart it with --join and the same
+    /// name and address, and it replaces the old member under a new ID.
+    Remove(MemberRemoveArgs),
     /// Prepare a member for downtime, so that the cluster does not replace or remove it
     ///
     /// The member keeps its vote and its shards. No data is copied and shards are not rebalanced,
@@ -49,6 +59,10 @@ pub(crate) enum CtlMemberCommand {
     List(MemberListArgs),
     #[command(flatten)]
     Change(MemberChangeCommand),
+    /// Remove a member from the cluster permanently
+    ///
+    /// MEMBER is a name or a hexadecimal ID. If the member holds shards, it is drained first.
+    Remove(MemberArgs),
 }
 
 /// Membership change commands shared by `member` and `ctl member`.
@@ -59,16 +73,6 @@ pub(crate) enum MemberChangeCommand {
     /// After running this command, start the new member. Alternatively, run
     /// `trimaran server --join MEMBER_ADDRESS`, which adds and starts the member in one step.
     Add(MemberAddArgs),
-    /// Remove a member from the cluster permanently
-    ///
-    /// MEMBER is a name or a hexadecimal ID. If the member holds shards, it is drained first, and
-    /// you can cancel the removal with `trimaran member activate`. A member that is down is removed
-    /// immediately.
-    ///
-    /// To replace a member that has failed permanently, remove it and start a new one with
-    /// `trimaran server --join`. If only its disk was lost, restart it with --join and the same
-    /// name and address, and it replaces the old member under a new ID.
-    Remove(MemberArgs),
     /// Change the peer URLs of a member
     ///
     /// MEMBER is a name or a hexadecimal ID.
@@ -105,7 +109,18 @@ pub(crate) struct MemberAddArgs {
     pub(crate) waiting: bool,
 }
 
-/// Arguments of `member remove`, `member promote` and `move-leader`.
+/// Arguments of `member remove`.
+#[derive(Args, Debug)]
+pub(crate) struct MemberRemoveArgs {
+    #[command(flatten)]
+    pub(crate) member: MemberArgs,
+    /// Remove all members except these, one at a time, instead of MEMBER. Fails if there is a
+    /// member to remove and one of these is not up
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with = "words")]
+    pub(crate) keep: Vec<String>,
+}
+
+/// Arguments of `ctl member remove`, `member promote` and `move-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
     #[arg(hide = true, value_name = "MEMBER")]

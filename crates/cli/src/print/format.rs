@@ -88,10 +88,10 @@ fn unsupported_by(command: &RootCommand) -> &'static [Format] {
             UserCommand::Get(_) | UserCommand::List => &[Format::Table, FIELDS],
             _ => &[Format::Table],
         },
-        Root::Member(MemberCommand::Change(_))
+        Root::Member(MemberCommand::Change(_) | MemberCommand::Remove(_))
         | Root::Auth(AuthCommand::Switch(AuthSwitchCommand::Status))
         | Root::Ctl(
-            Ctl::Member(CtlMemberCommand::Change(_))
+            Ctl::Member(CtlMemberCommand::Change(_) | CtlMemberCommand::Remove(_))
             | Ctl::MoveLeader(_)
             | Ctl::Auth(AuthSwitchCommand::Status),
         ) => &[Format::Table, FIELDS],

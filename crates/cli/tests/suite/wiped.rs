@@ -159,6 +159,40 @@ fn only_a_listed_node_bootstraps_on_the_bootstrap_signal() {
     wait_until("both nodes are members", || list().matches("started, n").count() == 2);
 }
 
+/// Follows a Kubernetes pod through scaling down and up again on the same volume.
+#[test]
+#[ignore = "long"]
+fn a_removed_member_rejoins_on_its_old_directory_only_if_it_is_desired() {
+    let dir = directory("emptied-desired");
+    let [first, second] = [(); 2].map(|()| ports::<2>());
+    let members = format!("n1=http://127.0.0.1:{}", first[1]);
+    let server = |name, own, desired| {
+        let mut server = with_shared_flags(&dir, name, own, first[0], &members);
+        server.args(["--desired-members", desired]);
+        server
+    };
+    let call = |ports: [u16; 2], words: &[&str]| {
+        run(&[&["--endpoints", &format!("127.0.0.1:{}", ports[0])], words].concat())
+    };
+    let _first = Running::start(server("n1", first, "n1,n2"));
+    let mut pod = Running::start(server("n2", second, "n1,n2"));
+    wait_until("n2 serves", || call(second, &["put", "k", "v"]).code == Some(0));
+
+    let typo = call(first, &["member", "remove", "--keep", "n0"]);
+    assert!(typo.code == Some(1) && typo.err.contains("n0 is not a member"), "{}", typo.err);
+    assert!(call(first, &["member", "remove", "--keep", "n1"]).ok().contains("removed from"));
+    assert_eq!(call(first, &["member", "remove", "--keep", "n1"]).ok(), "");
+    assert_eq!(pod.wait(), Some(0));
+
+    let restarted = server("n2", second, "n1").stderr(Stdio::piped()).output().expect("a process");
+    let error = String::from_utf8_lossy(&restarted.stderr);
+    assert!(error.contains("not listed in --desired-members"), "{error}");
+    assert_eq!(call(first, &["ctl", "member", "list"]).ok().lines().count(), 1);
+
+    let _pod = Running::start(server("n2", second, "n1,n2"));
+    wait_until("n2 serves again", || call(second, &["get", "k"]).out == "k\nv\n");
+}
+
 /// Regression test: the second member mistook the first, which was waiting for it, for a running
 /// cluster.
 #[test]

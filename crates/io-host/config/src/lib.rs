@@ -41,7 +41,7 @@ use node::lane::boot::{KEY_FILE, check_keys};
 pub use server_file::{
     ListedServer, ServerFile, client_address, is_wildcard, member_of, parse_server,
 };
-use startup::StartPolicy;
+use startup::{Return, StartPolicy};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -373,9 +373,13 @@ impl ServerConfig {
     }
 
     /// Returns [`Self::removed_dir`] if the node was removed from the cluster and has not rejoined
-    /// yet.
+    /// yet. Returns `None` for a node that never returns by itself, since it starts over as an
+    /// ordinary new node.
     #[must_use]
     pub fn former_member(&self) -> Option<&Path> {
+        if self.policy.after_removal == Return::Never {
+            return None;
+        }
         self.removed_dir.as_deref().filter(|it| it.exists() && !has_node(&self.data_dir))
     }
 

@@ -162,7 +162,7 @@ impl NodeHealth {
 
     /// Returns true if the member is a voter in `default`. A newly added member only becomes a
     /// voter after it has started.
-    pub(super) fn votes(&self) -> bool {
+    pub(crate) fn votes(&self) -> bool {
         let learns =
             self.status.as_ref().map_or(self.member.is_learner, |status| status.is_learner);
         !learns && !self.member.is_standby && !self.member.name.is_empty()

@@ -1,6 +1,7 @@
-//! Predicts the effect of a placement change before a command requests it. Uses `cluster_status`
-//! and `layout`.
+//! Predicts the effect of a placement change before a command requests it. Uses `address`,
+//! `cluster_status`, `health` and `layout`.
 
 pub mod capacity;
 pub mod rebalance;
 pub mod recovery;
+pub mod shrink;

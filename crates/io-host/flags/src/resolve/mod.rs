@@ -35,6 +35,8 @@ const HEARTBEATS_PER_ELECTION: u32 = 5;
 const NOTICES_MIN: Duration = Duration::from_millis(100);
 /// The minimum interval between client pings that gRPC servers enforce by default.
 const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
+/// The subdirectory of the data directory that a removed member moves its data to.
+const REMOVED_DIR: &str = "member.removed";
 
 /// The addresses of the cluster to join, from `--join` or Consul's `retry_join`.
 #[derive(Debug, Default)]
@@ -70,6 +72,7 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     // A node with existing data uses only the addresses from the bootstrap flags. As in etcd, this
     // keeps the same command line working across membership changes.
     let is_new = !has_node(&config.data_dir);
+    apply_desired_members(&mut config, &settings.list("desired-members"), is_new)?;
     // The server list in a zoo.cfg can still be corrected until the cluster has formed.
     let reads_members = is_new || config.server_file.is_some() && awaits_peers(&config.data_dir);
     let signal = settings.of("bootstrap-signal").filter(|_| is_new);
@@ -109,6 +112,31 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
     };
     let join = JoinAddresses { endpoints: settings.list("join"), own: None, signal };
     Ok(Resolved { config, join, validity })
+}
+
+/// Applies `--desired-members`.
+///
+/// An orchestrator restarts a removed member until it scales down, and may reuse the volume when it
+/// scales up again. The member must stay out in the first case and join in the second, but cannot
+/// tell them apart by itself. The list decides. It has no effect on a member with data, which may
+/// still be needed for a quorum until it has been removed.
+fn apply_desired_members(
+    config: &mut ServerConfig,
+    desired: &[String],
+    is_new: bool,
+) -> Result<(), String> {
+    if desired.is_empty() {
+        return Ok(());
+    }
+    if is_new && !desired.contains(&config.name) {
+        return Err(format!(
+            "{} is not listed in --desired-members, so it will not join the cluster; this is \
+             expected while the cluster is being scaled down",
+            config.name
+        ));
+    }
+    config.removed_dir = Some(config.data_dir.join(REMOVED_DIR));
+    Ok(())
 }
 
 /// Returns the members listed in the `zoo.cfg` or in `--initial-cluster`. Parse errors are ignored,

@@ -46,7 +46,7 @@ fn warn_about_backup_jobs(config: &mut ServerConfig) {
 
 pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     config.removed_dir =
-        config.server_file.as_ref().map(|_| config.data_dir.join("member.removed"));
+        config.server_file.as_ref().map(|_| config.data_dir.join(super::REMOVED_DIR));
     config.zookeeper.directories.clone_from(&settings.zoo_cfg.directories);
     warn_about_backup_jobs(config);
     config.zookeeper.file.clone_from(&settings.zoo_cfg.path);

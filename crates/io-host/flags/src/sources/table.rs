@@ -142,6 +142,10 @@ const MEMBERSHIP: &[ServerFlag] = &[
         "DNS name that permits bootstrapping: while it resolves, a member listed in \
          --initial-cluster creates the cluster if it cannot join one. Requires --join and \
          --initial-cluster"),
+    flag("desired-members", Value("NAME,…"),
+        "Members that an orchestrator wants in the cluster. A removed member moves its data aside, \
+         and a member without data only starts if it is listed, so a volume can be reused after \
+         scaling down"),
     flag("protocol", Value("NAME"),
         "Consensus protocol: raft, paxos or zab; cannot be changed after the data directory is \
          created [default: raft]"),

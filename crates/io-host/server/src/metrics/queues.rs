@@ -343,15 +343,10 @@ fn reason_label(why: RequestError) -> String {
         RequestError::Forbidden(why) => format!("Forbidden({})", why.name()),
         RequestError::Unavailable(why) => format!("Unavailable({})", why.name()),
         RequestError::Unknown(why) => format!("Unknown({})", why.name()),
-        RequestError::SeveralShards(SeveralShards::Keys { count, lowest: [a, b, c, d] }) => {
-            format!("SeveralShards(Keys {{ count: {count}, lowest: [{a}, {b}, {c}, {d}] }})")
-        }
-        RequestError::SeveralShards(SeveralShards::Range(count)) => {
-            format!("SeveralShards(Range({count}))")
-        }
-        RequestError::SeveralShards(SeveralShards::Keyspace(count)) => {
-            format!("SeveralShards(Keyspace({count}))")
-        }
+        // The shard numbers and counts are left out, because each label value is a time series.
+        RequestError::SeveralShards(SeveralShards::Keys { .. }) => "SeveralShards(Keys)".into(),
+        RequestError::SeveralShards(SeveralShards::Range(_)) => "SeveralShards(Range)".into(),
+        RequestError::SeveralShards(SeveralShards::Keyspace(_)) => "SeveralShards(Keyspace)".into(),
     }
 }
 
@@ -367,9 +362,9 @@ mod tests {
             "Forbidden(Denied)",
             "Unavailable(NoLeader)",
             "Unknown(TimedOut)",
-            "SeveralShards(Keys { count: 2, lowest: [3, 7, 0, 0] })",
-            "SeveralShards(Range(12))",
-            "SeveralShards(Keyspace(12))",
+            "SeveralShards(Keys)",
+            "SeveralShards(Range)",
+            "SeveralShards(Keyspace)",
         ] {
             assert!(labels.iter().any(|it| it == label), "{label} is missing from {labels:?}");
         }

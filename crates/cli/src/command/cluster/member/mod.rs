@@ -1,12 +1,13 @@
 //! Implements `member`, which lists and changes the cluster membership.
 
+mod keep;
 mod mode;
 
 use super::removal::{explain_rejection, remove, repeat_until_done};
 use super::status;
 use crate::args::{
-    CtlMemberCommand, MemberAddArgs, MemberChangeCommand, MemberCommand, MemberUpdateArgs,
-    consistency,
+    CtlMemberCommand, MemberAddArgs, MemberArgs, MemberChangeCommand, MemberCommand,
+    MemberUpdateArgs, consistency,
 };
 use crate::command::context::ClientContext;
 use crate::command::number;
@@ -23,6 +24,10 @@ pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Res
     match command {
         MemberCommand::List => list(context).await,
         MemberCommand::Change(command) => change(command, context).await,
+        MemberCommand::Remove(args) if args.keep.is_empty() => {
+            remove_one(&args.member, context).await
+        }
+        MemberCommand::Remove(args) => keep::remove_others(&args.keep, context).await,
         MemberCommand::Maintenance { member, drain: false } => {
             mode::begin_maintenance(member, context).await
         }
@@ -43,6 +48,7 @@ pub(crate) async fn run_ctl(
             write(print::members(context.format, context.hex, &response))
         }
         CtlMemberCommand::Change(command) => change(command, context).await,
+        CtlMemberCommand::Remove(args) => remove_one(args, context).await,
     }
 }
 
@@ -66,12 +72,6 @@ async fn list(context: &ClientContext) -> Result<(), Failure> {
 async fn change(command: &MemberChangeCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
         MemberChangeCommand::Add(args) => add(args, context).await,
-        MemberChangeCommand::Remove(args) => {
-            let id = member(&args.words, context).await?;
-            let name = args.words.join(" ");
-            let after = remove(id, &name, context).await?;
-            write(print::changed(context.printer()?, id, "removed from", &after))
-        }
         MemberChangeCommand::Update(args) => update(args, context).await,
         MemberChangeCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
@@ -84,6 +84,12 @@ async fn change(command: &MemberChangeCommand, context: &ClientContext) -> Resul
             write(print::changed(context.printer()?, id, "promoted in", &after))
         }
     }
+}
+
+async fn remove_one(args: &MemberArgs, context: &ClientContext) -> Result<(), Failure> {
+    let id = member(&args.words, context).await?;
+    let after = remove(id, &args.words.join(" "), context).await?;
+    write(print::changed(context.printer()?, id, "removed from", &after))
 }
 
 async fn add(args: &MemberAddArgs, context: &ClientContext) -> Result<(), Failure> {

@@ -1,0 +1,44 @@
+{{- $name := include "trimaran.name" . -}}
+# The desired membership, which pods read each time they start. It is kept out of the pod template so that scaling does
+# not restart them.
+#
+# It is a hook because it has to change before members are removed. Otherwise, a removed member would restart and join
+# again. Hooks also survive an uninstall, so it tells the next installation what the retained volumes contain.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-members
+  labels:
+    {{- include "trimaran.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
+    helm.sh/hook-weight: "-1"
+data:
+  TRIMARAN_DESIRED_MEMBERS: {{ include "trimaran.members" . | quote }}
+  TRIMARAN_JOIN: {{ include "trimaran.endpoints" . | quote }}
+  {{- /* The first three pods create the cluster, and the others join it. */}}
+  {{- $initial := list }}
+  {{- range until (int (min 3 .Values.replicas)) }}
+  {{- $initial = append $initial (printf "%s-%d=%s://%s-%d.%s:2380" $name . (include "trimaran.scheme" $) $name . (include "trimaran.podDomain" $)) }}
+  {{- end }}
+  TRIMARAN_INITIAL_CLUSTER: {{ join "," $initial | quote }}
+  TRIMARAN_PROTOCOL: {{ .Values.protocol }}
+---
+# Removes the members that are no longer wanted, one at a time, before their pods are deleted. A pod cannot do this when
+# it stops, because it cannot tell scaling from a restart. If a removal is unsafe, the Job fails, and so does the upgrade.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-scale-down
+  labels:
+    {{- include "trimaran.labels" . | nindent 4 }}
+  annotations:
+    # A rollback uses the hooks as they were rendered for its target revision, so it cannot know whether it scales down.
+    helm.sh/hook: pre-rollback{{ if not (include "trimaran.skipsRemoval" .) }},pre-upgrade{{ end }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 1
+  template:
+    {{- $args := list "member" "remove" (printf "--keep=%s" (include "trimaran.members" .)) }}
+    {{- include "trimaran.commandPod" (dict "root" . "component" "scale-down" "args" $args) | nindent 4 }}

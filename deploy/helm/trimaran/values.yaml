@@ -1,0 +1,105 @@
+# The number of members. Use an odd number: three tolerate one failure, and five tolerate two. Change it with
+# `helm upgrade`, which adds or removes members as needed. Do not use `kubectl scale`.
+replicas: 3
+
+image:
+  repository: localhost/trimaran
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# The consensus protocol: raft, paxos or zab. It cannot be changed later.
+protocol: raft
+
+# Whether pods with empty volumes may create a new cluster.
+#   auto    Only when the release is first installed, and only if no volumes remain from an earlier one.
+#   always  Also if volumes exist. Use this once if you created empty volumes yourself, and then go back to auto.
+#   never   The pods only join an existing cluster.
+bootstrap: auto
+
+# The APIs that the Service exposes.
+apis:
+  # Port 2379, which also serves the dashboard and the `trimaran` command. If it is off, members still use this port
+  # among themselves.
+  etcd: true
+  # Port 2181. As in ZooKeeper, clients are anonymous until you set ACLs.
+  zookeeper: false
+  # Port 8501, or 8500 without TLS. Requests are denied until you bootstrap the ACLs, unless `auth` is disabled.
+  consul: false
+
+# TLS for clients and peers. It cannot be turned on or off later. By default, the chart generates a CA and a certificate
+# that are valid for ten years, and keeps them when the release is uninstalled.
+tls:
+  enabled: true
+  # A Secret with tls.crt, tls.key and ca.crt. The certificate must allow both server and client authentication, and
+  # cover *.NAME-peers.NAMESPACE.svc and the names that your clients use.
+  existingSecret: ""
+  # Requests the certificate from this cert-manager issuer, e.g. {name: my-ca, kind: ClusterIssuer}. The issuer must
+  # provide ca.crt. Members trust each other based on that CA, so do not let others obtain these names from it.
+  issuerRef: {}
+  # Additional DNS names for a generated or requested certificate.
+  extraNames: []
+
+# Creates the user `root` and enables authentication. By default, the chart generates the password, and keeps it when
+# the release is uninstalled.
+auth:
+  enabled: true
+  # A Secret with the key `password`, without a trailing newline.
+  existingSecret: ""
+
+encryption:
+  # Encrypts the volumes with the master key in this Secret, under the key `master.key`.
+  existingSecret: ""
+
+# The size limit of each keyspace. If you raise it, raise the memory and the volume size too. See docs/guides/sizing.md.
+quota: 512MiB
+
+resources:
+  requests: {cpu: 250m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+storage:
+  size: 4Gi
+  # Defaults to the cluster's default class. Every write waits for a sync, so prefer SSDs.
+  className: ""
+
+# Saves and verifies backups on a schedule.
+backup:
+  # The PersistentVolumeClaim to store them in. Backups are off until this is set.
+  existingClaim: ""
+  schedule: "0 * * * *"
+  keep: 24
+
+# Creates the cluster from a backup instead of starting empty. Only used by `helm install`.
+restore:
+  # The PersistentVolumeClaim that holds the backup.
+  existingClaim: ""
+  # The path of the backup within that volume.
+  file: ""
+
+# These require the Prometheus operator.
+monitoring:
+  serviceMonitor: false
+  # The alerts cover all Trimaran and etcd clusters that Prometheus scrapes, so enable them in only one release.
+  alerts: false
+  # Labels that make Prometheus select the two resources.
+  labels: {}
+
+# Restricts the peer port to members. Has no effect unless your network plugin enforces NetworkPolicies.
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may use the APIs, e.g. [{podSelector: {matchLabels: {app: web}}}]. Empty allows all.
+  clients: []
+
+# Additional flags for `trimaran server`, e.g. [--log-level=debug].
+extraArgs: []
+podAnnotations: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+# How to treat pods that cannot be spread evenly over zones and nodes: ScheduleAnyway or DoNotSchedule.
+whenUnspreadable: ScheduleAnyway
+clusterDomain: cluster.local

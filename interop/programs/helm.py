@@ -1,0 +1,47 @@
+"""Tests the Helm chart on a real single-node Kubernetes cluster.
+
+Everything runs in the namespaces created by `tests/machines.sh`, and needs root but no image registry.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import sys
+from pathlib import Path
+
+import harness
+from harness import Lab, step
+from helm_checks import kubernetes
+from helm_checks.kubernetes import Kubernetes
+from package_checks import images
+
+IMAGE = "localhost/trimaran:0.2.0"
+
+
+def test(lab: Lab, cluster: Kubernetes) -> None:
+    """Runs the checks of the chart."""
+
+
+def start_and_test(lab: Lab) -> None:
+    with contextlib.ExitStack() as stack:
+        with step("Kubernetes starts, and imports the Trimaran image"):
+            cluster = stack.enter_context(Kubernetes(lab))
+            cluster.import_image(images.build(lab.trimaran, IMAGE, lab.directory))
+        test(lab, cluster)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
+    parser.parse_args()
+    if "MACHINES" not in os.environ:
+        kubernetes.install()
+        machines = harness.ROOT / "tests" / "machines.sh"
+        os.execv(machines, [machines, sys.executable, "-B", *sys.argv])
+    harness.main("helm", start_and_test)
+
+
+if __name__ == "__main__":
+    main()

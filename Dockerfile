@@ -30,17 +30,17 @@ FROM ${BINARY_FROM} AS binary
 
 # This stage runs no commands, so it can be built for any architecture without emulation.
 FROM ${RUNTIME_IMAGE}
-COPY deploy/image/etc /etc
-COPY LICENSE /usr/share/doc/trimaran/LICENSE
-COPY --from=binary /trimaran /usr/bin/trimaran
+# The modes are explicit, because they would otherwise depend on the umask of whoever cloned or built the files.
+COPY --chmod=644 LICENSE /LICENSE
+COPY --chmod=755 --from=binary /trimaran /usr/bin/trimaran
 # A new Docker volume takes its owner from the mount point. Copying an empty directory stands in for `mkdir`, and the
 # parent is created separately so that it belongs to root.
-COPY deploy/image/empty /var/lib
-COPY --chown=65532:65532 deploy/image/empty /var/lib/trimaran
+COPY --chmod=755 deploy/image/empty /var/lib
+COPY --chmod=755 --chown=65532:65532 deploy/image/empty /var/lib/trimaran
 
 LABEL org.opencontainers.image.title=Trimaran org.opencontainers.image.licenses=Apache-2.0
 # The data is in a subdirectory, because the root of a mounted volume may belong to another user.
-ENV PATH=/usr/bin TRIMARAN_DATA_DIR=/var/lib/trimaran/data
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin TRIMARAN_DATA_DIR=/var/lib/trimaran/data
 USER 65532:65532
 WORKDIR /var/lib/trimaran
 VOLUME /var/lib/trimaran

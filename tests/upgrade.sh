@@ -69,9 +69,12 @@ healthy() {
 lead() {
   local n
   for n in 1 2 3 "$1"; do eventually "" "$old" move-leader "$(member_id "$n")"; done
-  eventually "$(member_id "$1")" metadata_leader "$1"
+  eventually "" leads_metadata "$1"
 }
-metadata_leader() { grep "leader changed.*\"g0\"" "$dir/n$1.log" | tail -n 1; }
+# The old release logs the IDs of groups and members, and the new one logs their names.
+leads_metadata() {
+  grep -E 'leader changed.*"(g0|metadata)"' "$dir/n$1.log" | tail -n 1 | grep -E "$(member_id "$1")|\"leader\":\"n$1\""
+}
 
 # Writes keys sequentially, running the command once per key, until the file `stop` exists.
 write() {

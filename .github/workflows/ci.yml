@@ -33,8 +33,10 @@ jobs:
       # Some tests mount file systems and create network devices.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 
-  # Runs the two commands of the README. The other test tiers require Linux.
+  # Runs the two commands of the README. The other test tiers require Linux. macOS is only supported for development,
+  # so it does not hold up a release.
   macos:
+    if: github.ref_type != 'tag'
     runs-on: macos-15
     timeout-minutes: 60
     steps:

@@ -13,34 +13,33 @@ from pathlib import Path
 
 import harness
 from harness import Lab, step
-from helm_checks import kubernetes
+from helm_checks import kubernetes, release, scenarios
 from helm_checks.kubernetes import Kubernetes
 from package_checks import images
 
-IMAGE = "localhost/trimaran:0.2.0"
-
-
-def test(lab: Lab, cluster: Kubernetes) -> None:
-    """Runs the checks of the chart."""
-
-
-def start_and_test(lab: Lab) -> None:
-    with contextlib.ExitStack() as stack:
-        with step("Kubernetes starts, and imports the Trimaran image"):
-            cluster = stack.enter_context(Kubernetes(lab))
-            cluster.import_image(images.build(lab.trimaran, IMAGE, lab.directory))
-        test(lab, cluster)
+PARTS = {"lifecycle": scenarios.lifecycle, "options": scenarios.options, "templates": scenarios.templates}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("trimaran", type=Path, help="path to the trimaran binary; must be the first argument")
-    parser.parse_args()
+    parser.add_argument("--only", choices=PARTS, help="run only this part of the checks")
+    arguments = parser.parse_args()
     if "MACHINES" not in os.environ:
         kubernetes.install()
         machines = harness.ROOT / "tests" / "machines.sh"
         os.execv(machines, [machines, sys.executable, "-B", *sys.argv])
-    harness.main("helm", start_and_test)
+
+    def test(lab: Lab) -> None:
+        with contextlib.ExitStack() as stack:
+            with step("Kubernetes starts, and imports the Trimaran image"):
+                cluster = stack.enter_context(Kubernetes(lab))
+                cluster.import_image(images.build(lab.trimaran, release.default_image(), lab.directory))
+            for name, part in PARTS.items():
+                if arguments.only in (None, name):
+                    part(cluster)
+
+    harness.main("helm", test)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ import http.client
 import itertools
 import json
 import threading
+from collections.abc import Callable
 
 from harness import Failure, check, encoded, fetch, wait_for
 
@@ -13,11 +14,14 @@ PAUSE_SECONDS = 0.05
 
 
 class Writer:
-    """Writes a new key to each of `urls` in turn, on a background thread, for the duration of a `with` block."""
+    """Writes a new key to each of `urls` in turn, on a background thread, for the duration of a `with` block.
 
-    def __init__(self, urls: list[str]) -> None:
+    `post` sends a request, and can be replaced to add TLS or credentials.
+    """
+
+    def __init__(self, urls: list[str], post: Callable[[str, object], str] = fetch) -> None:
         self.acknowledged: list[str] = []
-        self._urls, self._stop = urls, threading.Event()
+        self._urls, self._post, self._stop = urls, post, threading.Event()
         self._thread = threading.Thread(target=self._write)
 
     def __enter__(self) -> Writer:
@@ -34,7 +38,7 @@ class Writer:
                 return
             key = encoded(f"writer/{number}")
             try:
-                fetch(f"{url}/v3/kv/put", {"key": key, "value": key})
+                self._post(f"{url}/v3/kv/put", {"key": key, "value": key})
             except (Failure, OSError, http.client.HTTPException):
                 # The outcome is unknown, so the key may or may not exist.
                 continue
@@ -45,11 +49,15 @@ class Writer:
         goal = len(self.acknowledged) + 10
         wait_for("more writes to be acknowledged", lambda: len(self.acknowledged) >= goal)
 
-    def verify(self) -> None:
-        """Checks that the cluster accepts writes, and that every node returns all acknowledged ones."""
+    def verify(self, urls: list[str] | None = None) -> None:
+        """Checks that the cluster accepts writes, and that every node in `urls` returns all acknowledged ones."""
         self.wait_for_progress()
-        expected, request = set(self.acknowledged), {"key": encoded("writer/"), "range_end": encoded("writer0")}
-        for url in self._urls:
-            response = json.loads(wait_for(f"a read from {url}", lambda: fetch(f"{url}/v3/kv/range", request)))
-            lost = expected - {it["key"] for it in response.get("kvs", []) if it["value"] == it["key"]}
-            check(not lost, f"{url} is missing {len(lost)} of {len(expected)} acknowledged writes")
+        self.verify_keys(list(self.acknowledged), urls or self._urls)
+
+    def verify_keys(self, keys: list[str], urls: list[str]) -> None:
+        """Checks that every node in `urls` returns `keys`, which must be a subset of the acknowledged ones."""
+        request = {"key": encoded("writer/"), "range_end": encoded("writer0")}
+        for url in urls:
+            response = json.loads(wait_for(f"a read from {url}", lambda: self._post(f"{url}/v3/kv/range", request)))
+            lost = set(keys) - {it["key"] for it in response.get("kvs", []) if it["value"] == it["key"]}
+            check(not lost, f"{url} is missing {len(lost)} of {len(keys)} acknowledged writes")

@@ -152,9 +152,9 @@ impl From<client::Error> for Failure {
             client::Error::Login { .. } => Self::connection(text),
             client::Error::Unreachable { has_tls_failure: true, .. } => Self::connection(format!(
                 "{text}\n  \
-                 try: pass --cacert FILE to verify the server, and --cert FILE and --key FILE \
-                 if it requires a client certificate. If you used `trimaran certs`, create one \
-                 with `trimaran certs client root` and pass --certs-dir DIR"
+                 try: if you used `trimaran certs`, run `trimaran certs client root` and pass \
+                 --certs-dir DIR. Otherwise, pass --cacert FILE to verify the server, and --cert \
+                 FILE and --key FILE if it requires a client certificate"
             )),
             client::Error::Unreachable { .. } => Self::connection(format!(
                 "{text}\n  \

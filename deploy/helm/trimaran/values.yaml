@@ -19,14 +19,14 @@ protocol: raft
 #   never   The pods only join an existing cluster.
 bootstrap: auto
 
-# The APIs that the Service exposes.
+# The APIs that the Service exposes. With `auth` enabled, all of them reject anonymous clients.
 apis:
   # Port 2379, which also serves the dashboard and the `trimaran` command. If it is off, members still use this port
   # among themselves.
   etcd: true
-  # Port 2181. As in ZooKeeper, clients are anonymous until you set ACLs.
+  # Port 2181.
   zookeeper: false
-  # Port 8501, or 8500 without TLS. Requests are denied until you bootstrap the ACLs, unless `auth` is disabled.
+  # Port 8501, or 8500 without TLS.
   consul: false
 
 # TLS for clients and peers. It cannot be turned on or off later. By default, the chart generates a CA and a certificate

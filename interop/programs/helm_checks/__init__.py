@@ -1,1 +1,1 @@
-"""The parts of `helm.py`: a single-node Kubernetes cluster, and its isolation from the host."""
+"""The parts of `helm.py`: a single-node Kubernetes cluster, and the scenarios that run on it."""

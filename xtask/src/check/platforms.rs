@@ -69,9 +69,9 @@ fn oldest_toolchain() -> Result<PathBuf> {
     Ok(bin)
 }
 
-/// Runs the quick tests and the long tests of `dev` with the portable variants of the `platform`
-/// modules. It also imitates two defaults of macOS: a soft limit of 256 open files, and a temporary
-/// directory whose path contains a symlink.
+/// Runs the quick tests and the long tests of `dev` and `lock` with the portable variants of the
+/// `platform` modules. It also imitates two defaults of macOS: a soft limit of 256 open files, and a
+/// temporary directory whose path contains a symlink.
 pub(crate) fn test_portable() -> Result {
     let scratch = env::temp_dir().join(format!("trimaran-{}", std::process::id()));
     fs::create_dir_all(scratch.join("real"))?;
@@ -83,7 +83,12 @@ pub(crate) fn test_portable() -> Result {
         sh.arg(format!("ulimit -Sn 256 && exec {line}")).env("TMPDIR", scratch.join("tmp"));
         shell::execute(&mut sh)
     };
-    let outcome = test("--no-fail-fast").and_then(|()| test("--test quick -- --ignored dev::"));
+    let runs = [
+        "--no-fail-fast",
+        "--test quick -- --ignored dev::",
+        "--test suite -- --include-ignored locks::",
+    ];
+    let outcome = runs.into_iter().try_for_each(test);
     fs::remove_dir_all(&scratch)?;
     outcome
 }
@@ -123,6 +128,14 @@ fn find_program(name: &str) -> Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_deployment_files_use_the_current_version() {
+        let version = env!("CARGO_PKG_VERSION");
+        let chart = shell::read("deploy/helm/trimaran/Chart.yaml").unwrap();
+        assert!(chart.contains(&format!("\nversion: {version}\nappVersion: {version}\n")));
+        assert!(shell::read("compose.yaml").unwrap().contains(&format!("trimaran:{version}\n")));
+    }
 
     #[test]
     fn the_documentation_states_the_minimum_rust_version() {

@@ -113,7 +113,6 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         zones,
         changed,
         secure,
-        relayed,
         faults: Faults::default(),
         page: None,
         nodes,

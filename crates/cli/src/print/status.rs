@@ -7,7 +7,7 @@ use super::table::Table;
 use client::own::{EncryptionState, MemberVersions, UpgradeStatusResponse};
 use client::wire::{Member, MemberListResponse};
 use diagnosis::encryption::{self, Stage};
-use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
+use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
 use diagnosis::size::size;
 use diagnosis::summary::MemberSummary;
 use diagnosis::upgrade::{self, FINISH, Upgrade};
@@ -148,7 +148,24 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
         out.push(b'\n');
     }
     out.extend(keyspaces.print(format));
+    if format == Format::Lines(Lines::Simple) {
+        out.extend(replica_note(health).unwrap_or_default().into_bytes());
+    }
     out
+}
+
+/// Explains why a healthy cluster tolerates fewer failures than its number of voters suggests.
+fn replica_note(health: &ClusterHealth) -> Option<String> {
+    let (default, others) = health.keyspaces.split_first()?;
+    let weakest = others.iter().min_by_key(|it| it.spare)?;
+    (health.state == HealthState::Healthy && weakest.spare < default.spare).then(|| {
+        format!(
+            "\nThe replica count of {0} limits the fault tolerance. To raise it, run: trimaran \
+             keyspace set {0} --replicas {1}\n",
+            weakest.name,
+            2 * default.spare + 1
+        )
+    })
 }
 
 /// Formats one row per member. JSON output also includes etcd's fields, for scripts written for
@@ -240,6 +257,20 @@ mod tests {
             liveness: Liveness::Unresponsive,
         };
         ClusterHealth::new((1..=3).map(node).collect(), "zab", None)
+    }
+
+    #[test]
+    fn the_keyspace_that_limits_fault_tolerance_is_named() {
+        let keyspace = |name: &str| KeyspaceHealth {
+            name: name.into(),
+            spare: 1,
+            ..cluster(3).keyspaces.remove(0)
+        };
+        let keyspaces = vec![keyspace("default"), keyspace("orders")];
+        let mut health = ClusterHealth { state: HealthState::Healthy, keyspaces, ..cluster(3) };
+        assert_eq!(replica_note(&health), None);
+        health.keyspaces[1].spare = 0;
+        assert!(replica_note(&health).unwrap().contains("keyspace set orders --replicas 3"));
     }
 
     #[test]

@@ -132,6 +132,10 @@ fn every_process_of_a_job_has_ended_before_the_next_holder_starts() {
         (Signal::KILL, false, true),
         (Signal::KILL, true, true),
     ] {
+        // Without a subreaper, nothing can find the processes of a holder that was killed.
+        if to_holder && cfg!(feature = "portable") {
+            continue;
+        }
         let (first, worker) = start_job(&at, "6", stubborn);
         let check = format!(
             "if grep -qs '^State:.[RSD]' /proc/{worker}/status; then echo beside; else echo alone; fi"

@@ -401,7 +401,7 @@ fn shards_are_reverted_separately_or_together_through_a_proxy() {
 
     store.script("del k --prefix --each-shard");
     let listed = store.call("recover keys k --prefix");
-    let (_, revisions) = listed.err.trim_end().split_once("add --to-revision ").unwrap();
+    let revisions = word_after(&listed.err, "--dry-run --to-revision ");
     let revert = format!("recover keys k --prefix --yes --to-revision {revisions}");
     // An invalid revision for the last shard must not leave the other shards reverted.
     store.expect(&format!("{revert}000"), 128, "is in the future");
@@ -411,6 +411,18 @@ fn shards_are_reverted_separately_or_together_through_a_proxy() {
     store.expect(&revert, 0, "16 keys reverted");
     store.expect(&revert, 0, "0 keys reverted");
     assert_eq!(store.pairs(), before);
+
+    // The hint for --through must have the same form as --to-revision.
+    store.script("put k1/a later");
+    let preview = store.call(&revert.replace("--yes", "--dry-run"));
+    let through = word_after(&preview.err, "The latest revision is ").trim_end_matches('.');
+    let revert = format!("{revert} --through {through}");
+    store.expect(&revert.replace("--yes", "--dry-run"), 0, "1 key");
+}
+
+fn word_after<'a>(text: &'a str, prefix: &str) -> &'a str {
+    let (_, rest) = text.split_once(prefix).unwrap_or_else(|| panic!("{prefix} is not in {text}"));
+    rest.split_whitespace().next().unwrap()
 }
 
 #[test]

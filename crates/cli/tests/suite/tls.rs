@@ -106,7 +106,7 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
     assert!(untrusted.err.contains("not signed by a trusted CA"), "{untrusted:?}");
     for rejected in [nobody, untrusted] {
-        assert!(rejected.err.contains("try: pass --cacert FILE"), "{rejected:?}");
+        assert!(rejected.err.contains("pass --cacert FILE"), "{rejected:?}");
     }
     let without = output(command(), &["--endpoints", &plain, "get", "k"]);
     assert!(without.err.contains("https://"), "{without:?}");

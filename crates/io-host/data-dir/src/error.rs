@@ -49,7 +49,8 @@ pub enum DirectoryError {
     /// The data directory for a new member is not empty. Nothing was changed.
     #[error(
         "{} already contains {name}, but the data directory of a new cluster must be empty or \
-         missing; nothing was changed",
+         missing; nothing was changed\n  \
+         try: move the old data directory aside, or choose another --data-dir",
         path.display()
     )]
     NotEmpty {

@@ -9,6 +9,7 @@ metadata:
   name: {{ $name }}-bootstrap
   labels:
     {{- include "trimaran.labels" . | nindent 4 }}
+    app.kubernetes.io/component: bootstrap
 spec:
   clusterIP: None
   selector:

@@ -36,6 +36,8 @@ pub(crate) async fn run(args: &GetArgs, context: &ClientContext) -> Result<(), F
 
 /// Implements `ctl get`. Like etcdctl, it only prints a count in the `fields` format.
 pub(crate) async fn run_ctl(args: &GetArgs, context: &ClientContext) -> Result<(), Failure> {
+    // etcdctl reports invalid arguments first.
+    request(args)?;
     if args.count_only && !args.keys_only && context.printer()?.format != Lines::Fields {
         return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
     }

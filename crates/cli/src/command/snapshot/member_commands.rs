@@ -44,7 +44,8 @@ pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
     write(text)?;
     note!(
         "Nothing has been restored yet. Next, run each command above on its member, so that they \
-         all start at the same revision. For a later restore, generate new commands."
+         all start at the same revision. All members are required for the first start, so leave \
+         any lost machine out of --initial-cluster. For a later restore, generate new commands."
     );
     Err(Failure::reported())
 }

@@ -2,7 +2,7 @@
 
 use super::node::{DevNode, RelayPorts};
 use crate::failure::Failure;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 
 /// A node's client port and peer port.
 pub(crate) type Pair = (u16, u16);
@@ -50,10 +50,8 @@ fn candidates() -> impl Iterator<Item = u16> {
 /// Picks ZooKeeper, Consul and DNS ports that are not in `planned`, and adds them to it. A node
 /// that uses a default client port gets the default ports if they are free.
 pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>; 3] {
-    let is_free = |port: u16| {
-        let address = (Ipv4Addr::LOCALHOST, port);
-        TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
-    };
+    let is_free =
+        |port: u16| probe(port).is_ok() && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     DEFAULT_EXTRA_PORTS.map(|first| {
         let usual =
             DEFAULT_CLIENT_PORTS.into_iter().zip(first..).find(|(it, _)| *it == client_port);
@@ -67,17 +65,27 @@ pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>;
 /// Picks relay ports that are not in `planned`, and adds them to it.
 pub(crate) fn for_relay(planned: &mut Vec<u16>) -> Result<RelayPorts, Failure> {
     let mut pick = || {
-        let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let found = candidates().find(|it| !planned.contains(it) && is_free(*it));
+        let found = candidates().find(|it| !planned.contains(it) && probe(*it).is_ok());
         planned.extend(found);
         found.ok_or_else(|| Failure::error("no free ports are available"))
     };
     Ok(RelayPorts { client: pick()?, peer: pick()?, control: pick()? })
 }
 
+/// Fails if a TCP port on 127.0.0.1 is in use.
+fn probe(port: u16) -> std::io::Result<()> {
+    let address = (Ipv4Addr::LOCALHOST, port);
+    drop(TcpListener::bind(address)?);
+    // macOS allows that bind even if another program listens on the wildcard address.
+    if cfg!(target_os = "macos") && TcpStream::connect(address).is_ok() {
+        return Err(std::io::ErrorKind::AddrInUse.into());
+    }
+    Ok(())
+}
+
 /// Finds unused ports.
 pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
-    let mut free = candidates().filter(|it| TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok());
+    let mut free = candidates().filter(|it| probe(*it).is_ok());
     let pairs: Option<_> = (0..count).map(|_| free.next().zip(free.next())).collect();
     pairs.ok_or_else(|| Failure::error("no free ports are available"))
 }
@@ -86,7 +94,7 @@ pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
 pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
         for (port, what) in node.ports() {
-            if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            if let Err(error) = probe(port) {
                 return Err(Failure::error(format!(
                     "port {port}, which {} needs for {what}, is in use: {error}\n  \
                      try: stop the process that uses the port (see `lsof -i :{port}`), or \

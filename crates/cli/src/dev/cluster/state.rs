@@ -39,9 +39,6 @@ pub(crate) struct DevState {
     pub(crate) changed: bool,
     /// Whether the cluster uses TLS.
     pub(crate) secure: bool,
-    /// Whether each node runs behind a relay that applies `faults`.
-    #[serde(default)]
-    pub(crate) relayed: bool,
     #[serde(default)]
     pub(crate) faults: Faults,
     /// The process that serves the dashboard with fault controls, and its port.
@@ -65,6 +62,11 @@ impl DevMember {
 }
 
 impl DevState {
+    /// Returns true if each node runs behind a relay that applies `faults`.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.nodes.iter().all(|member| member.node.relay.is_some())
+    }
+
     /// Returns the configured protocol, if any.
     pub(crate) fn protocol(&self) -> Option<&str> {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))

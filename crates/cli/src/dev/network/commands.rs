@@ -68,10 +68,10 @@ async fn change(home: &ClusterDir, edit: impl FnOnce(&mut Faults)) -> Result<Dev
             "the cluster is not running\n  try: run `{start}` first"
         )));
     }
-    if state.nodes.iter().any(|member| member.node.relay.is_none()) {
+    if !state.is_relayed() {
         return Err(Failure::error(format!(
             "cannot inject network faults because this cluster runs without relays\n  \
-             try: run `{}`, then start the cluster without --direct",
+             try: run `{}`, then start the cluster again, without --direct",
             home.command("stop")
         )));
     }

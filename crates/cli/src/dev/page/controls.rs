@@ -125,7 +125,7 @@ impl Controls {
         json!({
             "nodes": Value::from_iter(state.nodes.iter().map(node)),
             "sides": state.faults.sides,
-            "can_disturb": state.relayed,
+            "can_disturb": state.is_relayed(),
             "has_load": self.load().is_some(),
             "command": self.home.command("").trim_end(),
             "load_command": load_line(state),

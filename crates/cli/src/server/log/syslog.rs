@@ -7,7 +7,8 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use tracing::Level;
 
-pub(super) const SOCKET: &str = "/dev/log";
+pub(super) const SOCKET: &str =
+    if cfg!(target_os = "macos") { "/var/run/syslog" } else { "/dev/log" };
 
 /// The syslog tag. Syslog can only be enabled through Consul settings, and existing daemon rules
 /// match on this name.

@@ -313,7 +313,7 @@ const USERS: &[ServerFlag] = &[
     flag("open", Switch,
         "Allow unauthenticated administration even if the ZooKeeper API or Consul ACLs are \
          enabled. Unless the cluster has users, any client can then administer it and bypass \
-         ZooKeeper and Consul ACLs. Cannot reopen a cluster that is already closed"),
+         ZooKeeper and Consul ACLs. Has no effect once the cluster requires authentication"),
     flag("auth-token", Value("KIND"),
         "Token type: `simple` or `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]"),
     flag("auth-token-ttl", Value("SECONDS"),

@@ -356,6 +356,21 @@ mod tests {
         assert!(!repair.is_complete(&status(4, 7)));
     }
 
+    /// A peer that was already non-voting can still lose its log, and its term with it.
+    #[test]
+    fn a_non_voting_peer_whose_term_decreases_starts_another_poll() {
+        let mut repair =
+            LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let non_voting = |term| LogReport { non_voting: true, ..report(term) };
+        let reports =
+            [(4, non_voting(5)), (1, leader), (2, report(4)), (3, report(4)), (4, non_voting(0))];
+        for (from, report) in reports {
+            repair.on_report(NodeId(from), LogReport { ctx: repair.ctx(), ..report });
+        }
+        assert!(!repair.is_complete(&status(4, 7)));
+    }
+
     #[test]
     fn repair_in_a_group_of_five_tolerates_one_other_non_voting_replica() {
         let mut repair =

@@ -4,20 +4,22 @@
 //! descendant, even if it is orphaned or starts a new session. A process group would miss those
 //! processes, and would also detach the command from the terminal.
 //!
-//! Only Linux has subreapers. On other systems, a process leaves the job when its parent exits.
+//! Only Linux has subreapers. On other systems, a process leaves the job when its parent exits,
+//! unless the job has already sent it SIGTERM. That exception matters because SIGTERM usually ends
+//! a shell before the programs that it started.
 
 use crate::failure::Failure;
 use crate::os::platform;
 use crate::os::process::Process;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, wait};
+use std::cell::RefCell;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-/// Delay between rounds of SIGKILL. Multiple rounds are needed because a process may fork during a
-/// round.
-const KILL_PAUSE: Duration = Duration::from_millis(10);
+/// The interval between checks for remaining processes.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A command and all of its descendant processes.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub(super) struct Job {
     /// Child processes that predate the job. They exist if this process was exec'd by a shell that
     /// had children.
     others: Vec<Process>,
+    /// The processes that were last sent SIGTERM.
+    terminated: RefCell<Vec<Process>>,
 }
 
 impl Job {
@@ -42,7 +46,7 @@ impl Job {
         let program = command.get_program().to_string_lossy().into_owned();
         let child =
             command.spawn().map_err(|error| Failure::io(&format!("run {program}"), &error))?;
-        Ok(Self { own, first: Pid::from_child(&child), others })
+        Ok(Self { own, first: Pid::from_child(&child), others, terminated: RefCell::default() })
     }
 
     /// Returns the PID of the command's initial process.
@@ -52,19 +56,40 @@ impl Job {
 
     /// Sends SIGTERM to every process.
     pub(super) fn terminate(&self) {
-        for process in self.own.descendants(&self.others) {
+        let processes = self.processes();
+        for process in &processes {
             process.signal(Signal::TERM);
             // A stopped process handles the signal only after it resumes.
             process.signal(Signal::CONT);
         }
+        self.terminated.replace(processes);
+    }
+
+    /// Waits until all processes that were sent SIGTERM have exited.
+    pub(super) async fn wait_for_terminated(&self) {
+        while self.terminated.borrow().iter().any(|it| it.alive()) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn processes(&self) -> Vec<Process> {
+        let mut processes = self.own.descendants(&self.others);
+        for &process in self.terminated.borrow().iter() {
+            if process.alive() && !processes.contains(&process) {
+                processes.push(process);
+                let descendants = process.descendants(&processes);
+                processes.extend(descendants);
+            }
+        }
+        processes
     }
 
     /// Kills every process in the job, and waits until none is left that this process is permitted
-    /// to signal.
+    /// to signal. This takes several rounds if a process forks during a round.
     pub(super) async fn kill(&self) {
         let kill = |process: &Process| process.signal(Signal::KILL);
-        while self.own.descendants(&self.others).into_iter().filter(kill).count() > 0 {
-            tokio::time::sleep(KILL_PAUSE).await;
+        while self.processes().into_iter().filter(kill).count() > 0 {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -66,7 +66,11 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
     let program = command.get_program().to_string_lossy().into_owned();
     let job = Job::start(&mut command)?;
     let first = job.first();
-    let mut ended = tokio::task::spawn_blocking(move || job::reap_all(first));
+    let ended = async {
+        let status = tokio::task::spawn_blocking(move || job::reap_all(first)).await;
+        job.wait_for_terminated().await;
+        status
+    };
     let lease = lock.lease();
     let mut aborted = None;
     let abort = async {
@@ -95,7 +99,7 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
         }
     };
     let status = tokio::select! {
-        status = &mut ended => status.ok().flatten(),
+        status = ended => status.ok().flatten(),
         never = abort => never,
         never = forward => never,
     };

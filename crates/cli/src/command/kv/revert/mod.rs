@@ -128,9 +128,35 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             (before, chosen) = choose_source(&mistake, before, now).await?;
             source = source.max(chosen);
         }
+        before.check_retained().await.map_err(read_failure)?;
         plans.push((now, before, mistake));
     }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
+    if let Err(failure) = revert(plans, &mut writer).await {
+        if args.yes {
+            let reverted = counted(writer.counts.reverted, "key");
+            note!("The revert is incomplete; it stopped after {reverted}.");
+        }
+        return Err(failure);
+    }
+    if source != Source::History && writer.counts.reverted == 0 {
+        note!(
+            "Warning: the copy has no keys to restore. Check that the backup was taken before \
+             the mistake."
+        );
+    }
+    conclude(args, &shards, writer.counts, printer)?;
+    if source == Source::UnverifiedCopy {
+        return Err(Failure::interrupted(UNVERIFIED));
+    }
+    Ok(())
+}
+
+/// Reverts one shard after another. Each plan has a shard, its source and the mistake to undo.
+async fn revert(
+    plans: Vec<(&ShardRange, RangeAt, Mistake)>,
+    writer: &mut RevertWriter<'_>,
+) -> Result<(), Failure> {
     let mut is_history_complete = true;
     for (now, before, mut mistake) in plans {
         let has_history =
@@ -142,25 +168,7 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             );
         }
         is_history_complete &= has_history;
-        if let Err(failure) = compare(before, now.range.clone(), &mistake, &mut writer).await {
-            if args.yes {
-                note!(
-                    "The revert is incomplete; it stopped after {}.",
-                    counted(writer.counts.reverted, "key")
-                );
-            }
-            return Err(failure);
-        }
-    }
-    if source != Source::History && writer.counts.reverted == 0 {
-        note!(
-            "Warning: the copy has no keys to restore. Check that the backup was taken before \
-             the mistake."
-        );
-    }
-    conclude(args, &shards, writer.counts, printer)?;
-    if source == Source::UnverifiedCopy {
-        return Err(Failure::interrupted(UNVERIFIED));
+        compare(before, now.range.clone(), &mistake, writer).await?;
     }
     Ok(())
 }
@@ -205,13 +213,17 @@ fn conclude(
     printer: Printer,
 ) -> Result<(), Failure> {
     write(printer.revert_summary(counts, args.yes))?;
-    if let [only] = shards
-        && counts.changed_later > 0
-    {
+    if counts.changed_later > 0 {
+        // Use the same form as --to-revision, because both flags must list the same shards.
+        let has_shard_numbers = args.shard.is_none();
+        let latest = shards.iter().map(|it| match it.number.filter(|_| has_shard_numbers) {
+            Some(number) => format!("{number}:{}", it.range.revision),
+            None => it.range.revision.to_string(),
+        });
         note!(
             "If the later changes are part of the mistake, pass its last revision with \
              --through. The latest revision is {}.",
-            only.range.revision
+            Vec::from_iter(latest).join(",")
         );
     }
     if counts.leased > 0 {
@@ -367,7 +379,8 @@ async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Res
     if latest_changes.len() > 1 {
         note!(
             "Shards can be reverted together. To preview undoing the last change listed for each \
-             shard, add --to-revision {}",
+             shard, use --dry-run --to-revision {}\n\
+             Leave out any shard that the mistake did not affect.",
             latest_changes.join(",")
         );
     }
@@ -389,7 +402,7 @@ async fn last_revision(shard: &ShardRange) -> Result<i64, Failure> {
         (None, Some(start)) => history::first_change(start, &shard.range).await?,
         (None, None) => return Ok(0),
     };
-    note!("Changes after revision {through}{} are kept.", shard.location());
+    note!("Undoing changes up to revision {through}{}; later ones are kept.", shard.location());
     if shard.last_good.is_none() {
         note!(
             "All changes from the backup up to that revision will be undone. To keep changes \

@@ -30,10 +30,15 @@ impl RangeAt {
         RangeRequest { key, range_end, revision: self.revision, ..RangeRequest::default() }
     }
 
+    /// Fails if the range cannot be read at its revision.
+    pub(super) async fn check_retained(&self) -> Result<(), Error> {
+        self.client.send(RangeRequest { count_only: true, ..self.request() }).await.map(drop)
+    }
+
     /// Returns true if the range's revision has not been compacted.
     pub(super) async fn is_retained(&self) -> Result<bool, Error> {
-        match self.client.send(RangeRequest { count_only: true, ..self.request() }).await {
-            Ok(_) => Ok(true),
+        match self.check_retained().await {
+            Ok(()) => Ok(true),
             Err(Error::Compacted { .. } | Error::Rejected { code: Code::OutOfRange, .. }) => {
                 Ok(false)
             }

@@ -28,8 +28,14 @@ def connect(metadata: dict[str, str] | None = None) -> aetcd.Client:
 
 
 # ANCHOR: retry
-# Timeouts, and the errors caused by a failed member or an election.
-TRANSIENT = (aetcd.ConnectionFailedError, aetcd.ConnectionTimeoutError, aetcd.WatchTimeoutError)
+# Timeouts, and the errors caused by a failed member or an election. gRPC can report a
+# connection that breaks during a call as an internal error.
+TRANSIENT = (
+    aetcd.ConnectionFailedError,
+    aetcd.ConnectionTimeoutError,
+    aetcd.InternalError,
+    aetcd.WatchTimeoutError,
+)
 
 
 async def retry(request: Callable[[], Awaitable[T]]) -> T:

@@ -53,10 +53,12 @@ async def _renew(lease: aetcd.Lease, expiry: asyncio.Timeout) -> None:
     while True:
         await asyncio.sleep(TTL_SECONDS / 5)
         sent = asyncio.get_running_loop().time()
-        with contextlib.suppress(*TRANSIENT):
-            # The TTL is 0 if the lease no longer exists.
+        # Keep trying after any error, because `expiry` ends the block if no renewal succeeds in time.
+        with contextlib.suppress(aetcd.ClientError):
+            # aetcd returns None if the stream ends without a response.
             renewal = await lease.refresh()
-            if not expiry.expired():
+            if renewal is not None and not expiry.expired():
+                # The TTL is 0 if the lease no longer exists.
                 expiry.reschedule(sent + renewal.TTL)
 
 

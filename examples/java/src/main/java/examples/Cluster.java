@@ -12,6 +12,7 @@ import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.ClientInterceptor;
 import io.grpc.MethodDescriptor;
+import java.io.IOException;
 import java.time.Duration;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -74,6 +75,13 @@ final class Cluster {
 
   /** Returns true for a timeout, and for the errors caused by a failed member or an election. */
   static boolean isTransient(Throwable error) {
+    // grpc-java reports a connection that has just closed as UNKNOWN. The lock and election
+    // services use that code for permanent errors, so check the cause instead.
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      if (cause instanceof IOException) {
+        return true;
+      }
+    }
     ErrorCode code = EtcdExceptionFactory.toEtcdException(error).getErrorCode();
     return code == ErrorCode.UNAVAILABLE || code == ErrorCode.DEADLINE_EXCEEDED;
   }

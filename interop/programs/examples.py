@@ -1,7 +1,7 @@
 """Builds the programs in `examples`, runs them while members are killed, and checks what each one claims.
 
-The programs have the same input and output in every language, so each test runs all languages together on the same
-keys. This also shows that their locks exclude each other. `--only EXAMPLE` runs a single test.
+The programs have the same input and output in every language, so most tests run all languages together on the same
+keys. This also shows that their locks exclude each other. `--only TEST` runs a single test.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
@@ -188,7 +189,7 @@ def test_lock(cluster: Cluster) -> None:
         wait("the same keys in the queue", lambda: queue() == before)
         check(not any(it.find(acquired) for it in waiting), f"{holder.name} does not hold the lock alone")
 
-    with step("lock: tokens increase, a holder writes during a failover, and a stale holder cannot write"):
+    with step("lock: tokens increase, a holder writes during a failover, and a paused holder loses the lock"):
         # In each language, the first holder is paused until its lease expires, and the second one writes.
         stale: dict[str, Program] = {}
         while True:
@@ -271,6 +272,41 @@ def test_election(cluster: Cluster) -> None:
         check(tokens == sorted(set(tokens)), f"the terms overlap: {terms}")
 
 
+def test_fencing(cluster: Cluster) -> None:
+    """Checks that the condition on each write stops a stale holder.
+
+    A client can detect an expired lease with a local timer, and then never sends the write. This test therefore
+    deletes the holder's key and leaves its lease alive.
+    """
+    for language in LANGUAGES:
+        with step(f"fencing: the cluster rejects the write of a stale lock holder in {language}"):
+            trimaran(cluster, "del", "--prefix", "locks/report/")
+            trimaran(cluster, "put", "report", "successor")
+            holder = Program(cluster, language, "lock", suffix="-fenced")
+            holder.expect("type the report and press Enter")
+            trimaran(cluster, "del", "--prefix", "locks/report/")
+            holder.send("stale")
+            status = holder.finish()
+            check(value(cluster, "report") == "successor", f"{holder.name} wrote without the lock")
+            check(status != 0 and holder.find(".*the lock was lost.*"), f"{holder.name} saw no loss")
+
+        with step(f"fencing: the cluster rejects the write of a deposed leader in {language}"):
+            trimaran(cluster, "del", "--prefix", "scheduler")
+            leader = Program(cluster, language, "election", language, suffix="-fenced")
+            term = wait("the leader's first write", lambda: value(cluster, "scheduler-status"))
+            # The Rust client also watches its key. Pause the leader until its next write is due, so that it sends
+            # the write before it can react to the deletion.
+            with leader.paused():
+                trimaran(cluster, "del", "--prefix", "scheduler/")
+                trimaran(cluster, "del", "scheduler-status")
+                time.sleep(1.5)
+            wait("another write", lambda: value(cluster, "scheduler-status"))
+            check(term not in history(cluster, "scheduler-status"), f"{leader.name} wrote after it was deposed")
+            leader.expect("not the leader: .*")
+            leader.process.signal(signal.SIGINT)
+            leader.finish()
+
+
 def test_reads(cluster: Cluster) -> None:
     adaptive = "linearizable<200ms,eventual"
     readers = [Program(cluster, language, "reads") for language in LANGUAGES]
@@ -297,9 +333,11 @@ def test_reads(cluster: Cluster) -> None:
             stale = int(reader.find(rf"{adaptive}: revision (\d+), served as eventual")[-1])
             check(stale < int(reader.find(r"write: revision (\d+)")[-1]), f"{lagging.name} is not behind")
         # The member is known to answer now, so these failures are not just failed connections.
-        counts = [len(reader.find("(?:session|bounded=1s): failed: .*")) for reader in readers]
-        for reader, count in zip(readers, counts, strict=True):
-            reader.expect("(?:session|bounded=1s): failed: .*", after=count + 1)
+        counts = {(it, level): len(it.find(f"{level}: .*")) for it in readers for level in ("session", "bounded=1s")}
+        for (reader, level), count in counts.items():
+            reader.expect(f"{level}: .*", after=count)
+            outcomes = reader.find(f"{level}: (.*)")[count:]
+            check(all(it.startswith("failed: ") for it in outcomes), f"{reader.name} read at {level}: {outcomes}")
         cluster.start()
         expect_every_level()
 
@@ -349,6 +387,7 @@ TESTS = {
     "config": test_config,
     "lock": test_lock,
     "election": test_election,
+    "fencing": test_fencing,
     "reads": test_reads,
     "shards": test_shards,
 }

@@ -25,7 +25,7 @@ def lifecycle(cluster: Kubernetes) -> None:
         release.helm("test", NAME)
         client = Client(release.secret(f"{NAME}-tls", "ca.crt"), release.secret(f"{NAME}-root", "password"))
         rejects(lambda: client.anonymous(f"{release.url}/v3/kv/range", {"key": encoded("a")}), "user name is empty")
-        release.trimaran("keyspace", "create", "orders", "--shards=6", "--replicas=3")
+        release.trimaran("keyspace", "create", "orders", "--shards=6")
         release.as_root("--keyspace=orders", "put", "order", "paid")
 
     with Writer([release.url], client.post) as writer:

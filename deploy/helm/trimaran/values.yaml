@@ -19,6 +19,10 @@ protocol: raft
 #   never   The pods only join an existing cluster.
 bootstrap: auto
 
+# An upgrade that restarts the members is rejected while one of them is down, because it could cost the cluster its
+# quorum. Set this for a single upgrade if that upgrade is the repair.
+restartWhileDegraded: false
+
 # The APIs that the Service exposes. With `auth` enabled, all of them reject anonymous clients.
 apis:
   # Port 2379, which also serves the dashboard and the `trimaran` command. If it is off, members still use this port
@@ -39,11 +43,11 @@ tls:
   # Requests the certificate from this cert-manager issuer, e.g. {name: my-ca, kind: ClusterIssuer}. The issuer must
   # provide ca.crt. Members trust each other based on that CA, so do not let others obtain these names from it.
   issuerRef: {}
-  # Additional DNS names for a generated or requested certificate.
+  # Additional DNS names for the certificate. A generated certificate only gets those of the first installation.
   extraNames: []
 
 # Creates the user `root` and enables authentication. By default, the chart generates the password, and keeps it when
-# the release is uninstalled.
+# the release is uninstalled. It can be turned on later, but not off.
 auth:
   enabled: true
   # A Secret with the key `password`, without a trailing newline.

@@ -48,7 +48,9 @@ def lifecycle(cluster: Kubernetes) -> None:
         before = release.pods()
         with verified("scale from 3 to 5", 5):
             release.upgrade("replicas=5")
-        with verified("scaling down fails while a remaining member is down", 5), _frozen(release, f"{NAME}-1"):
+        with verified("scaling down and restarting are rejected while a member is down", 5), _frozen(release, f"{NAME}-1"):
+            release.kubectl("wait", "--for=condition=Ready=false", f"pod/{NAME}-1")
+            rejects(lambda: release.upgrade("podAnnotations.a=b"), f"these pods are not ready: {NAME}-1.")
             rejects(lambda: release.upgrade("replicas=3"), "pre-upgrade hooks failed")
             check(f"{NAME}-1 is down" in release.kubectl("logs", f"job/{NAME}-scale-down"), "the reason is missing")
         with verified("scale from 5 to 3", 3):
@@ -58,8 +60,11 @@ def lifecycle(cluster: Kubernetes) -> None:
             release.upgrade("replicas=5")
         check(volume == cluster.volume_directory(release.namespace, f"data-{NAME}-4"), "the volume was not reused")
         check(before.items() <= release.pods().items(), "scaling restarted a pod")
-        with verified("a rollback to the first revision scales down to 3", 3):
+        with verified("a rollback to the first revision scales down to 3, and keeps the Secret and the signal off", 3):
+            release.kubectl("patch", "secret", f"{NAME}-root", '--patch={"stringData": {"note": "edited"}}')
             release.helm("rollback", NAME, "1")
+            check(release.secret(f"{NAME}-root", "note") == "edited", "the rollback changed the Secret")
+            _check_no_signal(release)
 
         members = release.members()
         with verified("a deleted pod returns as the same member", 3):
@@ -70,8 +75,9 @@ def lifecycle(cluster: Kubernetes) -> None:
             release.uninstall()
             rejects(lambda: release.install("replicas=1"), "belong to a cluster of 3 members")
             rejects(lambda: release.install("tls.enabled=false"), "tls.enabled cannot be changed")
+            rejects(lambda: release.install("auth.enabled=false"), "auth.enabled cannot be turned off")
             release.install()
-            check(not release.objects("services", "bootstrap"), "the reinstall could have bootstrapped")
+            _check_no_signal(release)
         check(release.members() == members, "the members changed")
         with verified("a pod whose volume was deleted replaces its member", 3):
             release.delete_volumes(0)
@@ -90,6 +96,10 @@ def lifecycle(cluster: Kubernetes) -> None:
         restore = ["restore.existingClaim=backups", f"restore.file={backup}"]
         rejects(lambda: release.install(*restore), "cannot restore, because volumes")
         release.kubectl("delete", "pvc", "--selector=app.kubernetes.io/component=member")
+        rejects(lambda: release.install("restore.existingClaim=backups", "restore.file=typo"), "failed")
+        rejects(lambda: release.upgrade(*restore), "a restore needs `helm install`")
+        release.uninstall()
+        release.kubectl("delete", "pvc", "--selector=app.kubernetes.io/component=member", "--timeout=1m")
         release.install(*restore)
         release.wait_until_healthy(3)
         writer.verify_keys(saved, release.pod_urls())
@@ -138,17 +148,18 @@ def _back_up(release: Release) -> str:
     return max(release.cluster.volume_directory(release.namespace, "backups").glob("*.snap")).name
 
 
+def _check_no_signal(release: Release) -> None:
+    """Checks that the bootstrap signal cannot resolve, whichever pods may exist."""
+    service = json.loads(release.kubectl("get", "service", f"{NAME}-bootstrap", "--output=json"))
+    check([*service["spec"]["selector"].values()] == [f"{NAME}-bootstrap-off"], "the bootstrap signal is enabled")
+
+
 def _check_waiting(release: Release) -> None:
-    """Checks that all three pods have looked for the cluster and the bootstrap signal, and have decided to wait."""
-    for number in range(3):
-        log = wait_for("a decision", lambda: _startup_decision(release, f"{NAME}-{number}"))
-        check("starting as an initial member" not in log, f"pod {number} created a new cluster:\n{log}")
-    check(not release.objects("pods", "bootstrap"), "the bootstrap signal exists")
-
-
-def _startup_decision(release: Release, pod: str) -> str | None:
-    log = release.kubectl("logs", pod)
-    return log if "cannot join the cluster yet" in log or "starting as an initial member" in log else None
+    """Checks that all three pods are looking for their cluster, and that nothing permits them to create one."""
+    _check_no_signal(release)
+    for pod in (f"{NAME}-{number}" for number in range(3)):
+        wait_for(f"{pod} to look for the cluster", lambda: "cannot join the cluster yet" in release.kubectl("logs", pod))
+        check("starting as an initial member" not in release.kubectl("logs", pod), f"{pod} created a new cluster")
 
 
 def options(cluster: Kubernetes) -> None:
@@ -157,9 +168,8 @@ def options(cluster: Kubernetes) -> None:
     with step("an upgrade repairs a first installation that had the wrong image"):
         release.install("replicas=1", "tls.enabled=false", "auth.enabled=false", "image.tag=typo", "protocol=zab")
         wait_for("the volume to be claimed", release.pods)
+        rejects(lambda: release.upgrade("replicas=3"), "before the cluster has formed")
         release.upgrade("image.tag=")
-        # A StatefulSet does not replace a pod that has never been ready.
-        release.kubectl("delete", "pod", f"{NAME}-0", "--ignore-not-found")
         release.wait_until_healthy(1)
     with Writer([release.url], fetch) as writer:
         for size in (3, 1, 2):

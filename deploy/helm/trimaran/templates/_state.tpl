@@ -24,24 +24,24 @@ These templates look at the Kubernetes cluster to decide what is safe. Each retu
 {{- if and .Release.IsInstall .Values.restore.file }}true{{ end }}
 {{- end }}
 
-{{/*
-Whether this revision may create a new, empty cluster.
+{{/* Whether the bootstrap signal of an earlier revision is still on, because its Job is waiting for the cluster. */}}
+{{- define "trimaran.isBootstrapPending" -}}
+{{- $signal := lookup "v1" "Service" .Release.Namespace (printf "%s-bootstrap" (include "trimaran.name" .)) }}
+{{- with dig "spec" "selector" "batch.kubernetes.io/job-name" "" $signal }}
+{{- $job := lookup "batch/v1" "Job" $.Release.Namespace . }}
+{{- if and $job (not (dig "status" "conditions" list $job)) }}true{{ end }}
+{{- end }}
+{{- end }}
 
-Besides the first installation, that includes an upgrade that corrects it, for example by fixing the image name. Such a
-release has a bootstrap Job that has never seen a healthy cluster.
+{{/*
+Whether this revision may create a new, empty cluster. Besides the first installation, that includes an upgrade that
+corrects it while it is still pending, for example by fixing the image name.
 */}}
 {{- define "trimaran.bootstraps" -}}
 {{- if or (eq .Values.bootstrap "never") (include "trimaran.restores" .) (include "trimaran.isServing" .) }}
 {{- else if eq .Values.bootstrap "always" }}true
-{{- else if .Release.IsInstall }}
-  {{- if not (include "trimaran.hasVolumes" .) }}true{{ end }}
-{{- else }}
-  {{- $pattern := printf "^%s-bootstrap-[0-9]+$" (include "trimaran.name" . | regexQuoteMeta) }}
-  {{- $isPending := false }}
-  {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
-    {{- $isPending = or $isPending (and (regexMatch $pattern .metadata.name) (not (dig "status" "succeeded" 0 .))) }}
-  {{- end }}
-  {{- if $isPending }}true{{ end }}
+{{- else if .Release.IsUpgrade }}{{ include "trimaran.isBootstrapPending" . }}
+{{- else if not (include "trimaran.hasVolumes" .) }}true
 {{- end }}
 {{- end }}
 
@@ -51,8 +51,24 @@ without one by changing its values, as long as `replicas` does not go down.
 */}}
 {{- define "trimaran.skipsRemoval" -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
-{{- if include "trimaran.bootstraps" . }}
-  {{- if or (not $set) (ge (int .Values.replicas) (int $set.spec.replicas)) }}true{{ end }}
+{{- if include "trimaran.bootstraps" . }}true
 {{- else if and $set (ge (int .Values.replicas) (int $set.spec.replicas)) (not (include "trimaran.isServing" .)) }}true
+{{- end }}
+{{- end }}
+
+{{/*
+The names of the pods that a rolling update would not wait for, although they are not ready. An update begins with the
+last pod regardless of the others, so it could take down a second member.
+*/}}
+{{- define "trimaran.unreadyPods" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trimaran.name" .) }}
+{{- $count := min .Values.replicas (dig "spec" "replicas" 1 $set) }}
+{{- range until (int (sub $count 1)) }}
+  {{- $name := printf "%s-%d" (include "trimaran.name" $) . }}
+  {{- $isReady := false }}
+  {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $name) }}
+    {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+  {{- end }}
+  {{- if not $isReady }} {{ $name }}{{ end }}
 {{- end }}
 {{- end }}

@@ -1,26 +1,37 @@
-{{- if include "trimaran.bootstraps" . }}
-{{- $name := include "trimaran.name" . -}}
-# Pods with empty volumes may only create a cluster while this Service's name resolves. It does so while the Job runs,
-# and the Job ends once the cluster is healthy. If all pods later lose their volumes, they wait for an operator instead
-# of serving an empty store.
+{{- $name := printf "%s-bootstrap" (include "trimaran.name" .) }}
+{{- /*
+A Job can be neither modified nor rerun, so each attempt needs a new name. The Service is recreated with every revision,
+which makes its UID unique. Without lookups the name stays the same, so applying the manifests again has no effect.
+*/}}
+{{- $attempt := dig "metadata" "uid" "first" (lookup "v1" "Service" .Release.Namespace $name) | trunc 6 }}
+{{- $job := printf "%s-%s" $name $attempt -}}
+# Pods with empty volumes may only create a cluster while this Service's name resolves. It does so while the bootstrap
+# Job runs, and the Job ends once the cluster is healthy. If all pods later lose their volumes, they wait for an operator
+# instead of serving an empty store.
+#
+# The Service is a hook so that a rollback leaves it alone. A rollback may recreate the Job, but not the permission.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-bootstrap
+  name: {{ $name }}
   labels:
     {{- include "trimaran.labels" . | nindent 4 }}
-    app.kubernetes.io/component: bootstrap
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
 spec:
   clusterIP: None
   selector:
-    {{- include "trimaran.releaseLabels" . | nindent 4 }}
-    app.kubernetes.io/component: bootstrap
+{{- if not (include "trimaran.bootstraps" .) }}
+    # This matches no pod. Without a selector, the Service would keep any endpoints that it already has.
+    batch.kubernetes.io/job-name: {{ $name }}-off
+{{- else }}
+    batch.kubernetes.io/job-name: {{ $job }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A Job cannot be modified, so an upgrade that corrects the first installation needs a new one.
-  name: {{ $name }}-bootstrap-{{ .Release.Revision }}
+  name: {{ $job }}
   labels:
     {{- include "trimaran.labels" . | nindent 4 }}
 spec:

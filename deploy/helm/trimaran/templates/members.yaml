@@ -1,9 +1,28 @@
 {{- $name := include "trimaran.name" . -}}
-# The desired membership, which pods read each time they start. It is kept out of the pod template so that scaling does
-# not restart them.
-#
-# It is a hook because it has to change before members are removed. Otherwise, a removed member would restart and join
-# again. Hooks also survive an uninstall, so it tells the next installation what the retained volumes contain.
+# The settings that depend on the number of replicas. Pods read them each time they start, and they are kept out of the
+# pod template so that scaling restarts nothing. The ConfigMap survives an uninstall, and tells the next installation
+# what the retained volumes contain.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-cluster
+  labels:
+    {{- include "trimaran.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+    auth: {{ .Values.auth.enabled | quote }}
+data:
+  TRIMARAN_JOIN: {{ include "trimaran.endpoints" . | quote }}
+  {{- /* The first three pods create the cluster, and the others join it. */}}
+  {{- $initial := list }}
+  {{- range until (int (min 3 .Values.replicas)) }}
+  {{- $initial = append $initial (printf "%s-%d=%s://%s-%d.%s:2380" $name . (include "trimaran.scheme" $) $name . (include "trimaran.podDomain" $)) }}
+  {{- end }}
+  TRIMARAN_INITIAL_CLUSTER: {{ join "," $initial | quote }}
+  TRIMARAN_PROTOCOL: {{ .Values.protocol }}
+---
+# This setting is a hook because it has to change before members are removed. Otherwise, a removed member would restart
+# and join again.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,14 +34,6 @@ metadata:
     helm.sh/hook-weight: "-1"
 data:
   TRIMARAN_DESIRED_MEMBERS: {{ include "trimaran.members" . | quote }}
-  TRIMARAN_JOIN: {{ include "trimaran.endpoints" . | quote }}
-  {{- /* The first three pods create the cluster, and the others join it. */}}
-  {{- $initial := list }}
-  {{- range until (int (min 3 .Values.replicas)) }}
-  {{- $initial = append $initial (printf "%s-%d=%s://%s-%d.%s:2380" $name . (include "trimaran.scheme" $) $name . (include "trimaran.podDomain" $)) }}
-  {{- end }}
-  TRIMARAN_INITIAL_CLUSTER: {{ join "," $initial | quote }}
-  TRIMARAN_PROTOCOL: {{ .Values.protocol }}
 ---
 # Removes the members that are no longer wanted, one at a time, before their pods are deleted. A pod cannot do this when
 # it stops, because it cannot tell scaling from a restart. If a removal is unsafe, the Job fails, and so does the upgrade.

@@ -24,7 +24,8 @@ metadata:
     {{- include "trimaran.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    # A failed pod would keep the volume from being deleted for the next attempt. Helm prints its log instead.
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0

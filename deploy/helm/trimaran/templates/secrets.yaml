@@ -1,27 +1,33 @@
 {{- /*
-Generated Secrets belong with the data, so they are kept on uninstall like the volumes, and are never regenerated while
-they exist.
+Generated Secrets belong with the data. They are hooks that are only rendered if the Secret is missing, so neither an
+upgrade, a rollback nor an uninstall ever changes them.
 */}}
-{{- $name := include "trimaran.name" . }}
-{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) }}
-{{- $existing := lookup "v1" "Secret" .Release.Namespace (include "trimaran.passwordSecret" .) }}
----
+{{- define "trimaran.generatedSecret" -}}
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "trimaran.passwordSecret" . }}
+  name: {{ .name }}
   labels:
-    {{- include "trimaran.labels" . | nindent 4 }}
+    {{- include "trimaran.labels" .root | nindent 4 }}
   annotations:
-    helm.sh/resource-policy: keep
-data:
-  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $existing | quote }}
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    # The default policy would delete an existing Secret with this name.
+    helm.sh/hook-delete-policy: hook-failed
+stringData: {{ toJson .data }}
 {{- end }}
 
-{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
-{{- $names := include "trimaran.certificateNames" . | fromJsonArray }}
+{{- $name := include "trimaran.name" . }}
+{{- $password := include "trimaran.passwordSecret" . }}
+{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) (not (lookup "v1" "Secret" .Release.Namespace $password)) }}
 ---
+{{ include "trimaran.generatedSecret" (dict "root" . "name" $password "data" (dict "password" (randAlphaNum 32))) }}
+{{- end }}
+
+{{- $tls := include "trimaran.tlsSecret" . }}
+{{- $names := include "trimaran.certificateNames" . | fromJsonArray }}
 {{- if .Values.tls.issuerRef }}
+---
 # Members reload the certificate when cert-manager renews it.
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -30,29 +36,17 @@ metadata:
   labels:
     {{- include "trimaran.labels" . | nindent 4 }}
 spec:
-  secretName: {{ include "trimaran.tlsSecret" . }}
+  secretName: {{ $tls }}
   issuerRef: {{ toJson .Values.tls.issuerRef }}
   commonName: {{ $name }}
   dnsNames: {{ toJson $names }}
   ipAddresses: [127.0.0.1]
   usages: [digital signature, key encipherment, server auth, client auth]
-{{- else }}
-{{- $data := (lookup "v1" "Secret" .Release.Namespace (include "trimaran.tlsSecret" .)).data }}
-{{- if not $data }}
+{{- else if and .Values.tls.enabled (not .Values.tls.existingSecret) (not (lookup "v1" "Secret" .Release.Namespace $tls)) }}
 {{- /* The CA's key is discarded, so that nobody can use it to issue another certificate. */}}
 {{- $ca := genCA (printf "%s CA" $name) 3650 }}
 {{- $certificate := genSignedCert $name (list "127.0.0.1") $names 3650 $ca }}
-{{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $certificate.Cert) "tls.key" (b64enc $certificate.Key) }}
-{{- end }}
-apiVersion: v1
-kind: Secret
-type: kubernetes.io/tls
-metadata:
-  name: {{ include "trimaran.tlsSecret" . }}
-  labels:
-    {{- include "trimaran.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-data: {{ toJson $data }}
-{{- end }}
+{{- $data := dict "ca.crt" $ca.Cert "tls.crt" $certificate.Cert "tls.key" $certificate.Key }}
+---
+{{ include "trimaran.generatedSecret" (dict "root" . "name" $tls "data" $data) }}
 {{- end }}

@@ -21,11 +21,13 @@
 {{- fail "set both restore.existingClaim and restore.file, or neither" }}
 {{- end }}
 
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name) }}
 {{- $hasVolumes := include "trimaran.hasVolumes" . }}
 {{- $restores := include "trimaran.restores" . }}
-{{- $hasData := and $hasVolumes (not (include "trimaran.bootstraps" .)) }}
+{{- $bootstraps := include "trimaran.bootstraps" . }}
+{{- $hasData := and $hasVolumes (not $bootstraps) }}
 {{- if and $restores $hasVolumes }}
-{{- fail (printf "cannot restore, because volumes named data-%s-N exist. Delete them to replace their data with the backup, or unset restore to keep it" $name) }}
+{{- fail (printf "cannot restore, because volumes named data-%s-N exist. Delete them if an earlier restore failed, or to replace their data with the backup. To keep their data, unset restore" $name) }}
 {{- end }}
 
 {{- if .Values.auth.enabled }}
@@ -34,21 +36,48 @@
 {{- fail (printf "the password in the Secret %s contains a newline; create it with --from-literal" (include "trimaran.passwordSecret" .)) }}
 {{- end }}
 {{- /* A newly generated password would not match the one that is stored with the data. */}}
-{{- if and (or $hasData $restores) (not $secret) (not .Values.auth.existingSecret) }}
+{{- $hadAuth := ne (dig "metadata" "annotations" "auth" "true" $record) "false" }}
+{{- if and (or (and $hasData $hadAuth) $restores) (not $secret) (not .Values.auth.existingSecret) }}
 {{- fail (printf "the data already exists, but the Secret %s-root does not. Put the root password in a Secret under the key `password`, and set auth.existingSecret" $name) }}
 {{- end }}
 {{- end }}
 
-{{- $recorded := (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name)).data }}
-{{- if and $hasData $recorded }}
-{{- if ne (hasPrefix "https:" $recorded.TRIMARAN_JOIN) .Values.tls.enabled }}
-{{- fail "tls.enabled cannot be changed, because it is part of each member's address. Back up the cluster, and restore it as a new release" }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and .Release.IsUpgrade (not $set) (not $bootstraps) }}
+{{- if .Values.restore.file }}
+{{- fail "a restore needs `helm install`. Uninstall the release, delete its data volumes, and install it again" }}
+{{- else if not $hasVolumes }}
+{{- fail "this upgrade would add the cluster to an existing release. To create an empty cluster, upgrade once with bootstrap=always" }}
 {{- end }}
-{{- if ne $recorded.TRIMARAN_PROTOCOL .Values.protocol }}
-{{- fail (printf "protocol cannot be changed from %s. Back up the cluster, and restore it as a new release" $recorded.TRIMARAN_PROTOCOL) }}
 {{- end }}
-{{- $count := len (splitList "," $recorded.TRIMARAN_DESIRED_MEMBERS) }}
-{{- if and .Release.IsInstall (lt (int .Values.replicas) $count) }}
+
+{{- if and $hasVolumes $record }}
+{{- $hint := "Back up the cluster, and restore it as a new release" }}
+{{- if $bootstraps }}
+{{- $hint = printf "To start over, uninstall the release and delete the volumes data-%s-N" $name }}
+{{- end }}
+{{- if ne (hasPrefix "https:" $record.data.TRIMARAN_JOIN) .Values.tls.enabled }}
+{{- fail (printf "tls.enabled cannot be changed, because it is part of each member's address. %s" $hint) }}
+{{- end }}
+{{- if ne $record.data.TRIMARAN_PROTOCOL .Values.protocol }}
+{{- fail (printf "protocol cannot be changed from %s. %s" $record.data.TRIMARAN_PROTOCOL $hint) }}
+{{- end }}
+{{- if and (eq $record.metadata.annotations.auth "true") (not .Values.auth.enabled) }}
+{{- fail "auth.enabled cannot be turned off, because the users are stored with the data" }}
+{{- end }}
+{{- $count := len (splitList "," $record.data.TRIMARAN_JOIN) }}
+{{- /* Pods that disagree about the initial members could form separate clusters. */}}
+{{- if and $bootstraps (ne (int .Values.replicas) $count) }}
+{{- fail (printf "replicas cannot be changed from %d before the cluster has formed. %s" $count $hint) }}
+{{- end }}
+{{- if and (not $set) (lt (int .Values.replicas) $count) }}
 {{- fail (printf "the existing volumes belong to a cluster of %d members. Install with replicas=%d, and then scale down with `helm upgrade`" $count $count) }}
+{{- end }}
+{{- end }}
+
+{{- $restarts := ne (dig "metadata" "annotations" "checksum/pod" "" $set) (include "trimaran.memberPod" . | sha256sum) }}
+{{- if and $restarts (include "trimaran.isServing" .) (not .Values.restartWhileDegraded) }}
+{{- with include "trimaran.unreadyPods" . }}
+{{- fail (printf "restarting the members could cost the cluster its quorum, because these pods are not ready:%s. Repair them first, or upgrade once with restartWhileDegraded=true" .) }}
 {{- end }}
 {{- end }}

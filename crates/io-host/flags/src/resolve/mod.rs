@@ -130,8 +130,9 @@ fn apply_desired_members(
     }
     if is_new && !desired.contains(&config.name) {
         return Err(format!(
-            "{} is not listed in --desired-members, so it will not join the cluster; this is \
-             expected while the cluster is being scaled down",
+            "{} is not listed in --desired-members, so it will not join the cluster\n  \
+             try: this is expected while the cluster is being scaled down; if that has failed, \
+             scale up again",
             config.name
         ));
     }

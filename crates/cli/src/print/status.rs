@@ -261,10 +261,11 @@ mod tests {
 
     #[test]
     fn the_keyspace_that_limits_fault_tolerance_is_named() {
-        let keyspace = |name: &str| KeyspaceHealth {
-            name: name.into(),
-            spare: 1,
-            ..cluster(3).keyspaces.remove(0)
+        let keyspace = |name: &str| {
+            let mut keyspace = cluster(3).keyspaces.remove(0);
+            keyspace.name = name.into();
+            keyspace.spare = 1;
+            keyspace
         };
         let keyspaces = vec![keyspace("default"), keyspace("orders")];
         let mut health = ClusterHealth { state: HealthState::Healthy, keyspaces, ..cluster(3) };

@@ -100,10 +100,17 @@ class Release:
         wait_for("a healthy cluster", lambda: self.trimaran("status").startswith("healthy"))
 
     def delete_volumes(self, *numbers: int) -> None:
-        """Deletes the volumes of the given pods, and the pods too if they exist."""
+        """Deletes the volumes of the given pods, together with the pods."""
         claims = [f"data-{NAME}-{number}" for number in numbers]
         self.kubectl("delete", "pvc", "--wait=false", *claims)
-        self.kubectl("delete", "pod", "--ignore-not-found", *(f"{NAME}-{number}" for number in numbers))
+        self.delete_pods(*numbers)
+
+    def delete_pods(self, *numbers: int) -> None:
+        names = [f"{NAME}-{number}" for number in numbers]
+        old = {uid for name, uid in self.pods().items() if name in names}
+        # kubectl's own wait can hang if a pod has already been recreated under the same name.
+        self.kubectl("delete", "pod", "--wait=false", *names)
+        wait_for("the pods to be deleted", lambda: old.isdisjoint(self.pods().values()))
 
 
 class Client:

@@ -68,9 +68,9 @@ def lifecycle(cluster: Kubernetes) -> None:
 
         members = release.members()
         with verified("a deleted pod returns as the same member", 3):
-            release.kubectl("delete", "pod", f"{NAME}-1", "--grace-period=1")
+            release.delete_pods(1)
         with verified("all pods restart at once", 3):
-            release.kubectl("delete", "pod", *release.pods())
+            release.delete_pods(0, 1, 2)
         with verified("a reinstall over the retained volumes keeps the cluster and its credentials", 3):
             release.uninstall()
             rejects(lambda: release.install("replicas=1"), "belong to a cluster of 3 members")

@@ -4,8 +4,29 @@
 //! Several limits refer to a *turn*, which is one iteration of a node's event loop. Others are
 //! expressed in *metered work*, a deterministic estimate of a request's cost that is counted in
 //! bytes.
+//!
+//! # Accounted sizes
+//!
+//! The size of a type depends on the pointer width, the compiler and the release. If it were
+//! charged against a limit, replicas could disagree on whether a command exceeds that limit, and a
+//! simulator seed would give different runs on different machines. The pure crates therefore charge
+//! constants instead of `size_of`. These are frozen at the sizes in a 64-bit build of 0.2.0, and
+//! [`assert_cost!`](crate::assert_cost) checks that they remain reasonable estimates. Changing one
+//! that affects how entries are applied requires a new cluster version.
 
 use core::time::Duration;
+
+/// Asserts at compile time that a type is at most 50% larger than its
+/// [accounted size](crate::limits#accounted-sizes), so that memory limits remain meaningful.
+#[macro_export]
+macro_rules! assert_cost {
+    ($type:ty, $cost:expr) => {
+        const _: () = assert!(
+            2 * size_of::<$type>() <= 3 * $cost,
+            "the type has outgrown its accounted size; see `base::limits`"
+        );
+    };
+}
 
 /// The maximum size of a single disk operation, in bytes. A backlog is written one operation and
 /// one sync at a time, so on a slow disk this determines how long an election has to wait behind

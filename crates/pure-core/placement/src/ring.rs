@@ -27,6 +27,10 @@ pub const POINTS: u32 = 128;
 /// The maximum number of points per node.
 pub const POINTS_MAX: u32 = 1 << 20;
 
+/// The [accounted size](base::limits#accounted-sizes) of a point, in bytes.
+const POINT_COST: usize = 16;
+base::assert_cost!((u64, NodeId), POINT_COST);
+
 /// A consistent hash ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ring {
@@ -106,7 +110,7 @@ impl Ring {
     /// Returns the memory used by the ring, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.points.capacity() * size_of::<(u64, NodeId)>()
+        self.points.capacity() * POINT_COST
     }
 }
 

@@ -18,6 +18,10 @@ use model::{AclCoverage, KeyRange, Limits, LogSpace, Meter, Need, Summary, Versi
 /// The number of recent changes retained for watches.
 const HISTORY_MAX: usize = 256;
 
+/// The [accounted size](base::limits#accounted-sizes) of a [`Count`], in bytes.
+const COUNT_COST: usize = 16;
+base::assert_cost!(Count, COUNT_COST);
+
 /// A command that modifies the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Command {
@@ -65,7 +69,7 @@ pub(crate) type Events = Arc<[Count]>;
 impl DataModel for Data {
     const SERVICE: u8 = 2;
     const HAS_ACLS: bool = false;
-    const RESPONSE_BYTES_MAX: u64 = size_of::<Count>() as u64;
+    const RESPONSE_BYTES_MAX: u64 = COUNT_COST as u64;
     type Command = Command;
     type Query = Query;
     type Response = Count;
@@ -78,7 +82,7 @@ impl DataModel for Data {
         _: &dyn Fn() -> bool,
         meter: &mut Meter,
     ) -> Executed<Count> {
-        meter.write(size_of::<Count>());
+        meter.write(COUNT_COST);
         let sum = match command {
             Command::Add(more) => self.now.sum.wrapping_add(*more),
             Command::Reset => 0,
@@ -92,7 +96,7 @@ impl DataModel for Data {
     }
 
     fn evaluate(&self, _: &Query, meter: &mut Meter) -> Count {
-        meter.visit(size_of::<Count>());
+        meter.visit(COUNT_COST);
         self.now
     }
 
@@ -297,7 +301,7 @@ impl contract::Response for Count {
     }
 
     fn bytes(&self) -> u64 {
-        size_of::<Self>() as u64
+        COUNT_COST as u64
     }
 }
 

@@ -147,9 +147,14 @@ impl Service {
     }
 }
 
+/// The [accounted size](base::limits#accounted-sizes) of a tag without its text, in bytes. It
+/// determines which registrations replicas reject.
+pub const TAG_COST: usize = 24;
+base::assert_cost!(String, TAG_COST);
+
 /// Returns true if a node, or a service with the given tags, is allowed to have this many checks.
 #[must_use]
 pub fn has_space(checks: u64, tags: &[String]) -> bool {
-    let bytes: usize = tags.iter().map(|tag| size_of::<[u64; 3]>() + tag.len()).sum();
+    let bytes: usize = tags.iter().map(|tag| TAG_COST + tag.len()).sum();
     checks <= CHECKS_MAX && checks * bytes as u64 <= TAG_BYTES_MAX
 }

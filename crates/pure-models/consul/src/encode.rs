@@ -25,7 +25,7 @@ impl Codec for Uuid {
     }
 
     fn footprint(&self) -> usize {
-        size_of::<u128>()
+        self.0.to_be_bytes().len()
     }
 }
 

@@ -26,7 +26,7 @@ pub use acl::{
 };
 pub use catalog::{
     CHECKS_MAX, Check, Endpoint, Health, MEMBERS, Meta, Monitor, NODE_CHECK, NODE_MAINTENANCE,
-    Node, SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_space,
+    Node, SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, TAG_COST, has_space,
 };
 pub use contract::{Change, Policy, WatchFilter};
 pub use presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};

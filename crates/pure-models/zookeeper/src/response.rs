@@ -10,6 +10,15 @@ use bytes::Bytes;
 /// responses replicas cache, so it must not depend on the build.
 pub(crate) const OUTCOME_COST: usize = 112;
 
+/// The [accounted size](base::limits#accounted-sizes) of a [`Child`] without its name, in bytes.
+const CHILD_COST: usize = 112;
+base::assert_cost!(Child, CHILD_COST);
+
+/// The [accounted size](base::limits#accounted-sizes) of a [`SessionSummary`] without its paths, in
+/// bytes.
+const SESSION_COST: usize = 48;
+base::assert_cost!(SessionSummary, SESSION_COST);
+
 /// The reason why an operation failed. The values match ZooKeeper's `KeeperException.Code`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the names match the ZooKeeper API")]
@@ -253,11 +262,11 @@ impl Outcome {
                     names.iter().map(|it| 4 + it.len()).sum()
                 }
                 Self::ChildPage { children, .. } => {
-                    children.iter().map(|it| size_of::<Child>() + it.name.len()).sum()
+                    children.iter().map(|it| CHILD_COST + it.name.len()).sum()
                 }
                 Self::SessionPage { sessions, .. } => {
                     let paths = sessions.iter().flat_map(|it| &it.paths);
-                    size_of_val(&sessions[..]) + paths.map(|it| 4 + it.len()).sum::<usize>()
+                    sessions.len() * SESSION_COST + paths.map(|it| 4 + it.len()).sum::<usize>()
                 }
                 Self::Acl { acls, .. } => acl::bytes_of(acls),
                 _ => 0,

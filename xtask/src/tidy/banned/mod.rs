@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use xtask::{Result, shell};
 
 const NO_STD: &str = "#![cfg_attr(not(test), no_std)]";
+const LAYOUT_QUERIES: &[&str] = &["size_of", "size_of_val", "align_of", "align_of_val"];
 const PRINTS: &[&str] = &["print", "println", "eprint", "eprintln"];
 /// The development tools, which are allowed to use the print macros.
 const TOOLS: &[&str] = &["xtask", "bench", "protoc"];
@@ -32,6 +33,11 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
                  `platform` module, and add a portable variant"
                     .into(),
             );
+        }
+        for token in type_sizes(&file.code.tokens).into_iter().filter(|_| pure) {
+            let reason = "the layout of a type varies between machines and releases, so replicas \
+                          could disagree; use a constant, and check it with `base::assert_cost!`";
+            report(token.line, format!("`{}` is banned here: {reason}", token.text));
         }
         for (token, next) in file.code.tokens.iter().zip(file.code.tokens.iter().skip(1)) {
             let is_print = next.text == "!" && PRINTS.contains(&token.text.as_str());
@@ -70,6 +76,32 @@ fn linux_paths(source: &SourceFile<'_>) -> Vec<usize> {
         !line.trim_start().starts_with("//") && starts.iter().any(|it| line.contains(it))
     };
     source.file.lines().filter(|(_, line)| names_path(line)).map(|(number, _)| number).collect()
+}
+
+/// Returns the tokens that query the layout of a type. Those in an unnamed constant are exempt,
+/// because such a constant can only make assertions.
+fn type_sizes(mut tokens: &[Token]) -> Vec<&Token> {
+    let mut found = Vec::new();
+    while let Some((token, rest)) = tokens.split_first() {
+        tokens = rest;
+        if token.text == "const" && rest.first().is_some_and(|it| it.text == "_") {
+            tokens = skip_statement(rest);
+        } else if LAYOUT_QUERIES.contains(&token.text.as_str()) {
+            found.push(token);
+        }
+    }
+    found
+}
+
+/// Returns the tokens from the first `;` that is outside all groups and blocks.
+fn skip_statement(tokens: &[Token]) -> &[Token] {
+    let mut depth = 0;
+    let end = tokens.iter().position(|token| {
+        let text = token.text.as_str();
+        depth += i32::from(matches!(text, "(" | "{")) - i32::from(matches!(text, ")" | "}"));
+        depth == 0 && text == ";"
+    });
+    end.and_then(|end| tokens.get(end..)).unwrap_or_default()
 }
 
 /// Returns a hint if `tokens` starts with a tuple that is constructed only to be destructured
@@ -158,6 +190,23 @@ mod tests {
             ("xtask/src/a.rs", "fn a(b: (C, D), [h, i]: [H; 2]) { e(|(f, g): (F, G)| f) }", 0),
         ] {
             assert_eq!(check(&tree(&[(path, text)])).len(), count, "{path}: {text}");
+        }
+    }
+
+    #[test]
+    fn pure_crates_use_type_sizes_only_in_assertions() {
+        let count = |path, text| check(&tree(&[(path, text)])).len();
+        for (text, expected) in [
+            ("const A: usize = size_of::<B>();", 1),
+            ("fn a(b: &[B]) -> usize { core::mem::size_of_val(b) }", 1),
+            ("fn a() { assert!(size_of::<B>() < 8); }", 1),
+            ("const _: () = assert!(size_of::<[B; 2]>() < size_of::<C>());", 0),
+            ("const _: () = { assert!(A); assert!(size_of::<B>() < 8); };", 0),
+            ("const _: () = assert!(A); const B: usize = align_of::<C>();", 1),
+            ("#[cfg(test)] mod tests { const A: usize = size_of::<B>(); }", 0),
+        ] {
+            assert_eq!(count("crates/pure-core/base/src/a.rs", text), expected, "{text}");
+            assert_eq!(count("crates/io-host/server/src/a.rs", text), 0, "{text}");
         }
     }
 

@@ -74,8 +74,8 @@ impl Scrub {
             self.pass.extend(chunks.map(|it| Arc::downgrade(&it)));
             // Vary the starting point, so that a node that restarts often still checks every chunk
             // eventually.
-            let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
-            self.pass.rotate_left(first);
+            let first = now.0.checked_rem(self.pass.len() as u64).unwrap_or(0);
+            self.pass.rotate_left(first as usize);
         }
         let is_short = host.disk.space.is_full();
         if !is_short {

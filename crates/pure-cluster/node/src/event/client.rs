@@ -28,6 +28,10 @@ pub enum ClientInput {
     Close,
 }
 
+/// The [accounted size](base::limits#accounted-sizes) of an output that has no payload, in bytes.
+const OUTPUT_COST: usize = 144;
+base::assert_cost!(ClientOutput, OUTPUT_COST);
+
 /// An output for an ordered connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClientOutput {
@@ -69,7 +73,7 @@ impl ClientOutput {
         match self {
             Self::Response(Ok(response)) => response.bytes(),
             Self::Event(change) => change.bytes(),
-            Self::Response(Err(_)) | Self::Pong | Self::Closed(_) => size_of::<Self>() as u64,
+            Self::Response(Err(_)) | Self::Pong | Self::Closed(_) => OUTPUT_COST as u64,
         }
     }
 }

@@ -9,6 +9,7 @@ use super::ReplicaHost;
 use crate::event::{Request, RequestError, Response};
 use crate::host::groups::Groups;
 use crate::request::admission::Requests;
+use crate::request::cost;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time};
@@ -30,7 +31,7 @@ impl Defragmentation {
         id: RequestId,
         request: &Request,
     ) -> Result<(), RequestError> {
-        host.requests.admit(now, id, request, request.group(), size_of::<Response>())?;
+        host.requests.admit(now, id, request, request.group(), cost::RESPONSE)?;
         self.waiting.push(id);
         for replica in host.groups.all_mut() {
             replica.checkpoints.defragment(replica.machine().applied());

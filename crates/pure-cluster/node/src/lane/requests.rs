@@ -19,7 +19,7 @@ use crate::pipeline::subrequests::ChangeOfUsers;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
 use crate::pipeline::values;
 use crate::request::admission::QueuedResponse;
-use crate::request::{Body, MemberChange, Request, StateQuery};
+use crate::request::{Body, MemberChange, Request, StateQuery, cost};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
@@ -123,7 +123,7 @@ impl Lane {
             }
             Body::ChangeMembers(change) => self.change_members(now, id, request, change, out),
             Body::ChangeUsers(change) => {
-                host.requests.admit(now, id, request, group, size_of::<Response>())?;
+                host.requests.admit(now, id, request, group, cost::RESPONSE)?;
                 let fence_before = host.groups.users().map_or(0, |it| it.fence());
                 let requested = ChangeOfUsers {
                     client: id,
@@ -171,7 +171,7 @@ impl Lane {
     ) -> ExecuteResult {
         let Self { host, control, subrequests, .. } = self;
         let group = GroupId::METADATA;
-        host.requests.admit(now, id, request, group, size_of::<Response>())?;
+        host.requests.admit(now, id, request, group, cost::RESPONSE)?;
         control.replies.insert(id, change.clone(), host.requests.reply_by(now, request));
         let write = subrequests.register(Continuation::MembersChanged(id));
         match control.change_members(host, now, write, request, change, out) {

@@ -22,7 +22,7 @@ use crate::replica::log::pending_changes::pending_changes;
 use crate::request::admission::Requests;
 use crate::request::forwarding::encode_request;
 use crate::request::rights::{Granted, Rights};
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, Request, StateQuery, cost};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -109,8 +109,8 @@ impl Authorizer {
         let Some(since) = required_confirmation(host, &self.enforcer, now, &request) else {
             return self.check(host, subrequests, now, id, request);
         };
-        let bytes = size_of::<Request>()
-            + encode_request(&request, now, request.shown).map_or(0, |it| it.len());
+        let bytes =
+            cost::REQUEST + encode_request(&request, now, request.shown).map_or(0, |it| it.len());
         host.requests.admit(now, id, &request, GroupId::METADATA, bytes)?;
         self.waiting.push_back(WaitingRequest { id, request, since });
         request_confirmation(host, now);
@@ -289,7 +289,7 @@ impl Authorizer {
             .service()
             .and_then(|it| Query::session_keys(it, session))
             .ok_or(Forbidden::Denied)?;
-        requests.admit(now, check.id, &check.request, GroupId::METADATA, size_of::<Request>())?;
+        requests.admit(now, check.id, &check.request, GroupId::METADATA, cost::REQUEST)?;
         let session = KeyspaceSession { keyspace, id: session };
         match self.lookups.get_mut(&session) {
             Some(running) => running.next.push(check),

@@ -26,7 +26,7 @@ use model::Version;
 
 use crate::request::deferred::Requester;
 use crate::request::rights::check_change;
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, Request, StateQuery, cost};
 use crate::state::budget::{TurnBudget, WorkKind};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -45,6 +45,11 @@ use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPha
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use placement::sizing::LogSpace;
+
+/// The [accounted size](base::limits#accounted-sizes) of a weak read that has to wait, in bytes.
+const WEAK_READ_COST: usize = 272;
+base::assert_cost!(WeakRead, WEAK_READ_COST);
+base::assert_cost!(StateQuery, cost::QUERY);
 
 /// The result of starting a request: `Ok(Some(_))` if it completed immediately, or `Ok(None)` if it
 /// was admitted and will complete later.
@@ -222,7 +227,7 @@ impl Execution<'_> {
             check_fence(request, replica)?;
             return Ok(Some(Response::Snapshot(snapshot)));
         }
-        host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
+        host.requests.admit(now, id, request, group, cost::QUERY)?;
         if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
             reads.read(log, ReadOrigin::Client(id), query);
         }
@@ -247,7 +252,7 @@ impl Execution<'_> {
             let response = read_locally(&mut host.budget, request, replica, &query)?;
             host.requests.respond(id, Some(served), response);
         } else {
-            host.requests.admit(now, id, request, group, size_of::<WeakRead>())?;
+            host.requests.admit(now, id, request, group, WEAK_READ_COST)?;
             let left = request.deadline.since(now).min(host.requests.timeout());
             host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
                 let read = WeakRead::new(query, consistency, start, turn.group_time, left);
@@ -266,7 +271,7 @@ impl Execution<'_> {
         if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
             return Err(BadRequest::NoSuchKeyspace.into());
         }
-        host.requests.admit(now, id, request, group, size_of::<Query>())?;
+        host.requests.admit(now, id, request, group, cost::QUERY)?;
         host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
             reads.query_leader(turn, log, state, id, query);
         });
@@ -286,7 +291,7 @@ impl Execution<'_> {
         if !host.net.peers.has(to) {
             return Err(BadRequest::BadTransferee.into());
         }
-        host.requests.admit(now, id, request, GroupId::DEFAULT, size_of::<NodeId>())?;
+        host.requests.admit(now, id, request, GroupId::DEFAULT, cost::ID)?;
         host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
             replica.transfer_leadership(turn, Some(to));
         });

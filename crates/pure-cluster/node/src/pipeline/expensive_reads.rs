@@ -11,7 +11,7 @@ use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::job::JobKind;
 use crate::request::admission::{QueuedResponse, Requests};
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, Request, cost};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::id::source_of;
@@ -62,7 +62,7 @@ impl ExpensiveReads {
         let own = self.queues.get(&share).map_or(0, VecDeque::len);
         let mut request = Request::of_node(group, Body::Status);
         request.deadline = read.requester.deadline.unwrap_or(request.deadline);
-        let bytes = size_of::<StateQuery>();
+        let bytes = cost::QUERY;
         if own + self.waiting >= REQUESTS_MAX {
             host.requests.reject(queued.id, Unavailable::TooManyRequests);
         } else if let Err(why) = host.requests.admit(now, queued.id, &request, group, bytes) {

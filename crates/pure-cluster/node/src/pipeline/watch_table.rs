@@ -23,6 +23,7 @@ use crate::replica::watch::Watches;
 use crate::replica::watch::polls::{PollConditions, PollResult, read_history};
 use crate::replica::watch::relay::Relay;
 use crate::request::admission::Requests;
+use crate::request::cost;
 use crate::request::poll::{Poll, PollMode};
 use crate::request::rights::closed;
 use alloc::boxed::Box;
@@ -277,7 +278,7 @@ impl WatchTable {
             let response = read_history(&poll, state).ok_or(Unavailable::Elsewhere)?;
             return Ok(Some(Response::Changes(Box::new(response))));
         }
-        let bytes = size_of::<Poll>() + 2 * poll.filter.keys().start().len();
+        let bytes = cost::POLL + 2 * poll.filter.keys().start().len();
         host.requests.admit(now, id, request, group, bytes)?;
         self.watched.insert(group);
         let replaced = replica.watches.add_poll(now, id, poll, state);

@@ -31,6 +31,7 @@
 //! This module does not use any other module in the crate.
 
 pub(crate) mod admission;
+pub(crate) mod cost;
 pub(crate) mod deferred;
 pub mod export;
 pub(crate) mod forwarding;

@@ -17,6 +17,10 @@ use core::str::FromStr;
 /// token with more shards is marked as overflowed, and reads that use it are linearizable.
 pub const POSITIONS_MAX: usize = 256;
 
+/// The [accounted size](crate::limits#accounted-sizes) of a position, in bytes.
+const POSITION_COST: usize = 16;
+crate::assert_cost!((GroupId, Index), POSITION_COST);
+
 /// The highest log index that a session has seen in each shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Positions {
@@ -77,7 +81,7 @@ impl Positions {
     /// Returns the memory used by the positions, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        size_of_val(&*self.seen)
+        self.seen.len() * POSITION_COST
     }
 
     fn find(&self, group: GroupId) -> Result<usize, usize> {

@@ -40,10 +40,14 @@ impl EntryKind {
     }
 }
 
+/// The [accounted size](base::limits#accounted-sizes) of an [`Entry`] without its body, in bytes.
+const STRUCT_COST: usize = 72;
+base::assert_cost!(Entry, STRUCT_COST);
+
 /// The estimated memory overhead of an entry, in bytes. It covers the struct itself, the same
 /// amount again for spare vector capacity, and the bookkeeping of the allocator and the
 /// reference-counted body.
-pub const ENTRY_COST: usize = 2 * size_of::<Entry>() + 48;
+pub const ENTRY_COST: usize = 2 * STRUCT_COST + 48;
 
 /// An entry in a group's log. Cloning is cheap because the body is reference-counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -20,6 +20,15 @@ use bytes::Bytes;
 /// The size of a chunk file's header, in bytes.
 pub const CHUNK_HEAD_BYTES: usize = 64;
 
+/// The number of hexadecimal digits of a chunk ID, and of the key ID at its start.
+pub(super) const ID_DIGITS: usize = 64;
+const KEY_DIGITS: usize = 16;
+
+const _: () = assert!(
+    ID_DIGITS == 2 * size_of::<ChunkId>() && KEY_DIGITS == 2 * size_of::<KeyId>(),
+    "a file name must have two digits for each byte of an ID"
+);
+
 const MAGIC: &[u8; 8] = b"TRIMCHNK";
 const CRC_AT: usize = CHUNK_HEAD_BYTES - 4;
 
@@ -69,7 +78,7 @@ impl From<CodecError> for ChunkError {
 /// encrypted.
 pub(crate) fn key_of_chunk(name: &str) -> Option<KeyId> {
     let (_, id) = name.rsplit_once('-')?;
-    u64::from_str_radix(id.get(..2 * size_of::<KeyId>())?, 16).ok().map(KeyId)
+    u64::from_str_radix(id.get(..KEY_DIGITS)?, 16).ok().map(KeyId)
 }
 
 impl SlotFiles {

@@ -9,6 +9,7 @@
 //! node or was written by a newer release prevents the node from starting, because a repair would
 //! discard data that may be intact.
 
+use super::chunk::ID_DIGITS;
 use super::contents::{Chunk, Contents};
 use super::manifest::{self, Manifest, manifest_name, manifest_of};
 use super::slot::{Slot, SlotFiles};
@@ -25,7 +26,7 @@ use alloc::vec::Vec;
 use base::cipher::KeyId;
 use base::codec::CodecError;
 use base::limits::DISK_FILE_BYTES_MAX;
-use base::{ChunkId, GroupId, Index};
+use base::{GroupId, Index};
 use core::cmp::Reverse;
 
 /// The name prefix of all checkpoint files.
@@ -155,8 +156,8 @@ pub fn group_of_values(name: &str) -> Option<GroupId> {
 /// Parses the name of a chunk file and returns its group and slot.
 pub(crate) fn chunk_of(name: &str) -> Option<(GroupId, Slot)> {
     let (place, id) = name.strip_suffix(".chunk")?.rsplit_once('-')?;
-    let is_id = id.len() == 2 * size_of::<ChunkId>()
-        && id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    let is_id =
+        id.len() == ID_DIGITS && id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     manifest_of(&format!("{place}.manifest")).filter(|_| is_id)
 }
 

@@ -30,7 +30,7 @@ impl TestCipher {
 /// XORs `text` with the key stream for `seed`. This both encrypts and decrypts.
 fn mask(seed: u64, text: &mut [u8]) {
     let mut stream = Prng::new(seed);
-    for word in text.chunks_mut(size_of::<u64>()) {
+    for word in text.chunks_mut(8) {
         word.iter_mut().zip(stream.next().to_le_bytes()).for_each(|(byte, mask)| *byte ^= mask);
     }
 }

@@ -5,7 +5,7 @@ use super::reply::{Checked, bad, not_supported};
 use alloc::format;
 use alloc::string::{String, ToString};
 use consul::{Check, Endpoint, Health, Monitor, Node, Service, Uuid};
-use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use consul::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, TAG_COST};
 
 /// The maximum size of a service's tags in bytes. They are limited because every check stores a
 /// copy of them.
@@ -91,7 +91,7 @@ pub(super) fn validate_service(service: &Service) -> Checked<()> {
     if ["0.0.0.0", "::", "[::]"].contains(&service.address.as_str()) {
         return Err(bad("Invalid service address"));
     }
-    if tags.map(|it| it.len() + size_of::<String>()).sum::<usize>() > TAG_BYTES_MAX {
+    if tags.map(|it| it.len() + TAG_COST).sum::<usize>() > TAG_BYTES_MAX {
         return Err(bad(format!("Service tags must not exceed {TAG_BYTES_MAX} bytes in total")));
     }
     Ok(())

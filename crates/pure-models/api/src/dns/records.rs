@@ -353,7 +353,9 @@ impl<'a> Records<'a> {
             Some((rank.unwrap_or(u64::MAX), (it, weight)))
         });
         let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_unstable_by_key(|it| it.0);
+        // Instances without weight have the same rank. An unstable sort could order them
+        // differently on another platform.
+        ranked.sort_by_key(|it| it.0);
         ranked.into_iter().map(|(_, instance)| instance).collect()
     }
 }

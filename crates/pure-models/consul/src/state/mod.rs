@@ -47,6 +47,10 @@ pub struct Data {
     pub(crate) history: History<Change>,
 }
 
+/// The [accounted size](base::limits#accounted-sizes) of a [`Change`] without its key, in bytes.
+const CHANGE_COST: usize = 40;
+base::assert_cost!(Change, CHANGE_COST);
+
 /// A notification that a pair or topic has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
@@ -66,7 +70,7 @@ impl contract::Change for Change {
     }
 
     fn bytes(&self) -> u64 {
-        (size_of::<Self>() + self.key.len()) as u64
+        (CHANGE_COST + self.key.len()) as u64
     }
 }
 

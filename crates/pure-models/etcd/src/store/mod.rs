@@ -31,7 +31,6 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Revision;
 use base::limits::LARGE_VALUE_BYTES;
-use core::mem::size_of;
 pub(crate) use kept::{KeptVersion, VersionCursor};
 use key_versions::KeyVersions;
 use model::chunk::SnapshotError;

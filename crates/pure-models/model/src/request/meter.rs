@@ -132,14 +132,15 @@ impl Meter {
     /// after this many rows.
     #[must_use]
     pub fn visits_to_interrupt(&self) -> usize {
-        self.interrupt_after.map_or(usize::MAX, |most| (most / Self::VISIT) as usize + 1)
+        let visits = self.interrupt_after.map_or(u64::MAX, |most| most / Self::VISIT + 1);
+        usize::try_from(visits).unwrap_or(usize::MAX)
     }
 
     /// Returns the number of rows that the request may still visit.
     #[must_use]
     pub fn visits_left(&self) -> usize {
-        let allowed = usize::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT as usize;
-        allowed.min(self.visits_to_interrupt())
+        let allowed = u64::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT;
+        usize::try_from(allowed).unwrap_or(usize::MAX).min(self.visits_to_interrupt())
     }
 
     /// Returns the remaining allowance. Pass it to [`Meter::restore`] after doing work that should

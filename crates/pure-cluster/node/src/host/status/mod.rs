@@ -15,8 +15,8 @@ use crate::host::space::{alarm, members_without_space, missing_bytes};
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
-use crate::request::Request;
 use crate::request::response::{FollowerCounts, KeyspaceStatus};
+use crate::request::{Request, cost};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
@@ -56,7 +56,7 @@ impl StatusTracker {
         if let Some(status) = keyspace_status(host, now, request.keyspace)? {
             return Ok(Some(status.into()));
         }
-        host.requests.admit(now, id, request, GroupId::METADATA, size_of::<RequestId>())?;
+        host.requests.admit(now, id, request, GroupId::METADATA, cost::ID)?;
         query_leaders(host, now);
         self.waiting.push((id, request.keyspace));
         Ok(None)

@@ -33,7 +33,7 @@ use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::request::deferred::Requester;
 use crate::request::forwarding::is_about_replica;
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, Request, StateQuery, cost};
 use crate::state::budget::WorkKind;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -68,6 +68,15 @@ pub(crate) struct Router {
     merges: BTreeMap<u64, PendingMerge>,
     last_merge: u64,
 }
+
+/// The [accounted size](base::limits#accounted-sizes) of a read that spans several shards, in
+/// bytes.
+const MERGE_COST: usize = 368;
+base::assert_cost!(PendingMerge, MERGE_COST);
+
+/// The [accounted size](base::limits#accounted-sizes) of each shard of such a read, in bytes.
+const SHARD_COST: usize = 48;
+base::assert_cost!(QuiescentRead, SHARD_COST);
 
 /// A query that is waiting for responses from several shards.
 #[derive(Debug)]
@@ -155,7 +164,7 @@ impl Router {
                 let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
                 let request = request.of_shard(group);
                 if let Some(missing) = self.references.missing(&spread, shard, group, &request) {
-                    let bytes = size_of::<Request>();
+                    let bytes = cost::REQUEST;
                     host.requests.admit(now, id, &request, GroupId::METADATA, bytes)?;
                     let write = ReferringWrite { id, request, missing };
                     references::resolve_next(&host.groups, &mut host.requests, subrequests, write);
@@ -187,7 +196,7 @@ impl Router {
             return Err(BadRequest::NoSuchKeyspace.into());
         };
         let merge = Merge::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
-        let bytes = size_of::<PendingMerge>() + groups.len() * size_of::<QuiescentRead>();
+        let bytes = MERGE_COST + groups.len() * SHARD_COST;
         host.requests.admit(now, id, request, GroupId::METADATA, bytes)?;
         self.last_merge += 1;
         let number = self.last_merge;
@@ -239,7 +248,7 @@ impl Router {
         let applies = is_plain_read(&body) && request.consistency == Consistency::LINEARIZABLE;
         match (applies.then(|| QuiescentRead::position(&host.groups, group)).flatten(), body) {
             (Some(position), Body::Read(query)) => {
-                host.requests.admit(now, id, request, group, size_of::<StateQuery>())?;
+                host.requests.admit(now, id, request, group, cost::QUERY)?;
                 self.quiescent.add(group, position, ReadWaiter::Request(id, Box::new(query)));
                 Ok(None)
             }

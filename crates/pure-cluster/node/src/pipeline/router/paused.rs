@@ -10,7 +10,7 @@ use crate::host::groups::Groups;
 use crate::pipeline::subrequests::{Continuation, Subrequests, SupervisedRequest};
 use crate::request::admission::Requests;
 use crate::request::forwarding::encode_request;
-use crate::request::{Body, Request, StateQuery};
+use crate::request::{Body, Request, StateQuery, cost};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, RequestId, Time};
@@ -94,8 +94,8 @@ impl PausedRequests {
         if !is_repeated || *until <= now {
             return requests.respond(*id, served, response);
         }
-        let bytes = size_of::<Request>()
-            + encode_request(request, now, request.shown).map_or(0, |it| it.len());
+        let bytes =
+            cost::REQUEST + encode_request(request, now, request.shown).map_or(0, |it| it.len());
         match requests.admit(now, *id, request, GroupId::METADATA, bytes) {
             Ok(()) => self.all.push(supervised),
             Err(_) => requests.respond(*id, served, response),

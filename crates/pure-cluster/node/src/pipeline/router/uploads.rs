@@ -10,7 +10,7 @@ use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::admission::Requests;
 use crate::request::export::Upload;
-use crate::request::{Body, Request};
+use crate::request::{Body, Request, cost};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -90,7 +90,7 @@ impl Uploads {
     ) -> ExecuteResult {
         let shards = &host.groups.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
 
-        host.requests.admit(now, id, request, GroupId::METADATA, size_of::<Request>())?;
+        host.requests.admit(now, id, request, GroupId::METADATA, cost::REQUEST)?;
         for shard in shards {
             // A group has at most one lock delay, so the step does not need to identify the
             // rebuild.

@@ -18,6 +18,10 @@ pub(super) const COMPILED_BYTES_MAX: usize = 32 << 10;
 /// The maximum size of one pattern's DFA state cache during a pass.
 const CACHE_BYTES_MAX: usize = 64 << 10;
 
+/// The [accounted size](base::limits#accounted-sizes) of a DFA without its NFA, in bytes.
+const DFA_COST: usize = 720;
+base::assert_cost!(DFA, DFA_COST);
+
 const NESTING_MAX: u32 = 32;
 
 /// The base cost of an uncached transition, and the additional cost per NFA state.
@@ -55,7 +59,9 @@ impl Pattern {
             .configure(limits)
             .build_from_hir(&parsed)
             .map_err(|why| if why.size_limit().is_some() { too_large() } else { invalid(&why) })?;
-        let bytes = nfa.memory_usage() + size_of::<DFA>();
+        // The library measures the NFA by the sizes of its own types, so a 32-bit build accepts
+        // slightly larger patterns. Filters are not replicated, so replicas cannot diverge.
+        let bytes = nfa.memory_usage() + DFA_COST;
         *bytes_left = bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
         let config = DFA::config().cache_capacity(CACHE_BYTES_MAX).skip_cache_capacity_check(true);
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa);

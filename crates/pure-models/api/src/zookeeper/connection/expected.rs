@@ -8,6 +8,10 @@ use bytes::Bytes;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
 use zookeeper::{Code, Outcome};
 
+/// The [accounted size](base::limits#accounted-sizes) of a name in a list, in bytes.
+const NAME_COST: usize = 32;
+base::assert_cost!(Bytes, NAME_COST);
+
 /// The kind of reply that a step expects.
 #[derive(Debug)]
 pub(super) enum Expected {
@@ -59,7 +63,7 @@ impl ClientReply {
         let mut bytes = 0;
         for outcome in &self.outcomes {
             if let Outcome::Children { names, .. } | Outcome::Paths { paths: names } = outcome {
-                bytes += size_of_val(&names[..]);
+                bytes += names.len() * NAME_COST;
             }
         }
         bytes

@@ -25,12 +25,13 @@ Additional checks:
   test [FILTER]...       Run all tests, including those that are slow or need external tools; see `test --help`
   docs [FILE]...         Run the `console` blocks in the documentation and check their output
   book                   Build the documentation into target/book with mdBook, and check its links
+  playground             Build the playground for WebAssembly into target/book/playground; run it after `book`
   upgrade [--old BINARY] Test mixed-version clusters and upgrades from the previous release
   interop [NAME [FLAG]...]
                          Install third-party software and test it against Trimaran. NAME is clients
-                         (the default), dashboard, etcd, examples or zookeeper, or one of these suites that
-                         require root: arm, consul, helm, kubernetes, packages, patroni, prometheus, setups,
-                         systemd
+                         (the default), dashboard, etcd, examples, playground or zookeeper, or one of these
+                         suites that require root: arm, consul, helm, kubernetes, packages, patroni,
+                         prometheus, setups, systemd
   mutants [--write] [NAME]...
                          Check that the tests detect the named mutants (deliberate bugs), or all of them.
                          --write saves the seeds that detected them, to speed up the next run
@@ -74,6 +75,7 @@ fn run(args: &[&str]) -> Result {
         ["docs", files @ ..] => check::docs::run(files),
         ["book"] => check::book::build(),
         ["book", "preprocess", args @ ..] => check::book::preprocess(args),
+        ["playground"] => check::playground::build(),
         ["test", args @ ..] => check::tiers::run(args),
         ["prove"] => {
             check::tiers::run_full_size()?;

@@ -24,6 +24,10 @@ use help::legacy;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+// Cargo unifies features across a build, so a flag such as `--all-features` would enable the
+// playground's deliberate bugs here too.
+const _: () = assert!(!base::mutant::ARE_COMPILED_IN, "trimaran must not be built with mutants");
+
 /// Parses the process arguments and runs the selected command.
 pub fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();

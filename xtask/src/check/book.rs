@@ -11,9 +11,14 @@ use std::{fs, io};
 use xtask::{Result, shell};
 
 /// The output directory. Must match `build-dir` in book.toml.
-const OUTPUT: &str = "target/book";
+pub(super) const OUTPUT: &str = "target/book";
 
 const SUMMARY: &str = "docs/SUMMARY.md";
+
+/// The address of `cargo playground`. In the book, links to it lead to the static playground.
+const LOCAL_PLAYGROUND: &str = "http://127.0.0.1:2390/";
+/// The static playground's page within the book. `cargo xtask playground` writes it.
+pub(super) const PLAYGROUND: &str = "playground/index.html";
 
 /// Builds the book. Fails if a link or an include is broken, or a page is missing from the table of
 /// contents.
@@ -165,6 +170,10 @@ impl Repository<'_> {
     /// them.
     fn adapt_link(&self, file: &str, label: &str, link: &str) -> String {
         let (path, fragment) = link.split_at(link.find('#').unwrap_or(link.len()));
+        let up = "../".repeat(book_path(file).matches('/').count());
+        if path == LOCAL_PLAYGROUND {
+            return format!("[{label}]({up}{PLAYGROUND}{fragment})");
+        }
         let mut target = resolve(file, path);
         if path.is_empty() || is_external(link) || !(self.exists)(&target) {
             return format!("[{label}]({link})");
@@ -175,7 +184,6 @@ impl Repository<'_> {
         }
         let is_asset = target.starts_with("docs/") && Path::new(&target).extension().is_some();
         if is_asset || self.chapters.contains(&target) {
-            let up = "../".repeat(book_path(file).matches('/').count());
             format!("[{label}]({up}{}{fragment})", book_path(&target))
         } else if Path::new(label.trim_matches('`')).file_name() == Path::new(&target).file_name() {
             format!("`{target}`")
@@ -231,6 +239,8 @@ fn broken_links(pages: &BTreeMap<String, String>, exists: &dyn Fn(&str) -> bool)
             let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = if path.is_empty() { page.clone() } else { resolve(page, path) };
             let works = match pages.get(&target) {
+                // It is built separately, and its own tests check the lessons that are linked.
+                _ if target == PLAYGROUND => true,
                 Some(html) => anchor.is_empty() || html.contains(&format!(" id=\"{anchor}\"")),
                 None => !target.starts_with("..") && exists(&target),
             };
@@ -263,6 +273,7 @@ mod tests {
     #[test]
     fn links_are_rewritten_to_book_paths() {
         let adapt = |text| repository().adapt_links("docs/a/b.md", text);
+        assert_eq!(adapt("[x](http://127.0.0.1:2390/#y)"), "[x](../playground/index.html#y)");
         assert_eq!(adapt("[x](../../SECURITY.md#y)"), "[x](../repository/SECURITY.md#y)");
         assert_eq!(adapt("[`x`\ny](../README.md)"), "[`x`\ny](../index.md)");
         assert_eq!(adapt("[x](../tour/)"), "[x](../tour/index.md)");

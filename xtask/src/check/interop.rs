@@ -12,7 +12,7 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 13] = [
+const PROGRAMS: [&str; 14] = [
     "arm",
     "consul",
     "dashboard",
@@ -22,6 +22,7 @@ const PROGRAMS: [&str; 13] = [
     "kubernetes",
     "packages",
     "patroni",
+    "playground",
     "prometheus",
     "setups",
     "systemd",

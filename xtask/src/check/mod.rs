@@ -5,6 +5,7 @@ pub(crate) mod docs;
 pub(crate) mod fuzz;
 pub(crate) mod interop;
 pub(crate) mod platforms;
+pub(crate) mod playground;
 pub(crate) mod tiers;
 mod traces;
 pub(crate) mod upgrade;

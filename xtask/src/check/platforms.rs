@@ -50,7 +50,7 @@ fn aws_lc_library() -> Result<String> {
 
 /// Returns the `bin` directory of the oldest supported toolchain. `.ci/install` names it in
 /// `TRIMARAN_MSRV_BIN`. Otherwise, it must have been installed with rustup.
-fn oldest_toolchain() -> Result<PathBuf> {
+pub(super) fn oldest_toolchain() -> Result<PathBuf> {
     let missing = format!(
         "Rust {MSRV} is not installed\n  \
          try: rustup toolchain install {MSRV} --profile minimal --target {MACOS}"

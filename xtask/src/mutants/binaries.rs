@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use xtask::{Result, shell};
 
-/// The command that builds the tests with mutants. No other build includes them. It uses a separate
+/// The command that builds the tests with mutants. It uses a separate
 /// target directory so that its binaries cannot be mistaken for real ones.
 const BUILD: &str =
     "env CARGO_TARGET_DIR=target/mutants cargo test --release --features base/mutants";

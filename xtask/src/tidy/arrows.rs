@@ -157,6 +157,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("sim-view", &["base", "consensus", "sim"]),
+    ("playground", &["base", "client-core", "placement", "proto", "sim", "sim-view"]),
+    ("playground-wasm", &["playground", "sim"]),
     ("explore", &["base", "consensus"]),
     (
         "fuzz",

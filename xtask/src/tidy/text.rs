@@ -14,7 +14,9 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
         report(1, "file must start with a `//!` comment that describes its purpose");
     }
     let is_package = path.ends_with("/Cargo.toml") && text.contains("[package]");
-    if is_package && !text.contains("[lints]\nworkspace = true") {
+    // A WebAssembly module needs `#[unsafe(no_mangle)]`, which the workspace's lints forbid.
+    let is_exempt = path == "crates/verify/playground-wasm/Cargo.toml";
+    if is_package && !is_exempt && !text.contains("[lints]\nworkspace = true") {
         report(1, "`[lints] workspace = true` is missing");
     }
     for (number, line) in file.lines() {

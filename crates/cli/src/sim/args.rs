@@ -91,7 +91,7 @@ pub(super) struct RunArgs {
     )]
     #[arg(action = clap::ArgAction::Set, value_parser = crate::args::is_json())]
     pub(super) json: bool,
-    /// Write an interactive diagram of the run as a self-contained HTML page
+    /// Write a self-contained HTML page that plays the run back
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) html: Option<PathBuf>,
     /// Write a diagram of the first election, or of --window, as SVG
@@ -102,7 +102,7 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "LEVEL", requires = "svg", conflicts_with = "window")]
     #[arg(value_parser = ["linearizable", "session", "bounded", "eventual", "adaptive"])]
     pub(super) reads: Option<String>,
-    /// Time range to show in the diagram, such as 1500ms..1600ms
+    /// Time range for --svg, such as 1500ms..1600ms; --html opens at its start
     #[arg(long, value_name = "FROM..TO", value_parser = window, conflicts_with = "seeds")]
     pub(super) window: Option<Window>,
 }
@@ -131,7 +131,7 @@ pub(super) struct ShrinkArgs {
     /// Maximum number of simulations to run
     #[arg(long, default_value_t = 2_000)]
     pub(super) runs: usize,
-    /// Write an interactive diagram of the reduced run
+    /// Write a self-contained HTML page that plays the reduced run back
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,
 }

@@ -16,9 +16,9 @@ use sim::params::ProtocolKind;
 use sim::run::report::Report;
 use sim::run::summary::RunSummary;
 use sim::world::Capture;
-use sim_view::picture;
 use sim_view::picture::Window;
 use sim_view::side_by_side::side_by_side;
+use sim_view::{page, picture};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
@@ -84,9 +84,22 @@ fn read(name: &str) -> Result<Scenario, Failure> {
     Ok(scenario)
 }
 
+/// Returns the command that is running, for the title of a page.
+fn command_line() -> String {
+    let words = std::env::args_os().skip(1);
+    words.fold("trimaran".into(), |line, word| line + " " + &word.to_string_lossy())
+}
+
+/// Returns what must be recorded for the requested output files.
+fn capture(args: &RunArgs) -> Capture {
+    match args.html {
+        Some(_) => Capture::PLAYGROUND,
+        None => Capture { timeline: args.svg.is_some(), ..Capture::default() },
+    }
+}
+
 fn one(args: &RunArgs) -> Result<(), Failure> {
-    let timeline = args.html.is_some() || args.svg.is_some();
-    let keep = Capture { trace: args.story, timeline, ..Capture::default() };
+    let keep = Capture { trace: args.story, ..capture(args) };
     let seed = args.seed.unwrap_or(1);
     let options = options(seed, args.scenario.as_deref(), &args.world, keep)?;
     let [html, svg] = pages(args)?;
@@ -94,7 +107,7 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     let report = sim::run(options);
     let spent = timer.spent(&report.counts);
     let window = args.window.unwrap_or_else(|| Window::first_election(&report));
-    draw(html, || picture::html(&report, window))?;
+    draw(html, || page::recorded(&command_line(), slice::from_ref(&report), window.from))?;
     draw(svg, || match &args.reads {
         Some(level) => picture::reads(&report, level),
         None => picture::svg(slice::from_ref(&report), window),
@@ -118,14 +131,13 @@ fn several(args: &RunArgs) -> Result<(), Failure> {
     let protocols = &args.world.protocol.0;
     let world =
         WorldArgs { protocol: Protocols(vec![ProtocolKind::default()]), ..args.world.clone() };
-    let keep = Capture { timeline: true, ..Capture::default() };
-    let options = options(args.seed.unwrap_or(1), args.scenario.as_deref(), &world, keep)?;
+    let options = options(args.seed.unwrap_or(1), args.scenario.as_deref(), &world, capture(args))?;
     let [html, svg] = pages(args)?;
     let timer = CpuTimer::begin();
     let side_by_side = side_by_side(&options, protocols);
     let spent = timer.spent(&side_by_side.counts());
     let window = args.window.unwrap_or_else(|| Window::first_elections(&side_by_side.reports));
-    draw(html, || picture::html_side_by_side(&side_by_side, window))?;
+    draw(html, || page::recorded(&command_line(), &side_by_side.reports, window.from))?;
     draw(svg, || picture::svg(&side_by_side.reports, window))?;
     if args.json {
         print(&spent.add_to(sim_view::json::side_by_side(&side_by_side)).to_string())?;
@@ -178,7 +190,8 @@ fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
     });
     ticker.end();
     let shrunk = shrunk.map_err(|why| Failure::error(format!("seed {}: {why}", args.seed)))?;
-    draw(html, || picture::html(&shrunk.report, Window::first_election(&shrunk.report)))?;
+    let start = Window::first_election(&shrunk.report).from;
+    draw(html, || page::recorded(&command_line(), slice::from_ref(&shrunk.report), start))?;
     print(&shrunk.to_string())
 }
 

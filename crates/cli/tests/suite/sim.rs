@@ -138,7 +138,7 @@ fn html_and_svg_are_written_and_a_bad_path_fails_before_the_run() {
     ]);
     assert_eq!(output.code, Some(0), "{output:?}");
     let drawn = fs::read_to_string(&page).expect("a page");
-    assert!(drawn.contains("How to read this") && drawn.ends_with("</html>\n"));
+    assert!(drawn.contains("Trimaran playground") && drawn.ends_with("</html>\n"));
     assert!(fs::read_to_string(&still).expect("read image").starts_with("<svg "));
     let nowhere = folder.join("no/such/folder.html");
     let output = run(&["sim", "run", "--seed", "7", "--html", text(&nowhere)]);
@@ -164,9 +164,9 @@ fn three_protocols_are_compared_side_by_side() {
     let drawn = fs::read_to_string(&page).expect("a page");
     let messages = ["RequestVote reply", "promise: ", "accepted: ", "NEWEPOCH", "ACKEPOCH: "];
     for told in messages.iter().chain(&[
-        "becomes leader in term 1",
-        "becomes leader in ballot ",
-        "becomes leader in epoch 1",
+        "becomes the leader of term 1",
+        "becomes the leader of ballot ",
+        "becomes the leader of epoch 1",
     ]) {
         assert!(drawn.contains(told), "{told}");
     }

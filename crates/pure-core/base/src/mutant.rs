@@ -2,9 +2,9 @@
 //! would detect such a bug.
 //!
 //! `mutant!(AckBeforeSync, right, wrong)` evaluates to `right` in all normal builds.
-//! `cargo xtask mutants` enables this crate's `mutants` feature, and then selects one bug at a time
-//! at run time. The `wrong` expression is always written inline, so no function or state exists
-//! only for a mutant.
+//! `cargo xtask mutants` and the playground enable this crate's `mutants` feature, and then select
+//! one bug at a time at run time. The `wrong` expression is always written inline, so no function or
+//! state exists only for a mutant.
 //!
 //! P1 to P9 refer to the guarantees in `docs/evidence/reliability.md`.
 
@@ -536,6 +536,9 @@ AgentRemovesNothing,
     WatchKeepsRejectedToken,
 }
 
+/// Whether this build contains the mutants.
+pub const ARE_COMPILED_IN: bool = cfg!(feature = "mutants");
+
 static CHOSEN: AtomicUsize = AtomicUsize::new(0);
 
 impl Mutant {
@@ -543,7 +546,7 @@ impl Mutant {
     #[must_use]
     #[inline]
     pub fn on(self) -> bool {
-        cfg!(feature = "mutants") && CHOSEN.load(Ordering::Relaxed) == self as usize
+        ARE_COMPILED_IN && CHOSEN.load(Ordering::Relaxed) == self as usize
     }
 
     /// Enables this mutant and disables all others. Has no effect without the `mutants` feature.

@@ -102,6 +102,12 @@ impl Ring {
         after.iter().chain(before).map(|(_, node)| *node).filter(move |node| seen.insert(*node))
     }
 
+    /// Returns the points on the ring in ascending order, each with the node that owns it.
+    #[must_use]
+    pub fn points(&self) -> &[(u64, NodeId)] {
+        &self.points
+    }
+
     /// Returns the index of the first point at or after `at`.
     fn first(&self, at: u64) -> usize {
         self.points.partition_point(|(point, _)| *point < at)

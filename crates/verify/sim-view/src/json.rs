@@ -85,9 +85,3 @@ fn object(object: Value, counts: &Counts, marks: &Marks) -> Value {
 fn violations(violations: &[Violation]) -> Vec<String> {
     violations.iter().map(ToString::to_string).collect()
 }
-
-/// Encodes a JSON string that is safe to embed in HTML.
-#[must_use]
-pub fn quoted(text: &str) -> String {
-    Value::from(text).to_string().replace('<', "\\u003c")
-}

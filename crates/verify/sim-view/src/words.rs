@@ -66,85 +66,45 @@ pub struct Row {
     pub what: &'static str,
     /// The names of the corresponding messages, for each protocol in [`ProtocolKind::ALL`].
     pub messages: [&'static [&'static str]; 3],
-    /// A remark for each protocol, shown instead of or next to the message names.
-    pub beside: [&'static str; 3],
 }
 
 impl Row {
-    const fn new(
-        what: &'static str,
-        messages: [&'static [&'static str]; 3],
-        beside: [&'static str; 3],
-    ) -> Self {
-        Self { what, messages, beside }
+    const fn new(what: &'static str, messages: [&'static [&'static str]; 3]) -> Self {
+        Self { what, messages }
     }
 
-    /// Returns the message names and the remark for a protocol.
+    /// Returns the message names for a protocol.
     #[must_use]
-    pub fn of(&self, protocol: ProtocolKind) -> (&'static [&'static str], &'static str) {
+    pub fn of(&self, protocol: ProtocolKind) -> &'static [&'static str] {
         let at = ProtocolKind::ALL.iter().position(|kind| *kind == protocol).unwrap_or(0);
-        let messages = self.messages.get(at).copied().unwrap_or_default();
-        (messages, self.beside.get(at).copied().unwrap_or_default())
+        self.messages.get(at).copied().unwrap_or_default()
     }
 }
 
 /// The corresponding terms of the three protocols, in order from the start of an election to the
 /// commit.
 pub const GLOSSARY: &[Row] = &[
-    Row::new("leadership number", [&[], &[], &[]], ["term", "ballot", "epoch"]),
-    Row::new("node that orders writes", [&[], &[], &[]], ["leader", "proposer", "leader, primary"]),
-    Row::new(
-        "pre-election check",
-        [&["PreVote"], &["canvass"], &["Claim"]],
-        ["", "(extension)", "(extension)"],
-    ),
-    Row::new(
-        "pre-election response",
-        [&["PreVote reply"], &["canvass reply"], &["CEPOCH"]],
-        ["", "(extension)", ""],
-    ),
-    Row::new("election request", [&["RequestVote"], &["prepare"], &["NEWEPOCH"]], ["", "", ""]),
+    Row::new("pre-election check", [&["PreVote"], &["canvass"], &["Claim"]]),
+    Row::new("pre-election response", [&["PreVote reply"], &["canvass reply"], &["CEPOCH"]]),
+    Row::new("election request", [&["RequestVote"], &["prepare"], &["NEWEPOCH"]]),
     Row::new(
         "promise to reject older leaders",
         [&["RequestVote reply"], &["promise"], &["ACKEPOCH"]],
-        ["the vote", "includes the accepted entries", "includes the last log position"],
     ),
     Row::new(
         "new leader fetches missing entries",
         [&["Pull", "Pull reply"], &[], &["Pull", "Pull reply"]],
-        ["(extension)", "included in the promises", "(extension)"],
     ),
     Row::new(
         "followers' logs are synchronized",
         [&[], &[], &["DIFF", "NEWLEADER", "ACK of NEWLEADER"]],
-        ["via AppendEntries", "via accept, under the new ballot", ""],
     ),
-    Row::new(
-        "replicate an entry",
-        [&["AppendEntries"], &["accept"], &["PROPOSAL", "INFORM"]],
-        ["", "", ""],
-    ),
-    Row::new(
-        "acknowledge an entry",
-        [&["AppendEntries reply"], &["accepted"], &["ACK"]],
-        ["", "", ""],
-    ),
-    Row::new(
-        "announce a commit",
-        [&[], &[], &["COMMIT"]],
-        ["in the next AppendEntries", "in the next accept or learn", ""],
-    ),
-    Row::new("leader heartbeat", [&["heartbeat"], &["learn"], &["PING", "UPTODATE"]], ["", "", ""]),
-    Row::new(
-        "heartbeat response",
-        [&["heartbeat reply"], &["learn reply"], &["PING reply"]],
-        ["", "", ""],
-    ),
-    Row::new(
-        "reject an outdated leader",
-        [&["TermOver"], &["nack"], &["EpochOver"]],
-        ["", "", "(extension)"],
-    ),
+    Row::new("replicate an entry", [&["AppendEntries"], &["accept"], &["PROPOSAL", "INFORM"]]),
+    Row::new("acknowledge an entry", [&["AppendEntries reply"], &["accepted"], &["ACK"]]),
+    Row::new("announce a commit", [&[], &[], &["COMMIT"]]),
+    Row::new("leader heartbeat", [&["heartbeat"], &["learn"], &["PING", "UPTODATE"]]),
+    Row::new("heartbeat response", [&["heartbeat reply"], &["learn reply"], &["PING reply"]]),
+    Row::new("reject an outdated leader", [&["TermOver"], &["nack"], &["EpochOver"]]),
 ];
 
 /// Returns the message name at the start of an event's description.
@@ -161,7 +121,7 @@ mod tests {
     fn glossary_lists_each_message_name_once_per_protocol() {
         for protocol in ProtocolKind::ALL {
             let mut seen: Vec<&str> = Vec::new();
-            for word in GLOSSARY.iter().flat_map(|row| row.of(*protocol).0) {
+            for word in GLOSSARY.iter().flat_map(|row| row.of(*protocol)) {
                 assert!(!seen.contains(word), "{word}");
                 assert_eq!(first(word), *word);
                 seen.push(word);

@@ -138,7 +138,7 @@ fn skip_group(tokens: &[Token]) -> Option<&[Token]> {
 /// bugs.
 pub(super) fn features(package: &Package) -> Option<Diagnostic> {
     package.enables.iter().find(|feature| feature.rsplit('/').next() == Some("mutants"))?;
-    let message = "only `cargo xtask mutants` may enable the `mutants` feature".into();
+    let message = "the `mutants` feature may only be enabled on the command line".into();
     Some(Diagnostic::error(&package.manifest, 1, "banned", message))
 }
 

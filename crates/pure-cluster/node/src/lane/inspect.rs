@@ -240,6 +240,12 @@ impl Lane {
         self.host.groups.get(group).map(|it| it.log.protocol().kind())
     }
 
+    /// Returns the consensus state of a local replica, including its uncommitted entries.
+    #[must_use]
+    pub fn replica(&self, group: GroupId) -> Option<&consensus::protocol::Protocol> {
+        self.host.groups.get(group).map(|it| it.log.protocol())
+    }
+
     /// Returns the protocol status of a local replica.
     #[must_use]
     pub fn protocol_status(&self, group: GroupId) -> Option<Status> {

@@ -26,11 +26,21 @@
 //! | `jump NODE TIME` | Moves the clock forward. |
 //! | `cut NODE` | Isolates the node. |
 //! | `cut NODE NODE`, `cut NODE to NODE` | Cuts a link in both directions, or in one. |
-//! | `heal`, `heal NODE` | Heals all partitions, or those of one node. |
+//! | `delay NODE NODE TIME` | Delays the messages on a link by up to that time. |
+//! | `heal`, `heal NODE` | Ends all network faults, or those of one node. |
 //! | `move NODE` | Transfers leadership to the node. |
+//! | `put NODE KEY VALUE` | Writes a key through the node. |
+//! | `get NODE KEY [LEVEL]` | Reads a key: `linearizable`, `session`, `bounded` or `eventual`. |
+//! | `lock NODE CLIENT` | Lets the named client try to acquire the lock, with a lease of 2 s. |
+//! | `stall NODE CLIENT` | Stops the client from renewing its lease. |
+//! | `store NODE CLIENT VALUE [fenced]` | Writes the key `file`, optionally with a fencing token. |
 //!
 //! `NODE` is `n1`, `n2`, …, `leader`, `follower`, `follower2`, …, `others` (all followers except
 //! the first) or `all`.
+//!
+//! The setting `manual` removes the random clients, and slows down the network and disks so that a
+//! run can be watched in the playground. `checkpoint 500 bytes` sets how much log a node writes
+//! between checkpoints.
 //!
 //! Three more settings add requirements or load:
 //!
@@ -41,6 +51,8 @@
 //!   late by one TTL, plus that many election timeouts per new leader.
 
 use crate::params::{Params, Theme};
+use crate::record::calls::ClientRequest;
+use base::consistency::Level;
 use core::fmt;
 use core::time::Duration;
 
@@ -78,6 +90,16 @@ pub const SIZES: &[usize] = &[1, 2, 3, 4, 5, 6, 7];
 /// The maximum duration of a scenario.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
+/// The maximum delay on a link. Delayed messages still hold up their connection after the link has
+/// healed, so a longer delay could fail the liveness check.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// The maximum length of a key, a value or a client's name.
+const WORD_CHARS_MAX: usize = 16;
+
+/// The staleness that a `bounded` read accepts.
+const STALENESS_MAX: Duration = Duration::from_secs(1);
+
 /// A fault schedule with its settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scenario {
@@ -94,6 +116,11 @@ pub struct Scenario {
     holders: Option<usize>,
     keys: Option<u64>,
     think_time: Option<Duration>,
+    checkpoint_bytes: Option<u64>,
+    /// Whether the scenario has the setting `manual`.
+    pub is_manual: bool,
+    /// Whether the run ends without recovering the cluster and checking its history.
+    pub(crate) skips_recovery: bool,
     /// The maximum shard count of keyspaces that are continually created and deleted.
     churn: Option<u64>,
     /// The number of election timeouts after the last cut within which the cluster must have a
@@ -144,12 +171,14 @@ pub enum ScenarioCommand {
     Isolate(NodeSelector),
     Between(NodeSelector, NodeSelector),
     OneWay(NodeSelector, NodeSelector),
+    Delay(NodeSelector, NodeSelector, Duration),
     HealOne(Option<NodeSelector>),
     Fill(NodeSelector),
     Free(NodeSelector),
     Lose(NodeSelector),
     Leave(NodeSelector),
     Move(NodeSelector),
+    Request(NodeSelector, ClientRequest),
 }
 
 /// A syntax error and its position.
@@ -222,6 +251,8 @@ impl Scenario {
             }
             "time" => self.time = Some(words.time()?),
             "pause" => self.think_time = Some(words.time()?),
+            "manual" => self.is_manual = true,
+            "checkpoint" => self.checkpoint_bytes = Some(words.bytes()?),
             "churn" => self.churn = Some(words.shards()?),
             "settle" => self.settle = Some(words.elections()?),
             "leases" => self.leases = Some(words.elections()?),
@@ -236,7 +267,8 @@ impl Scenario {
                 self.steps.push(ScenarioStep { at, order });
             }
             _ => {
-                let known = "nodes, theme, time, calls, pause, churn, settle, leases or at";
+                let known = "nodes, theme, time, calls, pause, manual, checkpoint, churn, \
+                             settle, leases or at";
                 return Err(words.bad(&format!("unknown setting; expected {known}")));
             }
         }
@@ -261,6 +293,18 @@ impl Scenario {
         Ok(())
     }
 
+    /// Returns the duration of the fault phase.
+    #[must_use]
+    pub fn time(&self) -> Duration {
+        self.time.unwrap_or_default()
+    }
+
+    /// Ends the run at `time`, without recovering the cluster or checking its history.
+    pub const fn stop_at(&mut self, time: Duration) {
+        self.time = Some(time);
+        self.skips_recovery = true;
+    }
+
     /// Returns the time of the last cut, pause or hung disk.
     #[must_use]
     pub fn last_cut(&self) -> Option<Duration> {
@@ -280,6 +324,10 @@ impl Scenario {
     /// Disables random faults, and applies the scenario's settings.
     pub(crate) fn set(&self, params: &mut Params) {
         params.quiet();
+        if self.is_manual {
+            params.make_manual();
+        }
+        params.checkpoint_bytes = self.checkpoint_bytes.unwrap_or(params.checkpoint_bytes);
         params.nodes = self.nodes.unwrap_or(params.nodes);
         params.fault_time = self.time.unwrap_or(params.fault_time);
         let load = &mut params.load;
@@ -297,7 +345,7 @@ impl Scenario {
 /// The command names.
 const VERBS: &[&str] = &[
     "kill", "power", "start", "pause", "slow", "hang", "jump", "cut", "heal", "fill", "free",
-    "lose", "leave", "move",
+    "lose", "leave", "move", "delay", "put", "get", "lock", "stall", "store",
 ];
 
 fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, ScenarioError> {
@@ -323,12 +371,30 @@ fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, Sce
         "lose" => ScenarioCommand::Lose(selector),
         "leave" => ScenarioCommand::Leave(selector),
         "move" => ScenarioCommand::Move(selector),
+        "delay" => ScenarioCommand::Delay(selector, words.selector(size)?, words.delay()?),
+        "put" | "get" | "lock" | "stall" | "store" => {
+            ScenarioCommand::Request(selector, request(verb, words)?)
+        }
         _ if !words.left() => ScenarioCommand::Isolate(selector),
         _ if words.peek() == Some("to") => {
             words.next("to")?;
             ScenarioCommand::OneWay(selector, words.selector(size)?)
         }
         _ => ScenarioCommand::Between(selector, words.selector(size)?),
+    })
+}
+
+fn request(verb: &str, words: &mut LineTokens<'_>) -> Result<ClientRequest, ScenarioError> {
+    Ok(match verb {
+        "put" => ClientRequest::Put { key: words.name("a key")?, value: words.name("a value")? },
+        "get" => ClientRequest::Get { key: words.name("a key")?, level: words.level()? },
+        "lock" => ClientRequest::Lock { client: words.name("a client")? },
+        "stall" => ClientRequest::Stall { client: words.name("a client")? },
+        _ => ClientRequest::Store {
+            client: words.name("a client")?,
+            value: words.name("a value")?,
+            is_fenced: words.peek() == Some("fenced") && words.next("fenced").is_ok(),
+        },
     })
 }
 
@@ -412,6 +478,46 @@ impl<'a> LineTokens<'a> {
         number("n").map(NodeSelector::Node).or(follower).ok_or_else(why)
     }
 
+    fn delay(&mut self) -> Result<Duration, ScenarioError> {
+        let delay = self.time()?;
+        if delay > DELAY_MAX {
+            return Err(self.bad(&format!("expected at most {} s", DELAY_MAX.as_secs())));
+        }
+        Ok(delay)
+    }
+
+    fn name(&mut self, wanted: &str) -> Result<String, ScenarioError> {
+        let word = self.next(wanted)?;
+        if word.len() > WORD_CHARS_MAX || !word.chars().all(|it| it.is_ascii_alphanumeric()) {
+            return Err(self.bad(&format!("expected up to {WORD_CHARS_MAX} letters and digits")));
+        }
+        Ok(word.to_owned())
+    }
+
+    fn level(&mut self) -> Result<Level, ScenarioError> {
+        if !self.left() {
+            return Ok(Level::Linearizable);
+        }
+        match self.next("a consistency level")? {
+            "linearizable" => Ok(Level::Linearizable),
+            "session" => Ok(Level::Session),
+            "bounded" => Ok(Level::bounded(STALENESS_MAX)),
+            "eventual" => Ok(Level::Eventual),
+            _ => Err(self.bad("expected linearizable, session, bounded or eventual")),
+        }
+    }
+
+    fn bytes(&mut self) -> Result<u64, ScenarioError> {
+        let count = self.number("a number of bytes")?;
+        if count < 100 {
+            return Err(self.bad("expected at least 100 bytes"));
+        }
+        match self.next("the word `bytes`")? {
+            "bytes" => Ok(count),
+            _ => Err(self.bad("expected the word `bytes`")),
+        }
+    }
+
     fn elections(&mut self) -> Result<u32, ScenarioError> {
         let count = self.number("a number of election timeouts")?;
         let few = u32::try_from(count).ok().filter(|count| (1..=100).contains(count));
@@ -488,6 +594,11 @@ mod tests {
             ("theme weather", "line 1, word 2: \"weather\": unknown theme"),
             ("calls 3 cats", "line 1, word 3: \"cats\": expected callers"),
             ("calls 0 keys", "line 1, word 3"),
+            ("at 1s put n1 x", "line 1, word 6: expected a value"),
+            ("at 1s put n1 x <b>", "line 1, word 6: \"<b>\": expected up to 16 letters"),
+            ("at 1s get n1 x soon", "line 1, word 6: \"soon\": expected linearizable"),
+            ("at 1s delay n1 n2 30s", "line 1, word 6: \"30s\": expected at most 2 s"),
+            ("checkpoint 1 bytes", "line 1, word 2: \"1\": expected at least 100"),
             ("dance", "line 1, word 1: \"dance\": unknown setting"),
         ] {
             let text = says(text);

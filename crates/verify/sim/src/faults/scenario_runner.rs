@@ -6,6 +6,7 @@ use crate::hardware::net::Cut;
 use crate::workload::{Signal, Workload};
 use crate::world::script::{Intervention, ScriptAction};
 use crate::world::{Message, Observed, World};
+use core::time::Duration;
 
 /// Executes a scenario.
 #[derive(Debug)]
@@ -69,6 +70,12 @@ impl ScenarioRunner {
                 self.one_way(&other, &one, world);
             }
             ScenarioCommand::OneWay(from, to) => self.one_way(&from, &to, world),
+            ScenarioCommand::Delay(one, other, span) => self.delay(&one, &other, span, world),
+            ScenarioCommand::Request(selector, request) => {
+                self.each(&selector, world, |node, world| {
+                    world.signal(Signal::Request { node, request: request.clone() });
+                });
+            }
             ScenarioCommand::HealOne(selector) => self.heal_one(selector.as_ref(), world),
             ScenarioCommand::Fill(selector) => {
                 self.each(&selector, world, |node, world| world.faults().fill(node, 4 << 10))
@@ -76,9 +83,9 @@ impl ScenarioRunner {
             ScenarioCommand::Free(selector) => {
                 self.each(&selector, world, |node, world| world.faults().free(node))
             }
-            ScenarioCommand::Lose(selector) => self.each(&selector, world, |node, world| {
-                world.faults().lose(node);
-            }),
+            ScenarioCommand::Lose(selector) => {
+                self.each(&selector, world, |node, world| world.faults().lose_or_explain(node))
+            }
             ScenarioCommand::Leave(selector) => {
                 self.each(&selector, world, |node, world| world.faults().leave(node))
             }
@@ -131,6 +138,15 @@ impl ScenarioRunner {
                 world.counts.cuts += 1;
                 let name = world.faults().cut(Cut::OneWay(from, to));
                 self.cuts.push((name, vec![from, to]));
+            }
+        }
+    }
+
+    fn delay(&mut self, one: &NodeSelector, other: &NodeSelector, by: Duration, world: &mut World) {
+        for one in self.nodes(one, world) {
+            for other in self.nodes(other, world).into_iter().filter(|it| *it != one) {
+                let name = world.faults().cut(Cut::Slow(one, other, by));
+                self.cuts.push((name, vec![one, other]));
             }
         }
     }

@@ -265,6 +265,9 @@ pub struct Params {
     /// The maximum shard count of keyspaces that are continually created and deleted. 0 disables
     /// this workload.
     pub churn: u64,
+    /// Whether a scenario spells out every request, and timings are slow enough to watch. Such a run
+    /// continues after a violation, so that its consequences can be seen.
+    pub is_manual: bool,
     /// The network latency and fault rates.
     pub net: NetParams,
     /// The TCP parameters, if the run simulates TCP.
@@ -471,6 +474,7 @@ impl Params {
             keep_history: prng.chance(1, 8).then(|| prng.span(ms(200), ms(1_500))),
             history_fills_quota: false,
             churn: 0,
+            is_manual: false,
             net: NetParams::new(prng, heartbeat),
             tcp: None,
             slower: None,
@@ -611,6 +615,31 @@ impl Params {
     #[must_use]
     pub const fn may_exceed_quota(&self) -> bool {
         self.quota.is_some() && !self.history_fills_quota
+    }
+
+    /// Removes the random clients, and selects fixed timings that are easy to follow in an
+    /// animation. The timeouts are the server's defaults, but the network and disks are slow.
+    pub(crate) fn make_manual(&mut self) {
+        self.is_manual = true;
+        self.theme = Theme::Mixed;
+        self.heartbeat = ms(100);
+        self.election = ms(1_000);
+        self.request_timeout = ms(3_000);
+        self.faults.election = self.election;
+        self.net.delay_min = ms(40);
+        self.net.delay_max = ms(50);
+        self.disk.min = ms(25);
+        self.disk.max = ms(35);
+        self.turn = us(100);
+        self.segment_bytes = 64 << 10;
+        self.checkpoint_bytes = 1 << 30;
+        self.load = LoadParams {
+            clients: 0,
+            watchers: 0,
+            holders: 0,
+            timeout: self.request_timeout + ms(500),
+            ..self.load
+        };
     }
 
     /// Disables all random faults, including those of the network and disks.

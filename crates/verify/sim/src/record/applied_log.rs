@@ -5,6 +5,7 @@
 //! entry at the same index violates state machine safety (Raft paper, figure 3).
 
 use super::describe;
+use super::replicas::describe_entry;
 use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
 use base::{Ballot, GroupId, Index};
@@ -41,6 +42,14 @@ impl AppliedLogs {
         let position = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
         let what = match log.get(position) {
             Some(known) if known.entry == *entry => return None,
+            Some(known) if group == GroupId::DEFAULT => {
+                let [new, old] = [entry, &known.entry].map(|it| describe_entry(it).1);
+                let [new_round, old_round] = [entry, &known.entry].map(|it| it.ballot.round);
+                format!(
+                    "applied {new} (round {new_round}) instead of {old} (round {old_round}) at index {}",
+                    entry.index.0
+                )
+            }
             Some(known) => format!("applied entry {entry} instead of {}", known.entry),
             None if position == log.len() => {
                 log.push(AppliedEntry { entry: entry.clone(), at });

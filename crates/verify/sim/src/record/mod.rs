@@ -1,10 +1,12 @@
-//! The records of a run: the client history, applied logs, trace, timeline, counters and
-//! violations. Uses no other folder.
+//! The records of a run: the client history, applied logs, replica states, trace, timeline,
+//! counters and violations. Uses no other folder.
 
 pub mod applied_log;
+pub mod calls;
 pub mod counts;
 pub(crate) mod describe;
 pub mod history;
+pub mod replicas;
 pub mod timeline;
 pub mod trace;
 

@@ -18,6 +18,7 @@ use crate::world::script::{Intervention, ScriptAction, Step};
 use crate::world::{Capture, World};
 use base::Time;
 use base::prng::Prng;
+use core::cell::Cell;
 use core::time::Duration;
 use report::{Marks, Report, VERSION};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -154,6 +155,7 @@ struct RunPlan {
 fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report {
     let before = Marks::now();
     let mut world = World::new(&params, prng.fork(), plan.keep);
+    let skips_recovery = plan.scenario.as_ref().is_some_and(|it| it.skips_recovery);
     let workloads = match params.is_scripted() {
         true => Vec::new(),
         false => workloads::create(plan.scenario, plan.script, prng.clone(), &mut world),
@@ -175,17 +177,25 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         if let Some(own) = params.clients {
             return clients::run(&mut driver.world, own, prng);
         }
-        params.fault_time = inject_faults(&mut driver, plan.extend);
-        finish(&mut driver);
+        if params.is_manual {
+            play_manual(&mut driver);
+        } else {
+            params.fault_time = inject_faults(&mut driver, plan.extend);
+        }
+        if !skips_recovery {
+            finish(&mut driver);
+        }
     }));
     if let Err(panic) = ended {
         driver.world.violations.push(Violation::new("invariant", panic_message(panic.as_ref())));
     }
     driver.for_each(|workload, driver| workload.report(driver));
     let Driver { mut world, findings, .. } = driver;
+    let ended_at = world.now();
     world.invariants.count(&mut world.counts);
-    world.counts.millis = u64::try_from(world.now().since(Time::ZERO).as_millis()).unwrap_or(0);
+    world.counts.millis = u64::try_from(ended_at.since(Time::ZERO).as_millis()).unwrap_or(0);
     world.violations.extend(world.invariants.retransmission.and_then(|it| it.found));
+    let failed_at = findings.failed_at.or((!world.violations.is_empty()).then_some(ended_at));
     Report {
         seed,
         again: format!("--seed {VERSION}-{seed}"),
@@ -199,6 +209,9 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         progress: findings.recovery,
         evidence: findings.evidence.filter(|_| plan.keep.evidence),
         session_calls: findings.session_calls,
+        scenario_calls: findings.scenario_calls,
+        replicas: world.recorder.replicas.unwrap_or_default().into_snapshots(),
+        failed_at,
         trace_lines: world.recorder.trace.into_lines(),
         violations: world.violations,
     }
@@ -207,6 +220,37 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default()
+}
+
+thread_local! {
+    static PROGRESS: Cell<Time> = const { Cell::new(Time::ZERO) };
+}
+
+/// Returns how far the latest manual scenario on this thread has got.
+///
+/// WebAssembly cannot catch a panic, so a failed assertion destroys the recording. The caller can
+/// get it back by running the scenario again up to this time (see [`Scenario::stop_at`]).
+#[must_use]
+pub fn progress() -> Time {
+    PROGRESS.get()
+}
+
+/// Starts the nodes and runs a manual scenario to its end, even if a checker reports a violation.
+fn play_manual(driver: &mut Driver) {
+    PROGRESS.set(Time::ZERO);
+    (0..driver.world.size()).for_each(|node| driver.world.start(node, None));
+    let end = driver.world.now() + driver.world.params.fault_time;
+    // Time only advances with events, and there are none while all nodes are down.
+    driver.world.set_timer_at(end, ());
+    while driver.step(&mut (), end) {
+        let now = driver.world.now();
+        PROGRESS.set(now);
+        if !driver.world.violations.is_empty() {
+            driver.findings.failed_at.get_or_insert(now);
+            // Once the replicas disagree, every later entry adds another violation.
+            driver.world.violations.truncate(1);
+        }
+    }
 }
 
 /// Starts the nodes and runs the fault phase. Returns the scheduled duration of that phase,

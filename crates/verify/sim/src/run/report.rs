@@ -5,9 +5,12 @@ use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
 use crate::params::Params;
 use crate::record::Violation;
+use crate::record::calls::ScenarioCall;
 use crate::record::counts::Counts;
+use crate::record::replicas::ReplicaSnapshot;
 use crate::record::timeline::TimelineEvent;
 use crate::world::script::Step;
+use base::Time;
 use base::check::Mark;
 use core::fmt;
 
@@ -45,6 +48,12 @@ pub struct Report {
     pub evidence: Option<Evidence>,
     /// The calls made by the `consistency` workload.
     pub session_calls: Vec<SessionCall>,
+    /// The requests that the scenario spelled out.
+    pub scenario_calls: Vec<ScenarioCall>,
+    /// The changes to the replicas of the default keyspace, if they were captured.
+    pub replicas: Vec<ReplicaSnapshot>,
+    /// The time at which the first violation was found, if any.
+    pub failed_at: Option<Time>,
     /// The violations that the checkers found.
     pub violations: Vec<Violation>,
 }

@@ -96,7 +96,7 @@ pub fn shrink(
         }
     }
     shrinker.runs_max = usize::MAX;
-    let keep = Capture { timeline: true, trace: true, ..Capture::default() };
+    let keep = Capture { trace: true, ..Capture::PLAYGROUND };
     let report = shrinker.fails(&params, &left, keep).ok_or(NotShrunk::NotRepeated(violation))?;
     Ok(Shrunk { report, steps: steps(&left), before, runs: shrinker.runs })
 }

@@ -46,7 +46,7 @@ impl fmt::Display for RunSummary<'_> {
         }
         writeln!(
             f,
-            "\nUse --html FILE for a diagram, or --details for all parameters and counters."
+            "\nUse --html FILE to watch the run, or --details for all parameters and counters."
         )?;
         writeln!(f, "trace {trace:016x}")?;
         write_result(f, again, violations)

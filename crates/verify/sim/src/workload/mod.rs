@@ -16,6 +16,7 @@ pub(crate) mod zookeeper;
 use crate::check::consistency::SessionCall;
 use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
+use crate::record::calls::{ClientRequest, ScenarioCall};
 use crate::world::script::ScriptAction;
 use crate::world::{Message, Observed, World};
 use base::{Revision, Time};
@@ -64,6 +65,8 @@ impl Workload for () {}
 pub(crate) enum Signal {
     /// Sends a request or performs an operator action from a script or scenario.
     Perform(ScriptAction),
+    /// Sends a request that a scenario spells out.
+    Request { node: usize, request: ClientRequest },
     /// Sends a burst of writes to this node.
     WriteBurst(usize),
     /// Writes enough data to make the logs drop their old segments.
@@ -83,6 +86,9 @@ pub(crate) struct Findings {
     pub(crate) settled: Option<u64>,
     pub(crate) evidence: Option<Evidence>,
     pub(crate) session_calls: Vec<SessionCall>,
+    pub(crate) scenario_calls: Vec<ScenarioCall>,
+    /// The time of the first violation, if the run continued after it.
+    pub(crate) failed_at: Option<Time>,
 }
 
 /// Steps a world, and dispatches its events to the workloads.

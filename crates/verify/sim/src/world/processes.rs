@@ -2,7 +2,8 @@
 
 use super::{Observed, World};
 use crate::hardware::disk::Crash;
-use crate::hardware::host::StartError;
+use crate::hardware::host::{StartError, local, to_world_time};
+use crate::record::replicas::{ReplicaRole, ReplicaState};
 use crate::record::timeline::EventKind;
 use crate::record::trace::Traced;
 use crate::record::{Violation, name};
@@ -40,6 +41,11 @@ impl World {
                 self.violations.extend(found);
                 self.hosts.nodes.remove(&before);
                 self.hosts.nodes.insert(id, node);
+                if let Some(recorder) = self.recorder.replicas.as_mut().filter(|_| before != id) {
+                    // A node that starts under a new ID has discarded its data.
+                    recorder.on_wiped(now, node);
+                }
+                self.record_replica(node);
                 self.record_event(EventKind::Start, node, || report.clone());
                 self.trace(Traced::Start, &[node as u64, process], || {
                     format!("start {} incarnation {process}: {report}", name(node))
@@ -119,7 +125,7 @@ impl World {
         self.invariants.on_disk_lost(self.hosts.at(node).id);
         self.counts.losses += 1;
         self.crash_now(node, Crash::Kill);
-        self.hosts.at_mut(node).lose_disk();
+        self.lose_disk(node);
         self.trace(Traced::LoseDisk, &[node as u64], || format!("wipe  {}", name(node)));
     }
 
@@ -143,9 +149,8 @@ impl World {
         self.crash_now(node, Crash::Kill);
         let id = self.hosts.at(node).id;
         self.hosts.nodes.remove(&id);
-        let host = self.hosts.at_mut(node);
-        host.lose_disk();
-        host.wiped = true;
+        self.lose_disk(node);
+        self.hosts.at_mut(node).wiped = true;
         self.counts.removals += 1;
         self.record_event(EventKind::Note, node, || {
             "was removed from the cluster, and its disk is wiped".into()
@@ -161,6 +166,9 @@ impl World {
             return;
         }
         host.crash(crash, &mut prng);
+        if let Some(recorder) = &mut self.recorder.replicas {
+            recorder.on_down(self.scheduler.now(), node);
+        }
         match crash {
             Crash::Kill => self.counts.kills += 1,
             Crash::Power => self.counts.power_losses += 1,
@@ -177,6 +185,54 @@ impl World {
         match self.connections() {
             Some(mut connections) => connections.close_connections(node),
             None => self.links().sockets(node, false),
+        }
+    }
+
+    /// Records the replica of the default keyspace on a running node, if replicas are captured.
+    pub(super) fn record_replica(&mut self, node: usize) {
+        let now = self.now();
+        let host = self.hosts.at(node);
+        let (Some(recorder), Some(lane)) = (&mut self.recorder.replicas, &host.lane) else {
+            return;
+        };
+        let group = GroupId::DEFAULT;
+        let Some(log) = lane.replica(group) else {
+            let state = ReplicaState { role: ReplicaRole::NonVoting, ..ReplicaState::default() };
+            return recorder.observe(now, node, state, None);
+        };
+        let status = log.status();
+        let role = if status.leads {
+            ReplicaRole::Leader
+        } else if status.non_voting || !lane.members(group).is_some_and(|it| it.votes(host.id)) {
+            ReplicaRole::NonVoting
+        } else if log.is_candidate(|_| true) || status.leader == Some(host.id) {
+            ReplicaRole::Candidate
+        } else {
+            ReplicaRole::Follower
+        };
+        let watched = status.leader.filter(|_| self.params.is_manual && !status.leads);
+        let heartbeat = watched.and_then(|leader| {
+            let heard_at = lane.link(local(now, host), leader).heard_at?;
+            Some((to_world_time(heard_at, host), lane.failure_timeout(local(now, host), leader)))
+        });
+        let state = ReplicaState {
+            role,
+            term: status.ballot.round,
+            leader: status.leader.and_then(|id| self.hosts.nodes.get(&id).copied()),
+            commit: status.commit,
+            applied: lane.applied(group).unwrap_or_default(),
+            checkpoint: lane.checkpoint_hash(group).map(|(index, _)| index).unwrap_or_default(),
+            heartbeat,
+        };
+        recorder.observe(now, node, state, Some(log));
+    }
+
+    /// Replaces the disk of a stopped node with an empty one.
+    pub(super) fn lose_disk(&mut self, node: usize) {
+        self.hosts.at_mut(node).lose_disk();
+        let now = self.now();
+        if let Some(recorder) = &mut self.recorder.replicas {
+            recorder.on_wiped(now, node);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Holds the recordings of a run.
 
 use super::script::Step;
+use crate::record::replicas::ReplicaRecorder;
 use crate::record::timeline::Timeline;
 use crate::record::trace::Trace;
 use consensus::kind::ProtocolKind;
@@ -16,6 +17,14 @@ pub struct Capture {
     pub steps: bool,
     /// Keep the input to the checkers.
     pub evidence: bool,
+    /// Record the role and the log of each node in the default keyspace.
+    pub replicas: bool,
+}
+
+impl Capture {
+    /// Everything that the playground needs to show a run.
+    pub const PLAYGROUND: Self =
+        Self { trace: false, timeline: true, steps: true, evidence: false, replicas: true };
 }
 
 /// The recordings of a run. Recording never affects the run itself.
@@ -23,6 +32,8 @@ pub struct Capture {
 pub(crate) struct Recorder {
     /// The faults and requests, if they are captured.
     pub(crate) script: Option<Vec<Step>>,
+    /// The states of the replicas, if they are captured.
+    pub(crate) replicas: Option<ReplicaRecorder>,
     pub(crate) timeline: Timeline,
     pub(crate) trace: Trace,
 }
@@ -31,6 +42,7 @@ impl Recorder {
     pub(super) fn new(capture: Capture, protocol: ProtocolKind) -> Self {
         Self {
             script: capture.steps.then(Vec::new),
+            replicas: capture.replicas.then(ReplicaRecorder::default),
             timeline: Timeline::new(capture.timeline, protocol),
             trace: Trace::new(capture.trace),
         }

@@ -56,6 +56,7 @@ impl World {
             actions.drain(..).for_each(|action| self.perform(node, process, action));
             self.actions = actions;
             self.check_state(node);
+            self.record_replica(node);
             self.attack(node);
         }
         match pending_crash {

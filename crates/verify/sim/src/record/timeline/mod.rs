@@ -108,6 +108,8 @@ pub struct TimelineEvent {
     pub wrote: bool,
     /// A human-readable description.
     pub content: String,
+    /// The consensus message, if the event is one.
+    pub message: Option<Box<ProtocolMessage>>,
 }
 
 impl TimelineEvent {
@@ -126,6 +128,7 @@ impl TimelineEvent {
             bytes: 0,
             wrote: false,
             content,
+            message: None,
         }
     }
 
@@ -258,6 +261,10 @@ impl Timeline {
                 group: Some(it.group),
                 term,
                 bytes: it.bytes,
+                message: match it.what {
+                    What::ProtocolMessage(message) => Some(Box::new(message)),
+                    _ => None,
+                },
                 ..TimelineEvent::new(kind, at, Some(from), content)
             }
         }));

@@ -153,6 +153,17 @@ impl SimClients {
         self.send(NO_CLIENT, node, what, world, history)
     }
 
+    /// Sends a request that a scenario spells out.
+    pub(crate) fn send_manual(
+        &mut self,
+        node: usize,
+        what: Operation,
+        world: &mut World,
+        history: &mut History,
+    ) -> Option<RequestId> {
+        self.send(NO_CLIENT, node, what, world, history)
+    }
+
     /// Sends a probe for the recovery check. That check also runs during a script replay, where the
     /// script only supplies the writes.
     pub(crate) fn send_recovery_probe(

@@ -4,6 +4,7 @@
 mod client_model;
 mod clients;
 mod connection;
+mod manual;
 pub(crate) mod settle;
 mod watchers;
 pub(super) mod wire;
@@ -23,6 +24,7 @@ use base::{GroupId, RequestId, Revision, Time};
 use client_model::TTL_S_MAX;
 use clients::SimClients;
 use core::time::Duration;
+use manual::{ManualClient, Sender};
 use node::event::{Response, ServiceResponse};
 use settle::StabilityCheck;
 use watchers::Watchers;
@@ -53,6 +55,7 @@ struct WriteProbe {
 /// The workload on the default keyspace. It is part of every run that is not scripted.
 pub(crate) struct EtcdWorkload {
     clients: SimClients,
+    manual: ManualClient,
     watchers: Watchers,
     history: History,
     /// The check that the cluster stabilizes during a partial partition, if the scenario requires
@@ -75,6 +78,7 @@ impl Workload for EtcdWorkload {
     fn on_message(&mut self, message: &Message, world: &mut World) {
         let Self { clients, history, .. } = self;
         clients.on_message(message, world, history);
+        self.manual.on_message(message, &mut Sender { clients, history, world });
         self.watchers.on_message(message, world, history);
         if let Some(stability) = &mut self.stability {
             stability.on_message(message, clients, world, history);
@@ -95,8 +99,11 @@ impl Workload for EtcdWorkload {
 
     fn on_observed(&mut self, observed: &Observed, world: &mut World) {
         match observed {
-            Observed::Response { id, response, recovered_at, .. } => {
-                self.on_response(*id, response, *recovered_at, world)
+            Observed::Response { id, response, recovered_at, served } => {
+                self.on_response(*id, response, *recovered_at, world);
+                let Self { manual, clients, history, .. } = self;
+                let mut sender = Sender { clients, history, world };
+                manual.on_response(*id, served.as_ref(), response, &mut sender);
             }
             Observed::Watch { key, event } => {
                 self.watchers.on_event(*key, event, world, &mut self.history)
@@ -108,6 +115,7 @@ impl Workload for EtcdWorkload {
             Observed::Installed { node } => self.watchers.on_installed(*node),
             Observed::Down { node } => {
                 self.clients.on_node_down(*node, world, &self.history);
+                self.manual.on_node_down(*node, world);
                 self.watchers.on_node_down(*node);
             }
             _ => {}
@@ -116,6 +124,7 @@ impl Workload for EtcdWorkload {
 
     fn stop(&mut self, world: &mut World) {
         self.clients.stop();
+        self.manual.stop();
         world.violations.extend(self.stability.as_mut().and_then(|it| it.end(world.now())));
     }
 
@@ -196,6 +205,7 @@ impl Workload for EtcdWorkload {
 
     fn report(&mut self, driver: &mut Driver) {
         let Driver { world, findings, .. } = driver;
+        findings.scenario_calls = core::mem::take(&mut self.manual.calls);
         findings.settled = self.stability.as_ref().and_then(StabilityCheck::percent);
         world
             .recorder
@@ -217,6 +227,7 @@ impl EtcdWorkload {
         let watchers = Watchers::new(prng.fork(), world, &mut history);
         Self {
             clients,
+            manual: ManualClient::default(),
             watchers,
             history,
             stability: Default::default(),
@@ -263,7 +274,7 @@ impl EtcdWorkload {
     /// cause an election even after the faults have ended.
     fn await_lease_expiry(&mut self, driver: &mut Driver) {
         let params = &driver.world.params;
-        if params.load.holders == 0 {
+        if params.load.holders == 0 && !self.manual.has_leases() {
             return;
         }
         let wait = lease::least(TTL_S_MAX, 1_000 - params.clocks)

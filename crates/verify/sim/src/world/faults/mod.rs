@@ -119,6 +119,17 @@ impl Faults<'_> {
         self.world.hosts.at_mut(node).disk.misread(after);
     }
 
+    /// Like [`Self::lose`], but notes a refusal in the timeline.
+    pub(crate) fn lose_or_explain(&mut self, node: usize) {
+        if !self.lose(node) {
+            self.world.record_event(EventKind::Note, node, || {
+                "cannot be wiped now, because the cluster might not survive it. A healthy majority \
+                 must remain, and any earlier replacement must have finished"
+                    .into()
+            });
+        }
+    }
+
     /// Destroys a node's disk and crashes the node. Returns false, and does nothing, if the cluster
     /// is not guaranteed to survive the loss.
     ///
@@ -146,7 +157,7 @@ impl Faults<'_> {
         self.world.counts.losses += 1;
         self.world.record_event(EventKind::Disk, node, || "disk is lost with all its data".into());
         self.world.crash_now(node, Crash::Power);
-        self.world.hosts.at_mut(node).lose_disk();
+        self.world.lose_disk(node);
         self.world
             .trace(Traced::LoseDisk, &[node as u64], || format!("lose  disk of {}", name(node)));
         true

@@ -1,7 +1,7 @@
 //! The exports of the playground's WebAssembly module.
 //!
-//! Requests and responses pass through one buffer. The caller sizes it with [`reserve`], writes a
-//! request to it, calls [`respond`], and reads [`length`] bytes at [`address`]. If [`respond`] traps,
+//! Requests and responses pass through one buffer. The caller sizes it with `reserve`, writes a
+//! request to it, calls `respond`, and reads `length` bytes at `address`. If `respond` traps,
 //! the buffer contains the panic message instead, and the instance must be discarded.
 #![cfg(target_family = "wasm")]
 

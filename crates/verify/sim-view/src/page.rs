@@ -87,9 +87,11 @@ mod tests {
     fn the_page_is_self_contained_and_escapes_its_data() {
         let page = interactive(Engine::Server, &[json!("</script>")]);
         assert!(page.contains("\"\\u003c/script>\""));
-        for unwanted in ["https://", " src=", "@import", "{{", "\nimport ", "\nexport "] {
+        for unwanted in ["https://", " src=", "@import", "\nimport ", "\nexport "] {
             let found = page.find(unwanted).and_then(|at| page.get(at..at + 60));
             assert_eq!(found, None);
         }
+        // Type annotations in the scripts use double braces too, but never before a capital letter.
+        assert!(!page.split("{{").any(|rest| rest.starts_with(char::is_uppercase)));
     }
 }
